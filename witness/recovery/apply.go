@@ -11,262 +11,441 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Tx is one entry while it is applied to the book.
+// Tx applies one Raft log entry to the recovery [State]. A handler rejects its command by setting
+// tx.Err, and reports the ID of the affected execution in tx.ID.
 type Tx struct {
 	cluster.Tx
 	State *State
 }
 
-// Commands are those of this room.
+// Commands lists the handlers for the Raft log commands of this package.
 var Commands = []entry.Handler[Tx]{
 	entry.NewHandler(func(tx Tx, c StartCommand) { tx.Start(c) }),
-	entry.NewHandler(Tx.begin),
-	entry.NewHandler(Tx.end),
-	entry.NewHandler(Tx.answer),
-	entry.NewHandler(Tx.askNext),
+	entry.NewHandler(Tx.startStep),
+	entry.NewHandler(Tx.endStep),
+	entry.NewHandler(Tx.submitApproval),
+	entry.NewHandler(Tx.escalateApproval),
 	entry.NewHandler(Tx.Abort),
-	entry.NewHandler(Tx.pause),
-	entry.NewHandler(Tx.stop),
+	entry.NewHandler(Tx.pauseOrResume),
+	entry.NewHandler(Tx.applyStop),
 }
 
-// keepExecutions bounds those that have ended. Their events stay in the archives.
-const keepExecutions = 300
+// maxFinishedExecutions limits how many finished executions are stored. The events of older ones
+// remain in the audit archives.
+const maxFinishedExecutions = 300
 
-// Start begins an execution, and returns its id; 0 if it is refused. One with the key of another of its principal is that one.
-func (tx Tx) Start(c StartCommand) uint64 {
-	b, e := tx.State, c.Execution
-	if old := b.ExecutionByKey(e.Who.Principal, e.IdempotencyKey); old != nil {
+// Start starts an execution and returns its ID, which is the index of the log entry. If the command
+// is rejected, Start sets tx.Err and returns 0. If the same principal has already started an
+// execution with the same idempotency key, Start returns the ID of that execution instead.
+func (tx Tx) Start(cmd StartCommand) uint64 {
+	state, execution := tx.State, cmd.Execution
+	if old := state.ExecutionByKey(execution.Who.Principal, execution.IdempotencyKey); old != nil {
 		tx.ID = old.ID
 		return old.ID
 	}
-	if tx.Err = cmp.Or(e.validate(), b.clusters.AccessChecker.CheckPrincipalExists(e.Who.Principal), b.mayStart(&c)); tx.Err != nil {
+	if tx.Err = state.validateStart(&cmd); tx.Err != nil {
 		return 0
 	}
-	if tx.Err = b.clusters.AccessChecker.Reauthorize(e.Who.Principal, e.Credential, b.ExecutionPermissions(&e)...); tx.Err != nil {
-		return 0
+	if execution.Mode == ModeAfterFailover {
+		state.coveredEpochs = state.coveredEpochs.Set(execution.Targets[0].Cluster, execution.Targets[0].Epoch+1)
 	}
-	if e.Mode == ModeAfterFailover {
-		b.followed = b.followed.Set(e.Targets[0].Cluster, e.Targets[0].Epoch+1)
-	}
-	for _, old := range b.OpenExecutions() { // it is about a holder that is no more, or soon will be
-		if old.Mode == ModeAfterFailover && old.State == Running && e.Target(old.Targets[0].Cluster) != nil && (e.Mode == ModeAfterFailover || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.ChangesPrimary() })) {
-			old = old.copy()
-			tx.halt(old, Aborted, message.New("execution.superseded", "execution", tx.Entry.Index))
-			tx.settle(old)
+	for _, old := range state.OpenExecutions() {
+		if execution.supersedes(old) {
+			old = old.clone()
+			tx.haltExecution(old, Aborted, message.New("execution.superseded", "execution", tx.Entry.Index))
+			tx.advanceExecution(old)
 		}
 	}
-	e.ID, e.State, e.FinalState, e.Reason, e.NextStep, e.UndoStepsAdded = tx.Entry.Index, Running, "", message.None, message.None, false
-	e.Started, e.Ended, e.Wall, e.Deadline, e.Steps = tx.now(), 0, b.clusters.Wall, 0, nil
-	e.Paused, e.Pauses, e.RollbackBy = nil, nil, nil
-	e.TimedOut = false
-	if c.Timeout > 0 {
-		e.Deadline = e.Started.Add(min(c.Timeout, entry.Forever))
+
+	// The state machine owns these fields, so the values in the command are discarded.
+	execution.ID = tx.Entry.Index
+	execution.State = Running
+	execution.FinalState = ""
+	execution.Reason = message.None
+	execution.NextStep = message.None
+	execution.UndoStepsAdded = false
+	execution.Started = tx.now()
+	execution.Ended = 0
+	execution.Wall = state.clusters.Wall
+	execution.Deadline = 0
+	execution.Steps = nil
+	execution.Paused = nil
+	execution.Pauses = nil
+	execution.RollbackBy = nil
+	execution.TimedOut = false
+	if cmd.Timeout > 0 {
+		execution.Deadline = execution.Started.Add(min(cmd.Timeout, entry.Forever))
 	}
-	for _, s := range c.Execution.Steps {
-		e.Steps = append(e.Steps, &Step{StepSpec: s.StepSpec, State: Pending})
+	for _, step := range cmd.Execution.Steps {
+		execution.Steps = append(execution.Steps, &Step{StepSpec: step.StepSpec, State: Pending})
 	}
-	e.ExpectedEpochs = b.currentPrimaries(&e)
-	tx.event(&e, nil, "execution-started", entry.SeverityInfo, "", message.New("execution.started",
-		"by", e.Who.String(), "plan", e.Plan, "mode", e.Mode, "target", e.To, "steps", len(e.Steps),
-		"reason", e.Who.Reason, "ticket", e.Who.Ticket))
-	e.FirstEvent = e.LastEvent
-	tx.overridden(&e, nil, e.Preconditions)
-	tx.settle(&e)
-	tx.prune()
-	tx.ID = e.ID
-	return e.ID
+	execution.ExpectedEpochs = state.currentPrimaries(&execution)
+	tx.emitEvent(&execution, nil, "execution-started", entry.SeverityInfo, "", message.New("execution.started",
+		"by", execution.Who.String(), "plan", execution.Plan, "mode", execution.Mode, "target", execution.To, "steps",
+		len(execution.Steps),
+		"reason", execution.Who.Reason, "ticket", execution.Who.Ticket))
+	execution.FirstEvent = execution.LastEvent
+	tx.emitOverrideEvents(&execution, nil, execution.Preconditions)
+	tx.advanceExecution(&execution)
+	tx.pruneExecutions()
+	tx.ID = execution.ID
+	return execution.ID
 }
 
-// mayStart looks again at what may have changed since an execution was composed, and at its form.
-func (b *State) mayStart(c *StartCommand) *entry.Error {
-	e, seen := &c.Execution, map[string]bool{}
-	if len(e.Steps) > 2*maxSteps || len(e.Targets) > maxClusters || e.Mode == ModeAfterFailover && len(e.Targets) != 1 {
-		return entry.Errorf(entry.CodeInvalid, "an execution can have at most %d steps and %d clusters", maxSteps, maxClusters)
+// supersedes reports whether starting e makes an open execution obsolete. That applies to the
+// follow-up steps of an earlier failover, if their primary has been replaced or soon will be.
+func (e *Execution) supersedes(old *Execution) bool {
+	if old.Mode != ModeAfterFailover || old.State != Running {
+		return false
 	}
+	if e.Target(old.Targets[0].Cluster) == nil {
+		return false
+	}
+	return e.Mode == ModeAfterFailover || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.ChangesPrimary() })
+}
+
+// validateStart returns the first reason to reject a start command, or nil. The execution must be
+// well formed and up to date, and its author must still have all the permissions that it needs.
+func (b *State) validateStart(c *StartCommand) *entry.Error {
+	e := &c.Execution
+	if err := e.validate(); err != nil {
+		return err
+	}
+	if err := b.clusters.AccessChecker.CheckPrincipalExists(e.Who.Principal); err != nil {
+		return err
+	}
+	if err := e.validateSteps(); err != nil {
+		return err
+	}
+	if err := b.checkStillCurrent(c); err != nil {
+		return err
+	}
+	return b.clusters.AccessChecker.Reauthorize(e.Who.Principal, e.Credential, b.ExecutionPermissions(e)...)
+}
+
+// validateSteps returns an error if an execution from the Raft log is too large or has a malformed
+// step. The rest of the state machine relies on these checks.
+func (e *Execution) validateSteps() *entry.Error {
+	isTooLarge := len(e.Steps) > 2*maxSteps || len(e.Targets) > maxClusters
+	isInvalidFollowUp := e.Mode == ModeAfterFailover && len(e.Targets) != 1
+	if isTooLarge || isInvalidFollowUp {
+		return entry.Errorf(entry.CodeInvalid, "an execution can have at most %d steps and %d clusters",
+			maxSteps, maxClusters)
+	}
+	seen := map[string]bool{}
 	for _, s := range e.Steps {
-		if s == nil || seen[s.ID] || s.Cluster != "" && e.Target(s.Cluster) == nil || s.Cluster == "" && s.needsCluster() || slices.ContainsFunc(s.Needs, func(id string) bool { return !seen[id] }) {
-			return entry.Errorf(entry.CodeInvalid, "cannot start the plan, because its steps are invalid. Each step must have a unique ID, depend only on earlier steps, "+
+		if !e.isValidStep(s, seen) {
+			return entry.Errorf(entry.CodeInvalid, "cannot start the plan, because its steps are invalid. "+
+				"Each step must have a unique ID, depend only on earlier steps, "+
 				"and refer only to the plan's clusters")
 		}
 		seen[s.ID] = true
 	}
-	switch {
-	case e.ConfigVersion != b.clusters.ConfigVersion:
-		return entry.Errorf(entry.CodeConflict, "the plan was not started, because the configuration changed in the meantime. Try again")
-	case c.ComposedAt > 0 && b.clusters.Elapsed().Sub(c.ComposedAt) > entry.MaxLeaderlessDelay:
-		return entry.Refusedf("request.late", "the plan was not started, because the request took too long to reach the Raft leader. Try again")
+	return nil
+}
+
+// isValidStep reports whether a step has a new ID, depends only on the earlier IDs, and names one
+// of the execution's clusters. Some kinds of step may name no cluster.
+func (e *Execution) isValidStep(s *Step, earlier map[string]bool) bool {
+	if s == nil || earlier[s.ID] {
+		return false
 	}
-	for _, a := range e.Targets {
-		followed, _ := b.followed.Get(a.Cluster)
-		switch cl, other := b.clusters.Cluster(a.Cluster), b.OpenExecutionFor(a.Cluster); {
+	hasUnknownCluster := s.Cluster != "" && e.Target(s.Cluster) == nil
+	lacksCluster := s.Cluster == "" && s.needsCluster()
+	needsUnknownStep := slices.ContainsFunc(s.Needs, func(id string) bool { return !earlier[id] })
+	return !hasUnknownCluster && !lacksCluster && !needsUnknownStep
+}
+
+// checkStillCurrent returns an error if the situation has changed between building an execution and
+// applying its start command.
+//
+// Invariant: an execution starts only with the configuration and the epochs that its author saw,
+// and while no other execution occupies its clusters. (A cluster's epoch increases with every
+// promotion.) Otherwise, a plan could replace a primary that its author never meant to replace. A
+// follow-up execution changes no primary, so it only has to be the first one for its failover.
+func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
+	execution := &cmd.Execution
+	switch {
+	case execution.ConfigVersion != b.clusters.ConfigVersion:
+		return entry.Errorf(entry.CodeConflict,
+			"the plan was not started, because the configuration changed in the meantime. Try again")
+	case cmd.ComposedAt > 0 && b.clusters.Elapsed().Sub(cmd.ComposedAt) > entry.MaxLeaderlessDelay:
+		return entry.Refusedf("request.late",
+			"the plan was not started, because the request took too long to reach the Raft leader. Try again")
+	}
+	for _, target := range execution.Targets {
+		coveredEpoch, _ := b.coveredEpochs.Get(target.Cluster)
+		switch cl, other := b.clusters.Cluster(target.Cluster), b.OpenExecutionFor(target.Cluster); {
 		case cl == nil:
-			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.TruncateName(a.Cluster))
-		case e.Mode == ModeAfterFailover && followed > a.Epoch:
-			return entry.Errorf(entry.CodeConflict, "the follow-up steps for this change of primary in %s have already been started", a.Cluster)
-		case e.Mode == ModeAfterFailover:
-		case cl.Traits().SinglePrimary && cl.Epoch != a.Epoch:
-			return entry.Errorf(entry.CodeConflict, "the plan was not started, because the primary of %s changed in the meantime. Check the cluster and try again", a.Cluster)
-		case other.busy():
-			return entry.Refusedf("execution.busy", "execution %d is already running for %s. Wait for it to finish, or run "+
-				"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, a.Cluster)
+			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.TruncateName(target.Cluster))
+		case execution.Mode == ModeAfterFailover && coveredEpoch > target.Epoch:
+			return entry.Errorf(entry.CodeConflict,
+				"the follow-up steps for this change of primary in %s have already been started", target.Cluster)
+		case execution.Mode == ModeAfterFailover:
+		case cl.Traits().SinglePrimary && cl.Epoch != target.Epoch:
+			return entry.Errorf(entry.CodeConflict, "the plan was not started, "+
+				"because the primary of %s changed in the meantime. Check the cluster and try again", target.Cluster)
+		case other.blocksOtherExecutions():
+			return entry.Refusedf("execution.busy",
+				"execution %d is already running for %s. Wait for it to finish, or run "+
+					"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, target.Cluster)
 		}
 	}
 	return nil
 }
 
-// open returns copies of an open execution and of one of its steps, which must be in one of some states.
-func (tx Tx) open(id uint64, step string, states ...string) (*Execution, *Step) {
+// editOpenStep returns modifiable copies of an open execution and of one of its steps. The step
+// must be in one of the given states. Otherwise, editOpenStep sets tx.Err and returns nil for both.
+func (tx Tx) editOpenStep(id uint64, step string, states ...string) (*Execution, *Step) {
 	e := tx.State.Execution(id)
 	switch {
 	case e == nil || e.Step(step) == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or has no step %q", id, textutil.TruncateName(step))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or has no step %q",
+			id, textutil.TruncateName(step))
 	case !e.IsOpen() || !slices.Contains(states, e.Step(step).State):
-		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d cannot accept this request, because the step's state is %s", step, id, e.Step(step).State)
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"step %s of execution %d cannot accept this request, because the step's state is %s",
+			step, id, e.Step(step).State)
 	default:
-		e, tx.ID = e.copy(), id
-		return e, e.edit(step)
+		e = e.clone()
+		tx.ID = id
+		return e, e.editStep(step)
 	}
 	return nil, nil
 }
 
-// begin starts a step. Its order is placed by the same entry, so no change of the leader can place it twice, or lose it.
-func (tx Tx) begin(c StartStep) {
-	e, s := tx.open(c.Execution, c.Step, Pending)
-	if e == nil {
+// startStep starts a pending step. It rejects the command if the step is not ready, is blocked by a
+// pause, or was decided for another epoch of its cluster, that is, for another primary.
+//
+// The step's switchover or fence request is submitted in the same log entry, so a change of the
+// Raft leader can neither submit the request twice nor lose it.
+func (tx Tx) startStep(cmd StartStep) {
+	execution, step := tx.editOpenStep(cmd.Execution, cmd.Step, Pending)
+	if execution == nil {
 		return
 	}
-	if tx.stopIfStale(e) != nil {
+	if tx.stopIfStale(execution) != nil {
 		return
 	}
-	cl := tx.State.clusters.Cluster(s.Cluster)
-	if _, ready := e.ready(s); !ready || e.held()[s.ID] || s.Cluster != "" && (cl == nil || cl.Epoch != c.Epoch) {
-		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was not started. The execution or the cluster changed in the meantime", s.ID, e.ID)
+	cl := tx.State.clusters.Cluster(step.Cluster)
+	_, isReady := execution.readySince(step)
+	hasClusterChanged := step.Cluster != "" && (cl == nil || cl.Epoch != cmd.Epoch)
+	if !isReady || execution.blockedByPause()[step.ID] || hasClusterChanged {
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"step %s of execution %d was not started. The execution or the cluster changed in the meantime",
+			step.ID, execution.ID)
 		return
 	}
-	s.State, s.Started, s.Epoch, s.Target, s.Agent, s.Preconditions = Running, tx.now(), c.Epoch, textutil.TruncateName(c.Target), textutil.TruncateName(c.Agent), clipped(c.Findings)
-	if s.Dispatched = true; cl != nil {
-		s.From = cmp.Or(tx.State.holder(e, cl), textutil.Either(cl.Traits().SinglePrimary, cmp.Or(cl.Primary, cl.LastPrimary), ""))
+	step.State = Running
+	step.Started = tx.now()
+	step.Epoch = cmd.Epoch
+	step.Target = textutil.TruncateName(cmd.Target)
+	step.Agent = textutil.TruncateName(cmd.Agent)
+	step.Preconditions = truncateFindings(cmd.Findings)
+	step.Dispatched = true
+	if cl != nil {
+		step.From = tx.State.knownPrimary(execution, cl)
+		if step.From == "" && cl.Traits().SinglePrimary {
+			step.From = cmp.Or(cl.Primary, cl.LastPrimary)
+		}
 	}
-	if s.Kind == StepApprove {
-		tx.ask(e, s, textutil.Either(s.EscalateAfter > 0, 1, len(s.Approvers)))
+	if step.Kind == StepApprove {
+		toNotify := len(step.Approvers)
+		if step.EscalateAfter > 0 {
+			toNotify = 1
+		}
+		tx.notifyApprovers(execution, step, toNotify)
 	} else {
-		tx.event(e, s, "step-started", entry.SeverityInfo, "", message.New("step.started", "step", s.Describe()))
+		tx.emitEvent(execution, step, "step-started", entry.SeverityInfo, "",
+			message.New("step.started", "step", step.Describe()))
 	}
-	tx.overridden(e, s, s.Preconditions)
-	if err := tx.act(e, s, cl, c.FenceHost); err != nil {
-		tx.close(e, s, Outcome{Rule: err.Rule, Cause: err.Cause()})
+	tx.emitOverrideEvents(execution, step, step.Preconditions)
+	if err := tx.applyStepEffect(execution, step, cl, cmd.FenceHost); err != nil {
+		tx.finishStep(execution, step, Outcome{Rule: err.Rule, Cause: err.Cause()})
 	} else {
-		tx.State.expectEffect(e, s)
+		tx.State.expectEffect(execution, step)
 	}
-	tx.settle(e)
-	tx.ID = e.ID
+	tx.advanceExecution(execution)
+	tx.ID = execution.ID
 }
 
-// act does what a step does in the log itself.
-func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err *entry.Error) {
-	if host := cmp.Or(victim, s.Host); s.IsDisruptive() && host != "" && !tx.State.clusters.Host(host).Fenced {
-		s.FencedHost = textutil.TruncateName(host)
+// applyStepEffect performs the part of a starting step that takes place in the state machine: it
+// changes the DNS TTL, or submits a fence or switchover request. fenceHost is the host that a
+// failover step powers off, or "". It returns an error if the request is refused.
+func (tx Tx) applyStepEffect(
+	execution *Execution, step *Step, c *cluster.Cluster, fenceHost string,
+) (err *entry.Error) {
+	if host := cmp.Or(fenceHost, step.Host); step.IsDisruptive() && host != "" && !tx.State.clusters.Host(host).Fenced {
+		step.FencedHost = textutil.TruncateName(host)
 	}
 	switch {
-	case s.Kind == StepDNS:
-		tx.SetLowTTL(c, fmt.Sprint("execution ", e.ID), e.Who.Reason, s.Action == DNSLowerTTL)
-	case s.Kind == StepFence:
-		s.Request, err = tx.SubmitRequest(e.fence(&s.StepSpec, s.Host), e.Who)
-	case s.Kind == StepFailover && victim != "":
-		if m, aim := c.Spec.MemberOn(victim), e.Target(c.Name); m != nil && aim.From == "" { // no agent will be able to tell
-			s.From, aim.From = m.Name, m.Name
+	case step.Kind == StepDNS:
+		tx.SetLowTTL(c, fmt.Sprint("execution ", execution.ID), execution.Who.Reason, step.Action == DNSLowerTTL)
+	case step.Kind == StepFence:
+		step.Request, err = tx.SubmitRequest(execution.fenceRequest(&step.StepSpec, step.Host), execution.Who)
+	case step.Kind == StepFailover && fenceHost != "":
+		// If the old primary is unknown, record it now. No agent can report it after the power-off.
+		member := c.Spec.MemberOn(fenceHost)
+		target := execution.Target(c.Name)
+		if member != nil && target.From == "" {
+			step.From = member.Name
+			target.From = member.Name
 		}
-		s.Request, err = tx.SubmitRequest(e.fence(&s.StepSpec, victim), e.Who)
-	case s.Kind == StepSwitchover && c.Traits().SinglePrimary && tx.State.holder(e, c) != s.Target:
-		s.Request, err = tx.SubmitRequest(e.switchover(c, s.Target), e.Who)
+		step.Request, err = tx.SubmitRequest(execution.fenceRequest(&step.StepSpec, fenceHost), execution.Who)
+	case step.Kind == StepSwitchover && c.Traits().SinglePrimary && tx.State.knownPrimary(execution, c) != step.Target:
+		step.Request, err = tx.SubmitRequest(execution.switchoverRequest(c, step.Target), execution.Who)
 	}
-	if s.ChangesPrimary() && (s.Request != 0 || c.IsPrimaryDown()) {
-		tx.State.followed = tx.State.followed.Set(c.Name, c.Epoch+1)
+	// This execution handles the coming change of primary, so no follow-up execution must start.
+	if step.ChangesPrimary() && (step.Request != 0 || c.IsPrimaryDown()) {
+		tx.State.coveredEpochs = tx.State.coveredEpochs.Set(c.Name, c.Epoch+1)
 	}
 	return err
 }
 
-// end takes the first outcome of a step. The leader may also refuse one that has not begun.
-func (tx Tx) end(c EndStep) {
-	e, s := tx.open(c.Execution, c.Step, Running, textutil.Either(c.Outcome.OK || c.Agent != "", Running, Pending))
+// endStep records the outcome of a running step. Only the first outcome is accepted. If the step is
+// assigned to an agent, only that agent can report success. The Raft leader, whose commands name no
+// agent, can fail any step, including one that has not started.
+func (tx Tx) endStep(c EndStep) {
+	allowedStates := []string{Running}
+	if !c.Outcome.OK && c.Agent == "" {
+		allowedStates = append(allowedStates, Pending)
+	}
+	e, s := tx.editOpenStep(c.Execution, c.Step, allowedStates...)
 	switch {
 	case e == nil:
 	case c.Agent != s.Agent && (c.Agent != "" || c.Outcome.OK):
-		tx.Err = entry.Errorf(entry.CodeConflict, "the result of step %s of execution %d was rejected. The step is not assigned to the agent on %q", s.ID, e.ID, textutil.TruncateName(c.Agent))
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"the result of step %s of execution %d was rejected. The step is not assigned to the agent on %q",
+			s.ID, e.ID, textutil.TruncateName(c.Agent))
 	case s.Kind == StepApprove && c.Outcome.OK:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an approval step can be completed only by a user's approval")
 	default:
 		c.Outcome.Cause = message.None
-		tx.close(e, s, c.Outcome)
-		tx.settle(e)
+		tx.finishStep(e, s, c.Outcome)
+		tx.advanceExecution(e)
 		tx.ID = e.ID
 	}
 }
 
-// close ends a step, and draws the consequence of a failure.
-func (tx Tx) close(e *Execution, s *Step, o Outcome) {
-	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.TruncateClientText(o.Text), textutil.TruncateName(o.Rule), textutil.TruncateName(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
-	s.State, s.Started, s.Ended, s.Outcome = textutil.Either(o.OK, Done, Failed), textutil.Either(s.Dispatched, s.Started, tx.now()), tx.now(), o
-	if aim := e.Target(s.Cluster); o.From != "" && s.ChangesPrimary() && s.Agent != "" {
-		s.From, aim.From = o.From, cmp.Or(aim.From, o.From)
+// finishStep ends a step with an outcome, and emits the event. If the step has failed, finishStep
+// cancels its pending request and handles the failure.
+func (tx Tx) finishStep(execution *Execution, step *Step, outcome Outcome) {
+	// The outcome may come from an agent or an endpoint, so its size must be limited.
+	outcome.Text = tx.TruncateClientText(outcome.Text)
+	outcome.Rule = textutil.TruncateName(outcome.Rule)
+	outcome.From = textutil.TruncateName(outcome.From)
+	outcome.Findings = truncateFindings(outcome.Findings)
+	outcome.Tables = outcome.Tables[:min(len(outcome.Tables), maxFindings)]
+
+	step.State = Failed
+	if outcome.OK {
+		step.State = Done
 	}
-	level := textutil.Either(o.Measurement != nil, entry.SeverityAlert, entry.SeverityWarn) // measured, and failed: data is not as promised
-	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.SeverityInfo, level), o.Rule, message.New("step.ended",
-		"state", s.State, "took_seconds", s.Ended.Sub(s.Started), "result", o.Summary()))
-	if !o.OK {
-		tx.CancelRequest(s.Request, message.New("step.over", "step", s.ID, "execution", e.ID))
+	if !step.Dispatched {
+		step.Started = tx.now()
 	}
-	tx.State.expectOutcome(e, s)
-	if o.OK {
+	step.Ended = tx.now()
+	step.Outcome = outcome
+	// In a corosync cluster, only the agent knows which member was the primary before the step.
+	if target := execution.Target(step.Cluster); outcome.From != "" && step.ChangesPrimary() && step.Agent != "" {
+		step.From = outcome.From
+		target.From = cmp.Or(target.From, outcome.From)
+	}
+	tx.emitEvent(execution, step, "step-"+step.State, outcome.severity(), outcome.Rule, message.New("step.ended",
+		"state", step.State, "took_seconds", step.Ended.Sub(step.Started), "result", outcome.Summary()))
+	if !outcome.OK {
+		tx.CancelRequest(step.Request, message.New("step.over", "step", step.ID, "execution", execution.ID))
+	}
+	tx.State.expectOutcome(execution, step)
+	if !outcome.OK {
+		tx.handleStepFailure(execution, step)
+	}
+}
+
+// severity returns the severity of the event that reports the outcome of a step.
+func (o *Outcome) severity() string {
+	switch {
+	case o.OK:
+		return entry.SeverityInfo
+	case o.Measurement != nil: // A measurement has shown that the data is not as promised.
+		return entry.SeverityAlert
+	}
+	return entry.SeverityWarn
+}
+
+// handleStepFailure stops, rolls back or continues an execution after a step has failed, as the
+// step's on_failure setting demands.
+func (tx Tx) handleStepFailure(execution *Execution, step *Step) {
+	// If the primary changes after all, this step was not the cause. Allow a follow-up execution.
+	coveredEpoch, _ := tx.State.coveredEpochs.Get(step.Cluster)
+	if step.ChangesPrimary() && coveredEpoch == step.Epoch+1 {
+		tx.State.coveredEpochs = tx.State.coveredEpochs.Set(step.Cluster, step.Epoch)
+	}
+	if execution.State != Running {
 		return
 	}
-	if followed, _ := tx.State.followed.Get(s.Cluster); s.ChangesPrimary() && followed == s.Epoch+1 { // whatever becomes of the cluster is not of this step's making
-		tx.State.followed = tx.State.followed.Set(s.Cluster, s.Epoch)
-	}
-	// A stale request means that the situation has changed. Neither the rest of the plan nor a
-	// rollback was meant for the new one.
-	if o.Rule == cluster.RuleStale && e.State == Running {
-		tx.halt(e, Stopped, message.New("step.failed", "step", s.ID, "cause", o.Summary()))
-	}
-	if s.OnFailure != OnFailureContinue && e.State == Running {
-		tx.halt(e, textutil.Either(s.OnFailure == OnFailureRollback, RolledBack, Stopped), message.New("step.failed", "step", s.ID, "cause", o.Summary()))
-	}
-}
-
-// Abort ends an execution early.
-func (tx Tx) Abort(c Abort) {
-	e := tx.State.Execution(c.Execution)
+	finalState := Stopped
 	switch {
-	case e == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", c.Execution)
-	case c.Rollback && e.IsFinalizing():
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot roll back execution %d, because it has already changed the primaries. "+
-			"Only follow-up steps remain. To stop those steps, abort the execution without a rollback. "+
-			"To switch back, run `witnessctl execution failback %[1]d --reason TEXT`", e.ID)
-	case e.State != Running && (c.Rollback || e.FinalState != RolledBack): // a rollback can be given up
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot abort execution %d, because its state is already %s", e.ID, e.State)
+	case step.Outcome.Rule == cluster.RuleStale:
+	// A stale request means that the situation has changed. Neither the rest of the plan nor a
+	// rollback was meant for the new situation, so the execution always stops.
+	case step.OnFailure == OnFailureContinue:
+		return
+	case step.OnFailure == OnFailureRollback:
+		finalState = RolledBack
+	}
+	tx.haltExecution(execution, finalState,
+		message.New("step.failed", "step", step.ID, "cause", step.Outcome.Summary()))
+}
+
+// Abort ends a running execution early, with or without a rollback. An abort without a rollback can
+// also end a rollback that is in progress. If the command is rejected, Abort sets tx.Err.
+func (tx Tx) Abort(cmd Abort) {
+	execution := tx.State.Execution(cmd.Execution)
+	switch {
+	case execution == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", cmd.Execution)
+	case cmd.Rollback && execution.IsFinalizing():
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"cannot roll back execution %d, because it has already changed the primaries. "+
+				"Only follow-up steps remain. To stop those steps, abort the execution without a rollback. "+
+				"To switch back, run `witnessctl execution failback %[1]d --reason TEXT`", execution.ID)
+		// A rollback itself can be aborted.
+	case execution.State != Running && (cmd.Rollback || execution.FinalState != RolledBack):
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot abort execution %d, because its state is already %s",
+			execution.ID, execution.State)
 	default:
-		e = e.copy()
-		e.RollbackBy = c.Operator
-		e.TimedOut = c.TimedOut
-		tx.halt(e, textutil.Either(c.Rollback, RolledBack, Aborted), message.New("execution.aborted",
-			"by", textutil.TruncateName(c.By), "reason", textutil.TruncateName(c.Reason)))
-		tx.settle(e)
-		tx.ID = e.ID
+		execution = execution.clone()
+		execution.RollbackBy = cmd.Operator
+		execution.TimedOut = cmd.TimedOut
+		finalState := Aborted
+		if cmd.Rollback {
+			finalState = RolledBack
+		}
+		tx.haltExecution(execution, finalState, message.New("execution.aborted",
+			"by", textutil.TruncateName(cmd.By), "reason", textutil.TruncateName(cmd.Reason)))
+		tx.advanceExecution(execution)
+		tx.ID = execution.ID
 	}
 }
 
-// Restore stops what was under way in the state that is restored: the world has moved on.
+// Restore stops all executions that were open in a restored backup, because the clusters may have
+// changed since the backup was taken. Running steps fail, and pending steps are skipped.
 func (tx Tx) Restore() {
 	for _, e := range tx.State.OpenExecutions() {
-		e = e.copy()
+		e = e.clone()
 		for _, s := range e.Steps {
 			if !s.HasEnded() {
-				s = e.edit(s.ID)
-				s.State, s.Ended = textutil.Either(s.State == Running, Failed, Skipped), tx.now()
+				s = e.editStep(s.ID)
+				if s.State == Running {
+					s.State = Failed
+				} else {
+					s.State = Skipped
+				}
+				s.Ended = tx.now()
 			}
 		}
-		tx.halt(e, Stopped, message.New("execution.restored"))
-		tx.settle(e)
+		tx.haltExecution(e, Stopped, message.New("execution.restored"))
+		tx.advanceExecution(e)
 	}
 }

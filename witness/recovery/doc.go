@@ -1,9 +1,12 @@
-// Package recovery has plans and their executions: steps with gates and time limits that move clusters, each begun and ended
-// by an entry of the log, so that a new leader carries on in the middle.
+// Package recovery implements recovery plans and their executions. A plan is a set of steps, with
+// preconditions and timeouts, that change the primaries of clusters. The start and the end of each
+// step are Raft log entries, so a new Raft leader can continue an execution at any point.
 //
-// It decides nothing about who holds a cluster or is powered off. A step that moves something places an order like any
-// person's (package cluster), in the entry that begins it; all rules of safety hold for that order.
+// This package does not decide which member is promoted or which host is powered off. A disruptive
+// step submits a request to package cluster, as an operator would, in the log entry that starts the
+// step. All safety rules apply to that request.
 //
-// Start at [PlanSpec] and [Execution]. [View.BuildExecution] makes the one of the other, [View.DueCommands] says what comes next, and
-// [Commands] has what the log does with it. Package runner is the shell; docs/guides/recovery-plans.md is the page.
+// Start reading at [PlanSpec] and [Execution]. [View.BuildExecution] builds an execution from a
+// plan, [View.DueCommands] decides what happens next, and [Commands] applies those decisions to the
+// state. Package runner performs the I/O. The user guide is docs/guides/recovery-plans.md.
 package recovery

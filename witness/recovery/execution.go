@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -12,52 +11,75 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Execution is one run of a plan. It has a copy of the steps, so a change of the plan never changes it. It is immutable.
+// Execution is one run of a plan. It has its own copy of the steps, so changing the plan does not
+// affect it. A stored Execution is immutable: the state machine modifies a clone and stores that.
 type Execution struct {
-	ID             uint64 `json:"id"`   // index of its first entry
-	Plan           string `json:"plan"` // a declared one, or a cluster for its generated plan
-	Hash           string `json:"hash"` // SHA-256 of aims and steps as they were at the start, but for the best standby
-	Mode           string `json:"mode"`
-	Drill          string `json:"drill,omitempty"`       // that it is
-	FailbackOf     uint64 `json:"failback_of,omitempty"` // the execution that it is the way back of
-	To             string `json:"to,omitempty"`          // a site or a member; "" = the best standby of each cluster
-	IdempotencyKey string `json:"key,omitempty"`         // idempotency key
+	ID uint64 `json:"id"` // ID is the index of the Raft log entry that started the execution.
+	// Plan names a configured plan, or a cluster whose generated plan is used.
+	Plan string `json:"plan"`
+	// Hash is the SHA-256 of the targets and steps at the start, without the chosen standbys.
+	Hash string `json:"hash"`
+	Mode string `json:"mode"`
+	// Drill names the drill that this execution performs, if any.
+	Drill string `json:"drill,omitempty"`
+	// FailbackOf is the ID of the execution that this one reverses, or 0.
+	FailbackOf uint64 `json:"failback_of,omitempty"`
+	// To is a site or a member. "" selects the best standby of each cluster.
+	To string `json:"to,omitempty"`
+	// IdempotencyKey lets a principal repeat its request without starting a second execution.
+	IdempotencyKey string `json:"key,omitempty"`
 
-	Who        entry.Attribution `json:"who"`
-	OnBehalfOf string            `json:"on_behalf_of,omitempty"` // the person for whom a program says that it asks
-	Override   []string          `json:"override,omitempty"`     // rules whose no does not count
+	Who entry.Attribution `json:"who"`
+	// OnBehalfOf is the user for whom a service account claims to act.
+	OnBehalfOf string `json:"on_behalf_of,omitempty"`
+	// Override lists the rules whose refusals are ignored.
+	Override []string `json:"override,omitempty"`
 
-	// Credential is the author's. Its permissions are checked again before each step.
+	// Credential is the credential of the author, whose permissions are checked again before each
+	// step.
 	Credential entry.Credential `json:"credential,omitzero"`
 	// RollbackBy is the operator who asked for a rollback. The rollback uses that operator's
 	// permissions. It is nil if the plan itself rolls back.
 	RollbackBy *Operator `json:"rollback_by,omitempty"`
-	// ExpectedEpochs holds, for each affected cluster, the highest epoch that the execution has seen or
-	// caused. It is dropped when the execution ends.
+	// ExpectedEpochs holds, for each affected cluster, the highest epoch that the execution has
+	// seen or caused. It is dropped when the execution ends.
 	ExpectedEpochs []cluster.Precondition `json:"expected,omitempty"`
 
-	ConfigVersion uint64           `json:"config"`                  // version of the configuration that aims and steps are from
-	Targets       []ClusterTarget  `json:"targets"`                 // by cluster
-	Preconditions []health.Finding `json:"preconditions,omitempty"` // as they were judged at the start
-	Steps         []*Step          `json:"steps"`                   // those that undo something are added at the end
+	// ConfigVersion is the version of the configuration that the targets and steps come from.
+	ConfigVersion uint64          `json:"config"`
+	Targets       []ClusterTarget `json:"targets"` // Targets has one element for each cluster of the plan.
+	// Preconditions holds the results of the checks before the start.
+	Preconditions []health.Finding `json:"preconditions,omitempty"`
+	// Steps holds the steps of the plan, followed by any undo steps.
+	Steps []*Step `json:"steps"`
 
-	State          string          `json:"state"`
-	FinalState     string          `json:"ending,omitempty"`    // while it is undoing: the state that follows
-	TimedOut       bool            `json:"timed_out,omitempty"` // The dead-man timer has aborted the execution.
-	UndoStepsAdded bool            `json:"tidied,omitempty"`    // the steps that undo something are added
-	Reason         message.Message `json:"reason,omitzero"`     // it did not complete
-	NextStep       message.Message `json:"next_step,omitzero"`  // what a person does now
+	State string `json:"state"`
+	// FinalState is the state in which the execution will end. It is set only while State is
+	// Undoing.
+	FinalState string `json:"ending,omitempty"`
+	// TimedOut reports that the execution timer has aborted the execution.
+	TimedOut bool `json:"timed_out,omitempty"`
+	// UndoStepsAdded reports that the undo steps, if any are needed, have been added to Steps.
+	UndoStepsAdded bool `json:"tidied,omitempty"`
+	// Reason explains why the execution did not complete, or which steps failed.
+	Reason message.Message `json:"reason,omitzero"`
+	// NextStep tells the operator what to do after the execution has ended.
+	NextStep message.Message `json:"next_step,omitzero"`
 
-	Paused *Pause  `json:"paused,omitempty"` // now; its State stays Running
-	Pauses []Pause `json:"pauses,omitempty"` // that have ended
+	// Paused is the current pause, or nil. State remains Running during a pause.
+	Paused *Pause  `json:"paused,omitempty"`
+	Pauses []Pause `json:"pauses,omitempty"` // Pauses holds the pauses that have ended.
 
-	// Times are as State.Elapsed counts, so time without a leader is in them.
-	Started  entry.Time `json:"started"`
-	Ended    entry.Time `json:"ended,omitempty"`
-	Deadline entry.Time `json:"deadline,omitempty"` // the dead-man timer: it is aborted then; 0 = none
-	Wall     int64      `json:"wall"`               // Unix milliseconds at Began
+	// Started, Ended and Deadline use the log's Elapsed clock, which includes time without a Raft
+	// leader.
+	Started entry.Time `json:"started"`
+	Ended   entry.Time `json:"ended,omitempty"`
+	// Deadline is when the execution is aborted. 0 means never.
+	Deadline entry.Time `json:"deadline,omitempty"`
+	Wall     int64      `json:"wall"` // Wall is the start time in Unix milliseconds.
 
-	FirstEvent uint64 `json:"first_event"` // its range of the audit chain
+	// FirstEvent and LastEvent delimit the execution's events in the audit log.
+	FirstEvent uint64 `json:"first_event"`
 	LastEvent  uint64 `json:"last_event"`
 }
 
@@ -67,14 +89,14 @@ type Operator struct {
 	Credential entry.Credential `json:"credential,omitzero"`
 }
 
-// The states of an execution, and of a step.
+// These are the states of an execution. A step is Pending, Running, Done, Failed or Skipped.
 const (
 	Running    = "running"
-	Undoing    = "undoing"     // drains are ended and TTLs raised; in a rollback, clusters are moved back
-	Completed  = "completed"   // all steps have ended; those with on_failure: continue may have failed
-	Stopped    = "stopped"     // a step failed, or a gate refused
-	Aborted    = "aborted"     // by a person, or by the dead-man timer
-	RolledBack = "rolled-back" // the clusters are where they were
+	Undoing    = "undoing"     // Drains are ended and TTLs restored. A rollback also restores the primaries.
+	Completed  = "completed"   // All steps have ended. Those with on_failure: continue may have failed.
+	Stopped    = "stopped"     // A step or a precondition has failed.
+	Aborted    = "aborted"     // An operator or the execution timer has ended the execution.
+	RolledBack = "rolled-back" // The clusters have their original primaries again.
 
 	Pending = "pending"
 	Done    = "done"
@@ -82,46 +104,62 @@ const (
 	Skipped = "skipped"
 )
 
-// ClusterTarget is what is fixed for one cluster before the start.
+// ClusterTarget holds the parameters of an execution for one cluster. They are set before the
+// start.
 type ClusterTarget struct {
 	Cluster string `json:"cluster"`
 	Objectives
-	Destination string `json:"goal,omitempty"` // the site or member that steps without a target lead to; "" = any other member
-	From        string `json:"from,omitempty"` // the holder; of a corosync cluster as its agent says at the first move
-	To          string `json:"to,omitempty"`   // the member that Goal meant at the start; "" if no step uses that
-	Epoch       uint64 `json:"epoch"`
+	// Destination is the site or member for steps that have no target of their own. "" allows any
+	// member other than From.
+	Destination string `json:"goal,omitempty"`
+	// From is the original primary. For a corosync cluster, it is set at the first change of
+	// primary, as reported by the agent.
+	From string `json:"from,omitempty"`
+	// To is the member that Destination resolved to at the start, or "" if no step uses
+	// Destination.
+	To string `json:"to,omitempty"`
+	// Epoch is the cluster's epoch at the start. It increases with every promotion.
+	Epoch uint64 `json:"epoch"`
 }
 
-// Step is a step of an execution. Its Needs are written out, and so are its Timeout and OnFailure.
+// Step is a step of an execution. The defaults of its Needs, Timeout and OnFailure are filled in.
 type Step struct {
 	StepSpec
-	Undoes string `json:"undoes,omitempty"` // the step that it takes back
+	Undoes string `json:"undoes,omitempty"` // Undoes is the ID of the step that this step reverses, or "".
 
-	State      string     `json:"state"`                // Pending, Running, Done, Failed or Skipped
-	Added      entry.Time `json:"added,omitempty"`      // of one that undoes
-	Dispatched bool       `json:"dispatched,omitempty"` // false for one that a gate has refused
+	State string     `json:"state"`           // State is Pending, Running, Done, Failed or Skipped.
+	Added entry.Time `json:"added,omitempty"` // Added is when an undo step was added to the execution.
+	// Dispatched reports that the step has started. It stays false if a precondition refused the
+	// step.
+	Dispatched bool       `json:"dispatched,omitempty"`
 	Started    entry.Time `json:"started,omitempty"`
 	Ended      entry.Time `json:"ended,omitempty"`
-	Epoch      uint64     `json:"epoch,omitempty"`   // of its cluster when it began
-	From       string     `json:"from,omitempty"`    // the holder when it began
-	Target     string     `json:"target,omitempty"`  // the member that To means
-	Agent      string     `json:"agent,omitempty"`   // the host whose agent does it
-	FencedHost string     `json:"off,omitempty"`     // the host that was on, and that it has ordered off
-	Request    uint64     `json:"request,omitempty"` // the order that it placed
+	Epoch      uint64     `json:"epoch,omitempty"`  // Epoch is the cluster's epoch when the step started.
+	From       string     `json:"from,omitempty"`   // From is the primary when the step started.
+	Target     string     `json:"target,omitempty"` // Target is the member that To resolved to.
+	Agent      string     `json:"agent,omitempty"`  // Agent is the host whose agent performs the step.
+	// FencedHost is the running host whose power-off the step has requested.
+	FencedHost string `json:"off,omitempty"`
+	// Request is the ID of the switchover or fence request that the step submitted, or 0.
+	Request uint64 `json:"request,omitempty"`
 
-	Preconditions     []health.Finding `json:"preconditions,omitempty"` // as they were judged when it began
-	Approvals         []Approval       `json:"approvals,omitempty"`
-	ApproversNotified int              `json:"approvers_notified,omitempty"` // how many of the line of Approvers have been asked
-	Outcome           Outcome          `json:"outcome,omitzero"`
+	// Preconditions holds the results of the checks before the step started.
+	Preconditions []health.Finding `json:"preconditions,omitempty"`
+	Approvals     []Approval       `json:"approvals,omitempty"`
+	// ApproversNotified is the number of Approvers, from the start of the list, who have been
+	// notified.
+	ApproversNotified int     `json:"approvers_notified,omitempty"`
+	Outcome           Outcome `json:"outcome,omitzero"`
 }
 
-// Approval is the word of one person at a gate.
+// Approval is one user's approval or denial of an approval step.
 type Approval struct {
-	Who        entry.Attribution `json:"who"` // Reason is the comment
+	Who        entry.Attribution `json:"who"` // Who.Reason holds the user's comment.
 	OnBehalfOf string            `json:"on_behalf_of,omitempty"`
 	Deny       bool              `json:"deny,omitempty"`
 	At         entry.Time        `json:"at"`
-	Hash       string            `json:"hash"` // of the execution that they agree to
+	// Hash is the hash of the execution that the user has approved.
+	Hash string `json:"hash"`
 
 	// Credential is checked again before each later step.
 	Credential entry.Credential `json:"credential,omitzero"`
@@ -132,36 +170,47 @@ type Outcome struct {
 	// Cause replaces Text if the state machine itself has ended the step. See [Outcome.Summary].
 	Cause message.Message `json:"cause,omitzero"`
 
-	OK       bool             `json:"ok,omitempty"`
-	Text     string           `json:"text,omitempty"` // one sentence; after a failure it says what to do
-	Rule     string           `json:"rule,omitempty"` // that refused
+	OK bool `json:"ok,omitempty"`
+	// Text is one sentence. After a failure, it tells the operator what to do.
+	Text     string           `json:"text,omitempty"`
+	Rule     string           `json:"rule,omitempty"` // Rule is the ID of the rule that refused the step.
 	Findings []health.Finding `json:"findings,omitempty"`
-	From     string           `json:"from,omitempty"` // of a move by an agent: the member that ran the resources before
+	// From is the member that ran the resources before an agent moved them.
+	From string `json:"from,omitempty"`
 
-	TargetLag   *StandbyLag  `json:"expected,omitempty"` // of a check: how far behind the target is
-	Tables      []TableStats `json:"tables,omitempty"`   // of a check or a verify
-	Measurement *Measurement `json:"measured,omitempty"` // of a verify with CheckLoss
+	// TargetLag is the replication lag of the target, as found by a check step.
+	TargetLag *StandbyLag  `json:"expected,omitempty"`
+	Tables    []TableStats `json:"tables,omitempty"` // Tables is set by check and verify steps.
+	// Measurement is set by a verify step with CheckLoss.
+	Measurement *Measurement `json:"measured,omitempty"`
 
 	// EffectDelay is how long after its start a drain step began to hold clients back, or let them
 	// through. It is 0 if the step changed nothing for them.
 	EffectDelay time.Duration `json:"took_effect,omitempty"`
-	// Unconfirmed reports that a drain has ended without evidence that all clients reach the primary.
+	// Unconfirmed reports that a drain has ended without evidence that all clients reach the
+	// primary.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
-// IsOpen says whether it is not over.
+// IsOpen reports whether the execution has not ended yet.
 func (e *Execution) IsOpen() bool { return e.State == Running || e.State == Undoing }
 
-// IsFinalizing says whether all that is left of an open execution is waiting for standbys and taking backups. It keeps no other from
-// starting then, and is too late for a rollback.
+// IsFinalizing reports whether a running execution only has to wait for standbys and take backups.
+// It then no longer blocks other executions, and can no longer be rolled back.
 func (e *Execution) IsFinalizing() bool {
-	return e.State == Running && len(e.StepsToUndo(StepDrain, DrainBegin)) == 0 && !slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.HasEnded() && !s.aftercare() })
+	if e.State != Running || len(e.StepsToUndo(StepDrain, DrainBegin)) > 0 {
+		return false
+	}
+	return !slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.HasEnded() && !s.isFinalization() })
 }
 
-// busy says whether it keeps others from its clusters.
-func (e *Execution) busy() bool { return e != nil && e.Mode != ModeAfterFailover && !e.IsFinalizing() }
+// blocksOtherExecutions reports whether an open execution prevents others from starting on its
+// clusters. It returns false if e is nil.
+func (e *Execution) blocksOtherExecutions() bool {
+	return e != nil && e.Mode != ModeAfterFailover && !e.IsFinalizing()
+}
 
-// Step returns the step with an id, or nil.
+// Step returns the step with an ID, or nil.
 func (e *Execution) Step(id string) *Step {
 	if i := slices.IndexFunc(e.Steps, func(s *Step) bool { return s.ID == id }); i >= 0 {
 		return e.Steps[i]
@@ -169,7 +218,7 @@ func (e *Execution) Step(id string) *Step {
 	return nil
 }
 
-// Target returns the aim for a cluster, or nil if the execution does not cover it.
+// Target returns the parameters for a cluster, or nil if the execution does not cover the cluster.
 func (e *Execution) Target(cluster string) *ClusterTarget {
 	if i := slices.IndexFunc(e.Targets, func(a ClusterTarget) bool { return a.Cluster == cluster }); i >= 0 {
 		return &e.Targets[i]
@@ -177,13 +226,20 @@ func (e *Execution) Target(cluster string) *ClusterTarget {
 	return nil
 }
 
-// HasEnded says whether the step has ended, in whatever way.
+// HasEnded reports whether the step has succeeded, has failed or was skipped.
 func (s *Step) HasEnded() bool { return s.State != Pending && s.State != Running }
 
-// StepKey names one step of one execution to the world outside. Whoever is told twice with one key, by two leaders, acts once.
+// StepKey returns the idempotency key that identifies one step of one execution to external
+// systems. A system that receives the same key twice, from two Raft leaders, should act only once.
+// clusterID identifies the witness cluster.
 func StepKey(clusterID, execution uint64, step string) string {
 	return fmt.Sprintf("%016x-%d-%s", clusterID, execution, step)
 }
 
 // Summary describes the outcome, whether a driver or the state machine has ended the step.
-func (o *Outcome) Summary() message.Message { return cmp.Or(o.Cause, message.Text(o.Text)) }
+func (o *Outcome) Summary() message.Message {
+	if o.Cause != message.None {
+		return o.Cause
+	}
+	return message.Text(o.Text)
+}

@@ -8,41 +8,45 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// Forecast is what a move of one cluster is likely to cost.
+// Forecast estimates the impact of changing the primary of one cluster.
 type Forecast struct {
-	Cluster   string          `json:"cluster"`
-	TargetLag *StandbyLag     `json:"expected,omitempty"` // how far behind the target is now; a switchover waits for that, a failover loses it
-	Outages   []time.Duration `json:"outages,omitempty"`  // of its last three moves of the same kind, the newest first
+	Cluster string `json:"cluster"`
+	// TargetLag is the current replication lag of the target. A switchover waits for that data, and
+	// a failover loses it.
+	TargetLag *StandbyLag `json:"expected,omitempty"`
+	// Outages holds the outages of the last three changes of the same kind, newest first.
+	Outages []time.Duration `json:"outages,omitempty"`
 }
 
+// lastTimes is the number of past outages and executions that a forecast reports.
 const lastTimes = 3
 
-// Forecasts returns one for each cluster of an execution, and how long the machine took for the last executions of its plan.
-func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
+// Forecasts returns a forecast for each cluster of an execution. It also returns how long the last
+// comparable executions of the same plan took, newest first and without manual time.
+func (v View) Forecasts(execution *Execution) (out []Forecast, took []time.Duration) {
 	var before []*Execution
 	for id, old := range v.State.Executions() {
-		if old.State == Completed && (e.ID == 0 || id < e.ID) {
+		if old.State == Completed && (execution.ID == 0 || id < execution.ID) {
 			before = append(before, old)
 		}
 	}
 	slices.Reverse(before)
-	sameKind := func(mode string) bool { return (mode == ModeFailover) == (e.Mode == ModeFailover) }
 	for _, old := range before {
-		if old.Plan == e.Plan && old.Mode != ModeAfterFailover && sameKind(old.Mode) && (old.Drill == "") == (e.Drill == "") && len(took) < lastTimes {
+		if execution.isComparableTo(old) && len(took) < lastTimes {
 			f, _ := old.Metrics()
 			took = append(took, f.AutomaticTime)
 		}
 	}
-	for _, a := range e.Targets {
-		f, c := Forecast{Cluster: a.Cluster}, v.State.clusters.Cluster(a.Cluster)
+	for _, target := range execution.Targets {
+		f, c := Forecast{Cluster: target.Cluster}, v.State.clusters.Cluster(target.Cluster)
 		if c == nil {
 			continue
 		}
-		if c.Traits().WALPositions && a.To != "" && a.To != c.Primary {
-			f.TargetLag = new(v.StandbyLag(c, a.To))
+		if c.Traits().WALPositions && target.To != "" && target.To != c.Primary {
+			f.TargetLag = new(v.StandbyLag(c, target.To))
 		}
 		// A measured RTO includes the poolers and load balancers. The cluster's history does not.
-		isFailover := e.Mode == ModeFailover
+		isFailover := execution.Mode == ModeFailover
 		if f.Outages = measuredOutages(before, c, isFailover); len(f.Outages) == 0 {
 			f.Outages = recordedOutages(c, isFailover)
 		}
@@ -52,7 +56,19 @@ func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
 	return out, took
 }
 
-// measuredOutages returns the RTOs that executions have measured for failovers, or for switchovers.
+// isComparableTo reports whether an earlier execution ran the same plan in the same way: both or
+// neither are failovers, and both or neither are drills. Follow-up executions are never comparable.
+func (e *Execution) isComparableTo(old *Execution) bool {
+	if old.Plan != e.Plan || old.Mode == ModeAfterFailover {
+		return false
+	}
+	isSameKind := (old.Mode == ModeFailover) == (e.Mode == ModeFailover)
+	isSamePurpose := (old.Drill == "") == (e.Drill == "")
+	return isSameKind && isSamePurpose
+}
+
+// measuredOutages returns the RTOs that executions have measured for a cluster, either in failovers
+// or in switchovers.
 func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bool) (outages []time.Duration) {
 	for _, e := range executions {
 		if e.Target(c.Name) == nil || e.coversFailover(c) != ofFailovers {
@@ -63,7 +79,8 @@ func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bo
 			if m == nil || s.Cluster != c.Name {
 				continue
 			}
-			// A lower bound is the only figure for a corosync cluster, whose history records no writes.
+			// A lower bound is the only figure for a corosync cluster, whose history records no
+			// writes.
 			if m.Caveat == "" || !c.Traits().SinglePrimary {
 				outages = append(outages, m.RecoveryTime)
 			}
@@ -72,60 +89,73 @@ func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bo
 	return outages
 }
 
-// coversFailover reports whether an execution has made or followed a failover of one of its clusters.
+// coversFailover reports whether an execution has made or followed a failover of one of its
+// clusters.
 func (e *Execution) coversFailover(c *cluster.Cluster) bool {
 	if e.Mode != ModeAfterFailover {
 		return e.Mode == ModeFailover
 	}
-	return slices.ContainsFunc(c.Transitions, func(run *cluster.Transition) bool {
-		return run.Epoch == e.Target(c.Name).Epoch && run.Kind == cluster.TransitionFailover
+	return slices.ContainsFunc(c.Transitions, func(transition *cluster.Transition) bool {
+		return transition.Epoch == e.Target(c.Name).Epoch && transition.Kind == cluster.TransitionFailover
 	})
 }
 
-// recordedOutages returns how long the primary accepted no writes in failovers, or in switchovers.
+// recordedOutages returns how long a cluster accepted no writes according to its own history,
+// either in failovers or in switchovers. The newest outage is first.
 func recordedOutages(c *cluster.Cluster, ofFailovers bool) (outages []time.Duration) {
-	for _, run := range slices.Backward(c.Transitions) {
-		isWanted := run.Kind != cluster.TransitionInterruption && (run.Kind == cluster.TransitionFailover) == ofFailovers
-		if length, _, ok := run.Outage(); ok && isWanted {
+	for _, transition := range slices.Backward(c.Transitions) {
+		isFailover := transition.Kind == cluster.TransitionFailover
+		isWanted := transition.Kind != cluster.TransitionInterruption && isFailover == ofFailovers
+		if length, _, ok := transition.Outage(); ok && isWanted {
 			outages = append(outages, length)
 		}
 	}
 	return outages
 }
 
-// WaitReasons says, by step, what those that run or could begin are waiting for.
-func (v View) WaitReasons(e *Execution) map[string]string {
-	out, held := map[string]string{}, e.held()
-	for _, s := range e.Steps {
-		if _, ready := e.ready(s); s.State == Running {
-			if o, over := v.StepProgress(e, s); !over {
-				out[s.ID] = o.Text
+// WaitReasons describes what each running or ready step of an execution is waiting for. The keys
+// are step IDs.
+func (v View) WaitReasons(execution *Execution) map[string]string {
+	reasons := map[string]string{}
+	blocked := execution.blockedByPause()
+	for _, step := range execution.Steps {
+		_, isReady := execution.readySince(step)
+		isConfigured := step.Cluster == "" || v.State.clusters.Cluster(step.Cluster) != nil
+		switch {
+		case step.State == Running:
+			if outcome, over := v.StepProgress(execution, step); !over {
+				reasons[step.ID] = outcome.Text
 			}
-		} else if ready && held[s.ID] {
-			out[s.ID] = fmt.Sprintf("paused by %s. To continue, run `witnessctl execution resume %d --reason TEXT`", e.Paused.By, e.ID)
-		} else if c := v.State.clusters.Cluster(s.Cluster); ready && e.IsOpen() && (c != nil || s.Cluster == "") {
-			if no := refusals(v.world(e).judge(s, v.targetOf(e, s))); len(no) > 0 {
-				out[s.ID] = no[0].Text
+		case isReady && blocked[step.ID]:
+			reasons[step.ID] = fmt.Sprintf("paused by %s. To continue, "+
+				"run `witnessctl execution resume %d --reason TEXT`", execution.Paused.By, execution.ID)
+		case isReady && execution.IsOpen() && isConfigured:
+			findings := v.projectState(execution).checkStepPreconditions(step, v.stepTarget(execution, step))
+			if refusals := filterRefusals(findings); len(refusals) > 0 {
+				reasons[step.ID] = refusals[0].Text
 			}
 		}
 	}
-	return out
+	return reasons
 }
 
-// InitialChecks returns the checks with which an execution begins, as their endpoints would get them now.
+// InitialChecks returns the inputs for a dry run of an execution: the check steps that have an
+// endpoint and precede the first disruptive step, as if they started now.
 func (v View) InitialChecks(e *Execution) (out []StepInput) {
 	for _, s := range e.Steps {
 		if s.IsDisruptive() {
 			break
 		}
 		if s.Kind == StepCheck && s.Endpoint != "" {
-			now := *s
-			now.Target, now.Epoch, now.Started = v.targetOf(e, s), e.Target(s.Cluster).Epoch, v.Elapsed
-			copied := e.copy()
-			copied.Steps[slices.Index(e.Steps, s)] = &now
-			w := v.State.StepInput(copied, &now, v.Elapsed)
-			w.DryRun = copied
-			out = append(out, w)
+			started := *s
+			started.Target = v.stepTarget(e, s)
+			started.Epoch = e.Target(s.Cluster).Epoch
+			started.Started = v.Elapsed
+			copied := e.clone()
+			copied.Steps[slices.Index(e.Steps, s)] = &started
+			input := v.State.StepInput(copied, &started, v.Elapsed)
+			input.DryRun = copied
+			out = append(out, input)
 		}
 	}
 	return out

@@ -9,48 +9,57 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// steps returns those that are written, or else those that are generated.
-func (p *PlanSpec) steps(cfg Config) []StepSpec {
+// effectiveSteps returns the configured steps of a plan, or generated steps if it has none.
+func (p *PlanSpec) effectiveSteps(cfg Config) []StepSpec {
 	if len(p.Steps) > 0 {
 		return p.Steps
 	}
 	return GenerateSteps(cfg, p.Clusters)
 }
 
-// ResolvePlan returns a declared plan or that of a cluster, with its steps; nil if there is none.
+// ResolvePlan returns the configured plan with a name, or else the default plan of the cluster with
+// that name. The result includes generated steps. It is nil if there is no such plan or cluster.
 func ResolvePlan(cfg Config, name string) *PlanSpec {
 	p := cfg.RecoveryConfig().Plan(name)
 	if p == nil && cfg.Cluster(name) == nil {
 		return nil
 	}
 	out := *cmp.Or(p, &PlanSpec{Name: name, Clusters: []string{name}})
-	out.Steps = out.steps(cfg)
+	out.Steps = out.effectiveSteps(cfg)
 	return &out
 }
 
-var planned, unplanned = []string{ModePlanned}, []string{ModeFailover}
+// These values of StepSpec.When restrict a step to one mode.
+var plannedOnly, failoverOnly = []string{ModePlanned}, []string{ModeFailover}
 
-// writer writes steps one after the other.
-type writer struct {
+// stepBuilder builds the steps of a generated plan, one stage after another.
+type stepBuilder struct {
 	config Config
 	steps  []StepSpec
-	last   []string // that the next step needs
+	last   []string // last holds the IDs of the steps that the next stage depends on.
 }
 
-// then adds steps that run side by side, after those that were added before.
-func (w *writer) then(steps ...StepSpec) {
-	needs := w.last
-	for i, s := range steps {
-		s.ID += "-" + cmp.Or(s.Endpoint, s.Cluster)
-		if n := len(w.steps); n == 0 || !slices.Equal(needs, []string{w.steps[n-1].ID}) {
-			s.Needs = needs
-		}
-		w.steps, w.last = append(w.steps, s), append(slices.Clip(w.last[:min(i, len(w.last))]), s.ID)
+// addParallel adds a stage of steps that run in parallel after the previous stage. It makes each ID
+// unique by appending the step's endpoint or cluster. Without steps, it does nothing.
+func (w *stepBuilder) addParallel(steps ...StepSpec) {
+	if len(steps) == 0 {
+		return
 	}
+	var ids []string
+	for _, s := range steps {
+		s.ID += "-" + cmp.Or(s.Endpoint, s.Cluster)
+		// By default, a step needs the step before it, so Needs is set only if it differs.
+		if n := len(w.steps); n == 0 || !slices.Equal(w.last, []string{w.steps[n-1].ID}) {
+			s.Needs = w.last
+		}
+		w.steps = append(w.steps, s)
+		ids = append(ids, s.ID)
+	}
+	w.last = ids
 }
 
-// each returns a step for each pooler and balancer of its cluster.
-func (w *writer) each(s StepSpec) (out []StepSpec) {
+// copyPerDrainEndpoint returns a copy of a step for each pooler and load balancer of its cluster.
+func (w *stepBuilder) copyPerDrainEndpoint(s StepSpec) (out []StepSpec) {
 	for _, e := range w.config.RecoveryConfig().EndpointsOf(s.Cluster, DriverHAProxy, DriverPgBouncer) {
 		s.Endpoint = e.Name
 		out = append(out, s)
@@ -58,104 +67,185 @@ func (w *writer) each(s StepSpec) (out []StepSpec) {
 	return out
 }
 
-// GenerateSteps returns the plan that moves some clusters: nothing moves before all are checked, a cluster moves when those that it
-// depends on serve again, and all else happens side by side. Those that are not declared are left out.
+// GenerateSteps returns the default steps for changing the primaries of some clusters. Clusters
+// that are not configured are omitted.
+//
+// No primary changes before all clusters have been checked. A cluster's primary changes once the
+// clusters that it depends on are serving again. Everything else runs in parallel.
 func GenerateSteps(cfg Config, clusters []string) []StepSpec {
 	clusters = slices.DeleteFunc(slices.Clone(clusters), func(name string) bool { return cfg.Cluster(name) == nil })
-	// Whoever depends on another has all of its dependencies, and that one too.
-	slices.SortStableFunc(clusters, func(a, b string) int { return len(dependencies(cfg, a)) - len(dependencies(cfg, b)) })
-	w := &writer{config: cfg, last: []string{NeedsStart}}
-	var checks, lower []StepSpec
+	// This is a topological sort: a cluster has more transitive dependencies than any of them has.
+	slices.SortStableFunc(clusters, func(a, b string) int {
+		return len(transitiveDependencies(cfg, a)) - len(transitiveDependencies(cfg, b))
+	})
+	builder := &stepBuilder{config: cfg, last: []string{NeedsStart}}
+	var checks, lowerTTL []StepSpec
 	for _, name := range clusters {
 		checks = append(checks, StepSpec{ID: "check", Kind: StepCheck, Cluster: name})
-		checks = append(checks, w.each(StepSpec{ID: "reach", Kind: StepCheck, Cluster: name, When: planned})...)
+		checks = append(checks, builder.copyPerDrainEndpoint(StepSpec{
+			ID:      "reach",
+			Kind:    StepCheck,
+			Cluster: name,
+			When:    plannedOnly,
+		})...)
 		if !cfg.Traits(cfg.Cluster(name)).SinglePrimary {
-			checks = append(checks, StepSpec{ID: "agent", Kind: StepCheck, Cluster: name, Checks: []string{CheckAgent}, When: planned})
+			checks = append(checks, StepSpec{
+				ID:      "agent",
+				Kind:    StepCheck,
+				Cluster: name,
+				Checks:  []string{CheckAgent},
+				When:    plannedOnly,
+			})
 		}
 		if cfg.TTLDifference(cfg.Cluster(name)) > 0 {
-			lower = append(lower, StepSpec{ID: "lower-ttl", Kind: StepDNS, Cluster: name, Action: DNSLowerTTL, When: planned})
+			lowerTTL = append(lowerTTL, StepSpec{
+				ID:      "lower-ttl",
+				Kind:    StepDNS,
+				Cluster: name,
+				Action:  DNSLowerTTL,
+				When:    plannedOnly,
+			})
 		}
 	}
-	w.then(checks...)
-	w.then(lower...)
-	ready, serves := w.last, map[string][]string{}
+	builder.addParallel(checks...)
+	builder.addParallel(lowerTTL...)
+	ready := builder.last
+	serves := map[string][]string{} // Each cluster is serving again after these steps.
 	for _, name := range clusters {
-		w.last = nil
+		builder.last = nil
 		for _, other := range clusters {
-			if dependencies(cfg, name)[other] {
-				w.last = append(w.last, serves[other]...)
+			if transitiveDependencies(cfg, name)[other] {
+				builder.last = append(builder.last, serves[other]...)
 			}
 		}
-		if len(w.last) == 0 {
-			w.last = ready
+		if len(builder.last) == 0 {
+			builder.last = ready
 		}
-		for _, drains := range inTurn(cfg, w.each(StepSpec{ID: "drain", Kind: StepDrain, Cluster: name, Action: DrainBegin, When: planned})) {
-			w.then(drains...)
+		for _, drains := range orderDrains(cfg, builder.copyPerDrainEndpoint(StepSpec{
+			ID:      "drain",
+			Kind:    StepDrain,
+			Cluster: name,
+			Action:  DrainBegin,
+			When:    plannedOnly,
+		})) {
+			builder.addParallel(drains...)
 		}
-		w.then(StepSpec{ID: "failover", Kind: StepFailover, Cluster: name, When: unplanned})
-		w.then(StepSpec{ID: "switchover", Kind: StepSwitchover, Cluster: name}) // after a failover too: another than the wanted one may have won
-		w.follow(name)
-		serves[name] = w.last
-		w.afterwards(cfg.Cluster(name), CheckLoss, CheckTimeline, CheckRows, CheckChecksums)
+		builder.addParallel(StepSpec{ID: "failover", Kind: StepFailover, Cluster: name, When: failoverOnly})
+		// This step also follows a failover, which may have promoted a member other than the
+		// target.
+		builder.addParallel(StepSpec{ID: "switchover", Kind: StepSwitchover, Cluster: name})
+		builder.addClientRouting(name)
+		serves[name] = builder.last
+		builder.addFollowUp(cfg.Cluster(name), CheckLoss, CheckTimeline, CheckRows, CheckChecksums)
 	}
-	return w.steps
+	return builder.steps
 }
 
-// follow leads clients to the new holder.
-func (w *writer) follow(name string) {
-	w.then(StepSpec{ID: "writable", Kind: StepWait, Cluster: name, Until: UntilWritable})
-	resume := StepSpec{ID: "resume", Kind: StepDrain, Cluster: name, Action: DrainEnd, When: planned}
-	for _, drains := range inTurn(w.config, w.each(resume)) {
-		w.then(drains...)
+// addClientRouting adds the steps that wait until the new primary of a cluster accepts writes, and
+// then direct the clients to it.
+func (w *stepBuilder) addClientRouting(name string) {
+	w.addParallel(StepSpec{ID: "writable", Kind: StepWait, Cluster: name, Until: UntilWritable})
+	resume := StepSpec{ID: "resume", Kind: StepDrain, Cluster: name, Action: DrainEnd, When: plannedOnly}
+	for _, drains := range orderDrains(w.config, w.copyPerDrainEndpoint(resume)) {
+		w.addParallel(drains...)
 	}
 	// Nothing is paused after a failover, so these steps run in parallel. An endpoint that was lost
 	// with its site must neither delay the others nor stop the plan.
-	follow := StepSpec{ID: "follow", Kind: StepDrain, Cluster: name, Action: DrainEnd, When: unplanned, OnFailure: OnFailureContinue}
-	w.then(w.each(follow)...)
-}
-
-// inTurn splits beginnings, or ends, of drains into those that come first and the rest. A pooler may stand before a balancer, and
-// its clients see errors if it uses one that is drained: so it is drained first, and let go last.
-func inTurn(cfg Config, drains []StepSpec) (turns [2][]StepSpec) {
-	for _, s := range drains {
-		turn, e := 1, cfg.RecoveryConfig().Endpoint(s.Endpoint)
-		if pools := e != nil && e.Driver == DriverPgBouncer; pools == (s.Action == DrainBegin) {
-			turn = 0
-		}
-		turns[turn] = append(turns[turn], s)
+	follow := StepSpec{
+		ID:        "follow",
+		Kind:      StepDrain,
+		Cluster:   name,
+		Action:    DrainEnd,
+		When:      failoverOnly,
+		OnFailure: OnFailureContinue,
 	}
-	return turns
+	w.addParallel(w.copyPerDrainEndpoint(follow)...)
 }
 
-// afterwards measures, and makes the cluster whole again. It powers no old primary on: what only that one has may be wanted, and
-// its rejoin would throw it away.
-func (w *writer) afterwards(spec *cluster.ClusterSpec, checks ...string) {
-	name, d := spec.Name, w.config.RecoveryConfig()
-	sql := len(d.EndpointsOf(name, DriverPostgres)) > 0
-	if !sql {
+// orderDrains splits drain steps, which all begin or all end a drain, into two stages. Poolers are
+// drained first and resumed last. A pooler may connect through a load balancer, and its clients
+// would see errors if it used a drained one.
+func orderDrains(cfg Config, drains []StepSpec) (stages [2][]StepSpec) {
+	for _, s := range drains {
+		endpoint := cfg.RecoveryConfig().Endpoint(s.Endpoint)
+		isPooler := endpoint != nil && endpoint.Driver == DriverPgBouncer
+		stage := 1
+		if isPooler == (s.Action == DrainBegin) {
+			stage = 0
+		}
+		stages[stage] = append(stages[stage], s)
+	}
+	return stages
+}
+
+// addFollowUp adds the steps that verify the data, restore the DNS TTL, wait for the old primary to
+// rejoin, and take backups. Without a postgres endpoint, only the loss is verified.
+//
+// These steps never power the old primary on. It may have data that exists nowhere else, and
+// rejoining would discard that data.
+func (w *stepBuilder) addFollowUp(spec *cluster.ClusterSpec, checks ...string) {
+	name, specs := spec.Name, w.config.RecoveryConfig()
+	hasPostgres := len(specs.EndpointsOf(name, DriverPostgres)) > 0
+	if !hasPostgres {
 		checks = []string{CheckLoss}
 	}
-	if len(d.EndpointsOf(name, clientDrivers...)) > 0 { // bad news must not keep the backup from being taken
-		w.then(StepSpec{ID: "verify", Kind: StepVerify, Cluster: name, Checks: checks, OnFailure: OnFailureContinue})
+	if len(specs.EndpointsOf(name, clientDrivers...)) > 0 { // A failed verification must not prevent the backup.
+		w.addParallel(StepSpec{
+			ID:        "verify",
+			Kind:      StepVerify,
+			Cluster:   name,
+			Checks:    checks,
+			OnFailure: OnFailureContinue,
+		})
 	}
 	if w.config.TTLDifference(spec) > 0 {
-		w.then(StepSpec{ID: "restore-ttl", Kind: StepDNS, Cluster: name, Action: DNSRestoreTTL, When: planned})
+		w.addParallel(StepSpec{
+			ID:      "restore-ttl",
+			Kind:    StepDNS,
+			Cluster: name,
+			Action:  DNSRestoreTTL,
+			When:    plannedOnly,
+		})
 	}
-	long := entry.Duration(time.Hour)
-	last := []StepSpec{{ID: "standby", Kind: StepWait, Cluster: name, Until: UntilRejoined, Timeout: long, OnFailure: OnFailureContinue}}
-	if sql {
-		last = append(last, StepSpec{ID: "rejoin", Kind: StepVerify, Cluster: name, Checks: []string{CheckRejoin}, Timeout: long, OnFailure: OnFailureContinue})
+	longTimeout := entry.Duration(time.Hour)
+	last := []StepSpec{
+		{
+			ID:        "standby",
+			Kind:      StepWait,
+			Cluster:   name,
+			Until:     UntilRejoined,
+			Timeout:   longTimeout,
+			OnFailure: OnFailureContinue,
+		},
 	}
-	for _, e := range d.EndpointsOf(name, DriverBackup) {
-		last = append(last, StepSpec{ID: "backup", Kind: StepHook, Cluster: name, Command: CommandBackup, Host: e.Settings["host"], Timeout: 12 * long, OnFailure: OnFailureContinue})
+	if hasPostgres {
+		last = append(last, StepSpec{
+			ID:        "rejoin",
+			Kind:      StepVerify,
+			Cluster:   name,
+			Checks:    []string{CheckRejoin},
+			Timeout:   longTimeout,
+			OnFailure: OnFailureContinue,
+		})
 	}
-	w.then(last...)
+	for _, endpoint := range specs.EndpointsOf(name, DriverBackup) {
+		last = append(last, StepSpec{
+			ID:        "backup",
+			Kind:      StepHook,
+			Cluster:   name,
+			Command:   CommandBackup,
+			Host:      endpoint.Settings["host"],
+			Timeout:   12 * longTimeout,
+			OnFailure: OnFailureContinue,
+		})
+	}
+	w.addParallel(last...)
 }
 
-// aftermath returns the steps that follow a move which no execution has made.
-func aftermath(cfg Config, spec *cluster.ClusterSpec) []StepSpec {
-	w := &writer{config: cfg, last: []string{NeedsStart}}
-	w.follow(spec.Name)
-	w.afterwards(spec, CheckLoss, CheckTimeline)
+// postFailoverSteps returns the steps that follow a change of primary that no execution has made.
+func postFailoverSteps(cfg Config, spec *cluster.ClusterSpec) []StepSpec {
+	w := &stepBuilder{config: cfg, last: []string{NeedsStart}}
+	w.addClientRouting(spec.Name)
+	w.addFollowUp(spec, CheckLoss, CheckTimeline)
 	return w.steps
 }

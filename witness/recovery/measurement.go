@@ -2,62 +2,86 @@ package recovery
 
 import "time"
 
-// StandbyLag is how far one member is behind its primary, by signs that move on when the member stands still.
+// StandbyLag describes how far one member is behind its primary. It is based on values that keep
+// growing if the member stalls.
 type StandbyLag struct {
-	Member           string        `json:"member"`
-	IneligibleReason string        `json:"ineligible_reason,omitempty"` // why it must not be promoted; it has no lag then
-	LagBytes         uint64        `json:"lag_bytes"`
-	Lag              time.Duration `json:"lag"`                // the span of writes that it lacks, at most
-	Measured         bool          `json:"measured,omitempty"` // false: only the members' own reports are known, and Lag and Sync say nothing
-	Sync             bool          `json:"sync,omitempty"`     // no commit is confirmed before it has it
+	Member string `json:"member"`
+	// IneligibleReason explains why the member must not be promoted, or is "". The lag of an
+	// ineligible member is meaningless.
+	IneligibleReason string `json:"ineligible_reason,omitempty"`
+	LagBytes         uint64 `json:"lag_bytes"`
+	// Lag is an upper bound for the period of writes that the member lacks.
+	Lag time.Duration `json:"lag"`
+	// Measured is false if only the members' own reports are known. Lag and Sync are meaningless
+	// then.
+	Measured bool `json:"measured,omitempty"`
+	// Sync reports that no commit is acknowledged before this member has received it.
+	Sync bool `json:"sync,omitempty"`
 }
 
-// TableStats is what one named table held at one moment.
+// TableStats is the row count and the checksum of a table at one moment.
 type TableStats struct {
 	Name     string `json:"name"`
 	Rows     int64  `json:"rows"`
 	Checksum string `json:"checksum,omitempty"`
 }
 
-// Measurement is what the synthetic client of one witness saw of one move. All of it is by one monotonic clock.
+// Measurement is what the synthetic client of one witness observed during one change of primary.
+// All times come from one monotonic clock.
 type Measurement struct {
-	Witness    string        `json:"witness"`
-	Method     string        `json:"method"`     // in one sentence, for the report
-	Resolution time.Duration `json:"resolution"` // between two attempts
+	Witness string `json:"witness"`
+	// Method describes the measurement in one sentence, for the report.
+	Method     string        `json:"method"`
+	Resolution time.Duration `json:"resolution"` // Resolution is the time between two attempts of the client.
 
-	RecoveryTime time.Duration `json:"recovery_time"` // from the last write that was confirmed to the first of those that followed without a gap
+	// RecoveryTime is the time from the last acknowledged write before the outage to the first
+	// write of an uninterrupted series after it.
+	RecoveryTime time.Duration `json:"recovery_time"`
 	Phases       []Phase       `json:"phases,omitempty"`
-	// Caveat says why RecoveryTime is only a lower bound for applications. It is empty otherwise.
+	// Caveat explains why RecoveryTime is only a lower bound for applications. It is empty
+	// otherwise.
 	Caveat string `json:"caveat,omitempty"`
 
-	Loss *Loss `json:"loss,omitempty"` // nil if the client writes nothing
+	Loss *Loss `json:"loss,omitempty"` // Loss is nil if the client does not write.
 }
 
-// Phase is one moment of a switchover or failover: failure suspected, decided, fenced, promoted, writable, clients
-// resumed, DNS updated or DNS caches expired.
+// Phase is one moment of a switchover or failover: failure suspected, decided, fenced, promoted,
+// writable, clients resumed, DNS updated or DNS caches expired.
 type Phase struct {
-	Name string        `json:"name"`
-	At   time.Duration `json:"at"` // since the last write that was confirmed; negative before it
+	Name string `json:"name"`
+	// At is relative to the last acknowledged write, and negative before that write.
+	At time.Duration `json:"at"`
 }
 
-// Loss is the recovery point: the last transaction that survived against the last that was confirmed.
+// Loss describes the recovery point. It compares the synthetic client's last surviving transaction
+// with its last acknowledged one.
 type Loss struct {
-	Confirmed    int64         `json:"confirmed"` // their numbers
-	Survived     int64         `json:"survived"`
-	Transactions int64         `json:"transactions"`       // confirmed, and gone
-	InDoubt      int64         `json:"in_doubt,omitempty"` // whose answer never came: they count as neither
-	Time         time.Duration `json:"time"`               // the span of writes that is gone
+	// Confirmed and Survived are the sequence numbers of those two transactions.
+	Confirmed int64 `json:"confirmed"`
+	Survived  int64 `json:"survived"`
+	// Transactions counts the transactions that were acknowledged and then lost.
+	Transactions int64 `json:"transactions"`
+	// InDoubt counts the transactions without a response. They count as neither acknowledged nor
+	// lost.
+	InDoubt int64         `json:"in_doubt,omitempty"`
+	Time    time.Duration `json:"time"` // Time is the period of writes that was lost.
 
-	// The old primary may have served others after this client last got through: Time is then a lower bound.
-	IsLowerBound bool          `json:"at_least,omitempty"`
-	UpperBound   time.Duration `json:"at_most,omitempty"` // of such a one: from the write that survived until the old primary was off; 0 = not known
+	// IsLowerBound reports that Time is only a lower bound, because the old primary may have served
+	// other clients after this client's last successful write.
+	IsLowerBound bool `json:"at_least,omitempty"`
+	// UpperBound accompanies a lower bound. It is the time from the last surviving write until the
+	// old primary was off, or 0 if that is unknown.
+	UpperBound time.Duration `json:"at_most,omitempty"`
 
-	// Of all clients, and at least: what the old primary wrote after the last confirmation nobody has seen.
-	Bytes uint64 `json:"bytes,omitempty"` // of WAL
-	XIDs  uint64 `json:"xids,omitempty"`  // transaction ids: each transaction that writes takes one, and so does each savepoint that does
+	// Bytes and XIDs cover the writes of all clients. They are lower bounds, because nothing that
+	// the old primary wrote after its last acknowledgment was observed.
+	Bytes uint64 `json:"bytes,omitempty"` // Bytes is the amount of lost WAL.
+	// XIDs counts the lost transaction IDs. Each transaction or savepoint that writes uses one.
+	XIDs uint64 `json:"xids,omitempty"`
 }
 
-// Exceeds reports whether more was lost than an RPO allows. A single lost write has no span.
+// Exceeds reports whether more was lost than an RPO allows. A single lost write has a Time of 0, so
+// an RPO of 0 is compared with the number of transactions.
 func (l *Loss) Exceeds(rpo time.Duration) bool {
 	return l.Time > rpo || rpo == 0 && l.Transactions > 0
 }

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,39 +11,46 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Limits of the pauses of one execution. It keeps others from its clusters meanwhile, and what was checked and approved grows old.
+// Pauses are limited, because a paused execution blocks other executions on its clusters, and
+// because its checks and approvals become outdated.
 const (
-	MaxPauseTime = time.Hour // of all together
-	maxPauses    = 20
+	MaxPauseTime = time.Hour // MaxPauseTime limits the total duration of an execution's pauses.
+	// maxPauses limits their number.
+	maxPauses = 20
 )
 
-// Pause is a time in which a person keeps steps from beginning. Times are as those of its execution.
+// Pause is a period in which an operator prevents the steps of an execution from starting. Its
+// times use the same clock as those of the execution.
 type Pause struct {
 	By     string `json:"by"`
 	Reason string `json:"reason"`
-	Wall   int64  `json:"wall"`  // Unix milliseconds at Began
-	Index  uint64 `json:"index"` // of its entry
+	Wall   int64  `json:"wall"`  // Wall is the start time in Unix milliseconds.
+	Index  uint64 `json:"index"` // Index is the index of the Raft log entry that started the pause.
 
-	Started   entry.Time `json:"started"`
-	Until     entry.Time `json:"until"` // the execution is aborted then
-	Ended     entry.Time `json:"ended,omitempty"`
-	ResumedBy string     `json:"resumed_by,omitempty"` // "" if it ended with the execution
+	Started entry.Time `json:"started"`
+	Until   entry.Time `json:"until"` // Until is when the execution is aborted unless it is resumed.
+	Ended   entry.Time `json:"ended,omitempty"`
+	// ResumedBy is "" if the pause ended with the execution.
+	ResumedBy string `json:"resumed_by,omitempty"`
 }
 
-// PauseCommand pauses an execution, or with Resume lets it go on.
+// PauseCommand pauses an execution, or resumes it if Resume is set.
 type PauseCommand struct {
 	Execution uint64            `json:"execution"`
 	Resume    bool              `json:"resume,omitempty"`
 	Who       entry.Attribution `json:"who"`
 }
 
+// CommandName implements entry.Command.
 func (PauseCommand) CommandName() string { return "execution-pause" }
 
+// Requester returns the author of the command and a description of the request.
 func (c PauseCommand) Requester() (by string, what message.Message) {
 	return c.Who.By, message.New("command.pause-execution", "resume", c.Resume, "execution", c.Execution)
 }
 
-func (tx Tx) pause(c PauseCommand) {
+// pauseOrResume validates and applies a PauseCommand. If it rejects the command, it sets tx.Err.
+func (tx Tx) pauseOrResume(c PauseCommand) {
 	e := tx.State.Execution(c.Execution)
 	switch {
 	case e == nil:
@@ -52,143 +58,224 @@ func (tx Tx) pause(c PauseCommand) {
 	case strings.TrimSpace(c.Who.By) == "" || strings.TrimSpace(c.Who.Reason) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the requester's name (--by) and a reason (--reason) are required")
 	case e.State != Running:
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot pause or resume execution %d, because its state is %s", e.ID, e.State)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot pause or resume execution %d, because its state is %s",
+			e.ID, e.State)
 	case c.Resume:
-		tx.resume(e.copy(), c.Who.Truncated())
+		tx.resumeExecution(e.clone(), c.Who.Truncated())
 	default:
-		tx.hold(e.copy(), c.Who.Truncated())
+		tx.pauseExecution(e.clone(), c.Who.Truncated())
 	}
 }
 
-func (tx Tx) hold(e *Execution, who entry.Attribution) {
+// pauseExecution pauses a clone of a running execution and stores it. It sets tx.Err instead if the
+// execution is already paused, has no step that may be delayed, or has used up its pauses.
+func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 	left := MaxPauseTime
-	for _, p := range e.Pauses {
-		left -= p.Ended.Sub(p.Started)
+	for _, pause := range execution.Pauses {
+		left -= pause.Ended.Sub(pause.Started)
 	}
-	if e.Deadline != 0 { // a drill has to stay within its window
-		left = min(left, e.Deadline.Sub(tx.now()))
+	if execution.Deadline != 0 { // A drill has to end within its time window.
+		left = min(left, execution.Deadline.Sub(tx.now()))
 	}
-	before := e.Paused
-	e.Paused = &Pause{By: who.String(), Reason: who.Reason, Wall: tx.State.clusters.Wall, Index: tx.Entry.Index, Started: tx.now(), Until: tx.now().Add(left)}
-	abort := fmt.Sprintf("Let the execution continue, or run `witnessctl execution abort %d --reason TEXT`", e.ID)
+	before := execution.Paused
+	execution.Paused = &Pause{
+		By:      who.String(),
+		Reason:  who.Reason,
+		Wall:    tx.State.clusters.Wall,
+		Index:   tx.Entry.Index,
+		Started: tx.now(),
+		Until:   tx.now().Add(left),
+	}
+	advice := fmt.Sprintf("Let the execution continue, or run `witnessctl execution abort %d --reason TEXT`",
+		execution.ID)
 	switch {
 	case before != nil:
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has already been paused by %s, who gave the reason %q", e.ID, before.By, before.Reason)
-	case e.Mode == ModeAfterFailover:
-		tx.Err = entry.Refusedf("pause.needed", "cannot pause execution %d, because it runs the urgent steps after a change of primary. "+
-			"These steps redirect clients and protect the data. %s", e.ID, abort)
-	case len(e.held()) == 0:
-		tx.Err = entry.Refusedf("pause.needed", "cannot pause execution %d, because none of its remaining steps can safely be delayed. %s", e.ID, abort)
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has already been paused by %s, who gave the reason %q",
+			execution.ID, before.By, before.Reason)
+	case execution.Mode == ModeAfterFailover:
+		tx.Err = entry.Refusedf("pause.needed",
+			"cannot pause execution %d, because it runs the urgent steps after a change of primary. "+
+				"These steps redirect clients and protect the data. %s", execution.ID, advice)
+	case len(execution.blockedByPause()) == 0:
+		tx.Err = entry.Refusedf("pause.needed",
+			"cannot pause execution %d, because none of its remaining steps can safely be delayed. %s",
+			execution.ID, advice)
 	case left <= 0:
 		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has used all of its pause time. %s",
-			e.ID, abort)
-	case len(e.Pauses) >= maxPauses:
-		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has reached the limit of %d pauses. %s", e.ID, maxPauses, abort)
+			execution.ID, advice)
+	case len(execution.Pauses) >= maxPauses:
+		tx.Err = entry.Refusedf("pause.limit",
+			"cannot pause execution %d again. It has reached the limit of %d pauses. %s",
+			execution.ID, maxPauses, advice)
 	default:
-		tx.event(e, nil, "execution-paused", entry.SeverityWarn, "", message.New("execution.paused",
-			"by", who.String(), "reason", who.Reason, "left_seconds", left, "execution", e.ID))
-		tx.put(e)
-		tx.ID = e.ID
+		tx.emitEvent(execution, nil, "execution-paused", entry.SeverityWarn, "", message.New("execution.paused",
+			"by", who.String(), "reason", who.Reason, "left_seconds", left, "execution", execution.ID))
+		tx.storeExecution(execution)
+		tx.ID = execution.ID
 	}
 }
 
-func (tx Tx) resume(e *Execution, who entry.Attribution) {
-	people := tx.State.clusters.AccessChecker
-	switch why := tx.State.lapsed(e, tx.now()); {
-	case e.Paused == nil:
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not paused", e.ID)
-	case why != "":
-		tx.Err = entry.Refusedf("pause.expired", "cannot resume execution %d. It is about to be aborted, because %s", e.ID, why)
-	default:
-		if tx.Err = cmp.Or(people.CheckPrincipalExists(who.Principal), people.CheckPrincipalExists(e.Who.Principal)); tx.Err == nil {
-			tx.event(e, nil, "execution-resumed", entry.SeverityInfo, "", message.New("execution.resumed",
-				"by", who.String(), "paused_seconds", tx.now().Sub(e.Paused.Started), "reason", who.Reason))
-			e.unpause(tx.now(), who.String())
-			tx.put(e)
-			tx.ID = e.ID
+// resumeExecution ends the pause of a clone of an execution and stores it. It sets tx.Err instead
+// if resuming is no longer safe, or if the operator or the author of the execution has lost access.
+func (tx Tx) resumeExecution(execution *Execution, who entry.Attribution) {
+	if execution.Paused == nil {
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not paused", execution.ID)
+		return
+	}
+	if err := tx.State.checkResumable(execution, tx.now()); err != nil {
+		tx.Err = entry.Refusedf("pause.expired", "cannot resume execution %d. It is about to be aborted, because %s",
+			execution.ID, err.Error())
+		return
+	}
+	for _, principal := range []string{who.Principal, execution.Who.Principal} {
+		if tx.Err = tx.State.clusters.AccessChecker.CheckPrincipalExists(principal); tx.Err != nil {
+			return
 		}
 	}
+	tx.emitEvent(execution, nil, "execution-resumed", entry.SeverityInfo, "", message.New("execution.resumed",
+		"by", who.String(), "paused_seconds", tx.now().Sub(execution.Paused.Started), "reason", who.Reason))
+	execution.endPause(tx.now(), who.String())
+	tx.storeExecution(execution)
+	tx.ID = execution.ID
 }
 
-func (e *Execution) unpause(now entry.Time, by string) {
+// endPause moves the current pause to the list of ended pauses. by names the operator who resumed
+// the execution, or is "".
+func (e *Execution) endPause(now entry.Time, by string) {
 	p := *e.Paused
-	p.Ended, p.ResumedBy = now, by
-	e.Paused, e.Pauses = nil, append(slices.Clip(e.Pauses), p)
+	p.Ended = now
+	p.ResumedBy = by
+	e.Paused = nil
+	e.Pauses = append(slices.Clip(e.Pauses), p)
 }
 
-// lapsed says why a paused execution must not go on any more, or "".
-func (b *State) lapsed(e *Execution, now entry.Time) string {
-	p := e.Paused
-	if p == nil {
-		return ""
+// checkResumable returns an error if a paused execution must be aborted, because its pause has
+// expired or a cluster has changed. It returns nil for an execution that is not paused.
+//
+// Invariant: an execution does not continue after a failover or switchover that began during the
+// pause and was not its own. Otherwise, it could replace the primary that has just ended an outage.
+func (b *State) checkResumable(execution *Execution, now entry.Time) error {
+	pause := execution.Paused
+	if pause == nil {
+		return nil
 	}
-	for _, a := range e.Targets { // else it might take a cluster from whoever has just saved it
-		c := b.clusters.Cluster(a.Cluster)
+	for _, target := range execution.Targets {
+		c := b.clusters.Cluster(target.Cluster)
 		if c == nil || !c.Traits().SinglePrimary || len(c.Transitions) == 0 {
 			continue
 		}
-		run := c.Transitions[len(c.Transitions)-1]
-		own := func(s *Step) bool {
-			return s.ChangesPrimary() && s.Cluster == c.Name && s.Dispatched && s.State != Failed && s.Epoch == run.Epoch
+		last := c.Transitions[len(c.Transitions)-1]
+		causedLast := func(step *Step) bool {
+			hasTakenEffect := step.Dispatched && step.State != Failed
+			isSameEpoch := step.Cluster == c.Name && step.Epoch == last.Epoch
+			return step.ChangesPrimary() && hasTakenEffect && isSameEpoch
 		}
-		if run.ID > p.Index && !slices.ContainsFunc(e.Steps, own) {
-			return fmt.Sprintf("a %s of %s occurred during the pause, so the remaining steps may no longer be safe", run.Kind, c.Name)
+		// The ID of a transition is a Raft log index, so it can be compared with that of the pause.
+		if last.ID > pause.Index && !slices.ContainsFunc(execution.Steps, causedLast) {
+			return fmt.Errorf("a %s of %s occurred during the pause, so the remaining steps may no longer be safe",
+				last.Kind, c.Name)
 		}
 	}
-	return textutil.Either(now > p.Until, fmt.Sprintf("the execution was not resumed within %s", textutil.FormatAge(p.Until.Sub(p.Started))), "")
+	if now > pause.Until {
+		return fmt.Errorf("the execution was not resumed within %s", textutil.FormatAge(pause.Until.Sub(pause.Started)))
+	}
+	return nil
 }
 
-// held returns the ids of the steps that a pause keeps from beginning: all but those that finish what is begun, with all that
-// they need, and those that tidy up.
-func (e *Execution) held() map[string]bool {
+// blockedByPause returns the IDs of the pending steps that the current pause prevents from
+// starting.
+//
+// Invariant: a pause never leaves clients drained or directed to an old primary. It therefore does
+// not block the steps that finish such work, or any step that they need. Cleanup steps and
+// time-sensitive steps are not blocked either.
+func (e *Execution) blockedByPause() map[string]bool {
 	if e.Paused == nil {
 		return nil
 	}
-	free, open := map[string]bool{}, e.StepsToUndo(StepDrain, DrainBegin)
-	if e.Drill != "" { // a plan may keep a host off: somebody may be working on it
-		open = append(open, e.StepsToUndo(StepFence, FenceOff)...)
+	mustRun, ok := e.reversingSteps()
+	if !ok { // Only the end of the execution reverses the effect, so all steps must run.
+		return nil
 	}
-	for _, s := range open {
-		later := e.Steps[slices.Index(e.Steps, s):]
-		i := slices.IndexFunc(later, func(o *Step) bool {
-			return !o.HasEnded() && o.Kind == s.Kind && o.Action != s.Action && o.Endpoint == s.Endpoint && o.Host == s.Host
+	for _, id := range e.clientRoutingSteps() {
+		mustRun[id] = true
+	}
+	blocked := map[string]bool{}
+	// A step needs only earlier steps, so one backward pass finds all indirect dependencies.
+	for _, step := range slices.Backward(e.Steps) {
+		if step.State != Pending {
+			continue
+		}
+		if mustRun[step.ID] {
+			for _, id := range step.Needs {
+				mustRun[id] = true
+			}
+			continue
+		}
+		isCleanup := step.hasAction(StepDrain, DrainEnd) || step.hasAction(StepDNS, DNSRestoreTTL)
+		if !isCleanup && !step.isTimeSensitive() {
+			blocked[step.ID] = true
+		}
+	}
+	return blocked
+}
+
+// reversingSteps returns the IDs of the steps that will end the active drains and, in a drill,
+// power the fenced hosts on again. ok is false if one of these effects has no such step.
+func (e *Execution) reversingSteps() (ids map[string]bool, ok bool) {
+	active := e.StepsToUndo(StepDrain, DrainBegin)
+	if e.Drill != "" { // An ordinary plan may keep a host off, because an operator may be working on it.
+		active = append(active, e.StepsToUndo(StepFence, FenceOff)...)
+	}
+	ids = map[string]bool{}
+	for _, step := range active {
+		later := e.Steps[slices.Index(e.Steps, step):]
+		i := slices.IndexFunc(later, func(other *Step) bool {
+			isOpposite := other.Kind == step.Kind && other.Action != step.Action
+			hasSameSubject := other.Endpoint == step.Endpoint && other.Host == step.Host
+			return !other.HasEnded() && isOpposite && hasSameSubject
 		})
-		if i < 0 { // only the end of the execution takes it back
-			return nil
+		if i < 0 {
+			return nil, false
 		}
-		free[later[i].ID] = true
+		ids[later[i].ID] = true
 	}
-	astray := map[string]string{} // by step: the cluster that has moved before it, and whose clients are not led on yet
-	for _, s := range e.Steps {
-		i := slices.IndexFunc(s.Needs, func(id string) bool { return astray[id] != "" && cmp.Or(s.Cluster, astray[id]) == astray[id] })
+	return ids, true
+}
+
+// clientRoutingSteps returns the IDs of the steps that direct clients to a new primary. These are
+// the steps that end a drain and depend on a change of primary that has already started. The
+// dependency may be indirect, but not through an approval, another drain step or another cluster.
+func (e *Execution) clientRoutingSteps() (ids []string) {
+	// unrouted maps a step ID to the cluster whose primary has changed by the end of that step, and
+	// whose clients have not been redirected yet.
+	unrouted := map[string]string{}
+	for _, step := range e.Steps {
+		i := slices.IndexFunc(step.Needs, func(id string) bool {
+			name := unrouted[id]
+			return name != "" && (step.Cluster == "" || step.Cluster == name)
+		})
 		switch {
-		case s.ChangesPrimary() && s.Dispatched:
-			astray[s.ID] = s.Cluster
-		case i >= 0 && s.is(StepDrain, DrainEnd):
-			free[s.ID] = true
-		case i >= 0 && s.Kind != StepApprove && s.Kind != StepDrain:
-			astray[s.ID] = astray[s.Needs[i]]
+		case step.ChangesPrimary() && step.Dispatched:
+			unrouted[step.ID] = step.Cluster
+		case i >= 0 && step.hasAction(StepDrain, DrainEnd):
+			ids = append(ids, step.ID)
+		case i >= 0 && step.Kind != StepApprove && step.Kind != StepDrain:
+			unrouted[step.ID] = unrouted[step.Needs[i]]
 		}
 	}
-	held := map[string]bool{}
-	for _, s := range slices.Backward(e.Steps) { // a step needs only earlier ones
-		for _, id := range s.Needs {
-			free[id] = free[id] || free[s.ID] && s.State == Pending
-		}
-		if tidies := s.is(StepDrain, DrainEnd) || s.is(StepDNS, DNSRestoreTTL); s.State == Pending && !free[s.ID] && !tidies && !s.measures() {
-			held[s.ID] = true
-		}
-	}
-	return held
+	return ids
 }
 
-// measures says whether a step times what others have begun, or is a drill's own: its figures must not have the pause in them.
-func (s *StepSpec) measures() bool {
-	return s.Kind == StepDrill || s.Until == UntilWritable || s.Kind == StepVerify && slices.Contains(s.Checks, CheckLoss)
+// isTimeSensitive reports whether a step measures the effect of earlier steps, or is performed by a
+// drill. A pause must not delay such a step, or the results would include the pause.
+func (s *StepSpec) isTimeSensitive() bool {
+	measuresLoss := s.Kind == StepVerify && slices.Contains(s.Checks, CheckLoss)
+	return s.Kind == StepDrill || s.Until == UntilWritable || measuresLoss
 }
 
-// still returns from when on a pause that has ended was the time of people: before, steps ran to their end.
-func (e *Execution) still(p *Pause) entry.Time {
+// idleSince returns the time from which an ended pause counts as manual time. Until then, steps
+// were still running.
+func (e *Execution) idleSince(p *Pause) entry.Time {
 	from := p.Started
 	for _, s := range e.Steps {
 		if s.Dispatched && s.Kind != StepApprove && s.Started < p.Ended {

@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// checkRules lists the rules of steps and endpoint checks that an execution may override.
+// checkRules lists the IDs of the built-in rules of steps and endpoint checks that an execution may
+// override.
 var checkRules = []string{
 	"client.writes", "approval.no-approver", "loss.expected", "loss.planned", "loss.synchronous", "plan.standby",
 	"primary.answers", "rejoin.verified", "standby.archive", "standby.delayed", "standby.eligible", "standby.receiving",
@@ -28,8 +29,9 @@ func (b *State) RuleIDs() (ids []string) {
 	return ids
 }
 
-// RuleClusters returns the clusters of the configured rules that some overrides name. A rule protects
-// all of its clusters, so overriding it affects all of them. It implements [cluster.Policy].
+// RuleClusters returns the clusters of the configured rules that some overrides name. A rule
+// protects all of its clusters, so overriding it affects all of them. It implements
+// [cluster.Policy].
 func (b *State) RuleClusters(overrides []string) (names []string) {
 	if len(overrides) == 0 {
 		return nil
@@ -42,7 +44,8 @@ func (b *State) RuleClusters(overrides []string) (names []string) {
 	return names
 }
 
-// overrideErrors returns a validation error for each override that means nothing to an execution.
+// overrideErrors returns a validation error for each override that names no rule which applies to
+// the execution.
 func (b *State) overrideErrors(e *Execution) []string {
 	known := slices.Concat(b.RuleIDs(), cluster.OverridableRules, checkRules)
 	if slices.ContainsFunc(e.Targets, func(a ClusterTarget) bool { return b.canAcceptLoss(a.Cluster) }) {
@@ -51,14 +54,16 @@ func (b *State) overrideErrors(e *Execution) []string {
 	return cluster.UnknownOverrides(e.Override, known, "this plan")
 }
 
+// canAcceptLoss reports whether a cluster exists and allows a switchover to a replica that lacks
+// data.
 func (b *State) canAcceptLoss(name string) bool {
 	c := b.clusters.Cluster(name)
 	return c != nil && c.CanAcceptLoss()
 }
 
 // Refusals returns the freezes and rules that forbid a switchover or a power-off now. It implements
-// [cluster.Policy]. For a request that is already planned, only freezes are checked: the rules would
-// count the request's own effect against it.
+// [cluster.Policy]. For a request that is already planned, only freezes are checked: the rules
+// would count the request's own effect against it.
 func (b *State) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
 	wall := time.UnixMilli(b.clusters.Wall).Add(max(p.Now.Sub(b.clusters.Now), 0))
 	v := View{State: b, Presence: p, Wall: wall}
@@ -73,30 +78,31 @@ func (b *State) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
 	return nil
 }
 
-// stepRefusals checks the step that made a request again. The request may have waited for an
-// approval since the step began.
-func (v View) stepRefusals(r *cluster.Request) []health.Finding {
-	e := v.State.Execution(r.Execution)
-	if e == nil || r.ID == 0 { // A dry run: the caller checks freezes and rules itself.
+// stepRefusals checks the freezes and rules again for the step that submitted a request. The
+// request may have waited for an approval since the step started.
+func (v View) stepRefusals(request *cluster.Request) []health.Finding {
+	execution := v.State.Execution(request.Execution)
+	if execution == nil || request.ID == 0 { // This is a dry run, whose caller checks freezes and rules itself.
 		return nil
 	}
-	i := slices.IndexFunc(e.Steps, func(s *Step) bool { return s.Request == r.ID })
-	if i < 0 || e.Steps[i].Undoes != "" || !e.Steps[i].IsDisruptive() {
+	i := slices.IndexFunc(execution.Steps, func(step *Step) bool { return step.Request == request.ID })
+	if i < 0 || execution.Steps[i].Undoes != "" || !execution.Steps[i].IsDisruptive() {
 		return nil
 	}
-	s := e.Steps[i]
-	w := v.worldWithout(e, s)
-	about := w.affected(&s.StepSpec, s.Target)
-	out := w.freezes(about)
-	if r.Status != cluster.StatusPending {
-		return refusals(out)
+	step := execution.Steps[i]
+	projected := v.projectStateWithout(execution, step)
+	affected := projected.affectedClusters(&step.StepSpec, step.Target)
+	out := projected.checkFreezes(affected)
+	if request.Status != cluster.StatusPending {
+		return filterRefusals(out)
 	}
-	if c := v.State.clusters.Cluster(s.Cluster); s.Kind == StepFailover && c != nil {
-		out = append(out, v.unfitTarget(e, c, s.Target)...)
+	if c := v.State.clusters.Cluster(step.Cluster); step.Kind == StepFailover && c != nil {
+		out = append(out, v.checkTargetEligible(execution, c, step.Target)...)
 	}
 	// Measurements of replication lag are not part of the state. They were checked at the start.
 	unmeasured := slices.DeleteFunc(slices.Clone(v.State.config.RecoveryConfig().Rules), RuleSpec.needsMeasurement)
-	return refusals(append(out, w.rules(unmeasured, about, &s.StepSpec, s.Target)...))
+	return filterRefusals(append(out,
+		projected.checkRulesAndRecordStep(unmeasured, affected, &step.StepSpec, step.Target)...))
 }
 
 // needsMeasurement reports whether the rule can be met only by a measurement in the database.
@@ -104,22 +110,24 @@ func (r RuleSpec) needsMeasurement() bool {
 	return r.MaxLagTime > 0 || r.Invariant == ConditionSynchronous || r.Precondition == ConditionSynchronous
 }
 
-// directSwitchoverRefusals keeps a switchover outside of a plan from bypassing freezes and rules.
+// directSwitchoverRefusals returns the refusals for a switchover that is not part of a plan, so
+// that it cannot bypass freezes and rules. Clusters without a live primary are exempt.
 func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 	config := v.State.config.RecoveryConfig()
 	for c := range v.State.clusters.AffectedClusters(name, "") {
 		if c.LacksLivePrimary() {
 			continue
 		}
-		for _, f := range config.FreezeFindings(c.Name, v.Wall) {
-			f.Text += fmt.Sprintf(". To override the freeze, run the switchover as a plan with `witnessctl switchover %s --override %s`", name, f.Rule)
-			out = append(out, f)
+		for _, finding := range config.FreezeFindings(c.Name, v.Wall) {
+			finding.Text += fmt.Sprintf(". To override the freeze, "+
+				"run the switchover as a plan with `witnessctl switchover %s --override %s`", name, finding.Rule)
+			out = append(out, finding)
 		}
-		for _, r := range config.Rules {
-			if slices.Contains(r.Clusters, c.Name) {
-				out = append(out, no("rule."+r.Name,
+		for _, rule := range config.Rules {
+			if slices.Contains(rule.Clusters, c.Name) {
+				out = append(out, newRefusal("rule."+rule.Name,
 					"%s is subject to rule %s, which is checked only when a plan runs. "+
-						"Run the switchover as a plan with `witnessctl switchover %s`", c.Name, r.Name, name))
+						"Run the switchover as a plan with `witnessctl switchover %s`", c.Name, rule.Name, name))
 			}
 		}
 	}
@@ -128,25 +136,26 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 
 // directPowerOffRefusals treats a power-off outside of a plan like a fence step. Clusters whose
 // member on the host is already down are skipped, so that an operator can always repair an outage.
-func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
-	var about []string
-	for c, member := range v.State.clusters.MembersOnHost(r.Host) {
+func (v View) directPowerOffRefusals(request *cluster.Request) []health.Finding {
+	var affected []string
+	for c, member := range v.State.clusters.MembersOnHost(request.Host) {
 		status := c.Kind().MemberStatus(v.State.clusters, c, member)
 		inService := status.Connected || status.IsPrimary && c.Traits().SinglePrimary
 		if inService && !c.IsPrimaryDown() {
-			about = append(about, c.Name)
+			affected = append(affected, c.Name)
 		}
 	}
-	w := v.world(&Execution{})
-	out := w.freezes(about)
-	if r.Status == cluster.StatusPending {
-		step := &StepSpec{ID: "power-off", Kind: StepFence, Host: r.Host, Action: FenceOff}
-		out = append(out, w.rules(v.State.config.RecoveryConfig().Rules, about, step, "")...)
+	projected := v.projectState(&Execution{})
+	out := projected.checkFreezes(affected)
+	if request.Status == cluster.StatusPending {
+		step := &StepSpec{ID: "power-off", Kind: StepFence, Host: request.Host, Action: FenceOff}
+		out = append(out,
+			projected.checkRulesAndRecordStep(v.State.config.RecoveryConfig().Rules, affected, step, "")...)
 	}
-	out = refusals(out)
-	for i, f := range out {
-		if !r.Overrides(f.Rule) {
-			out[i].Text += fmt.Sprintf(". To power off %s anyway, add `--override %s`", r.Host, f.Rule)
+	out = filterRefusals(out)
+	for i, finding := range out {
+		if !request.Overrides(finding.Rule) {
+			out[i].Text += fmt.Sprintf(". To power off %s anyway, add `--override %s`", request.Host, finding.Rule)
 		}
 	}
 	return out

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
+// Pruning deletes the executions of the cluster and the principal that have the most.
 func TestExecutionsDoNotPushOutThoseOfOthers(t *testing.T) {
 	r := newRig(t, "")
 	r.RestartAfterEachEntry = false

@@ -9,12 +9,15 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// An execution can wait for hours. It must stop when a permission that it rests on ends, or when a
-// cluster gets a primary that the execution did not ask for (safety rule 12). Otherwise an approval
-// for one outage could power off the member that has just ended that outage.
+// An execution can wait for hours. It must stop when a permission that it depends on is lost, or
+// when a cluster gets a primary that the execution did not ask for (safety rule 12 in
+// docs/dev/architecture.md). Otherwise, an approval for one outage could power off the member that
+// has just ended that outage.
+//
+// Changes of primary are detected by a cluster's epoch, which increases with every promotion.
 
-// Stop ends an execution that must not continue. Apply checks the reason again, and never rolls back:
-// a rollback would move clusters in a situation that nobody has looked at.
+// Stop ends an execution that must not continue. The state machine checks the reason again, and
+// never rolls back: a rollback would change primaries in a situation that no operator has reviewed.
 type Stop struct {
 	Execution uint64 `json:"execution"`
 }
@@ -22,19 +25,21 @@ type Stop struct {
 // CommandName implements entry.Command.
 func (Stop) CommandName() string { return "execution-stop" }
 
-func (tx Tx) stop(c Stop) {
+// applyStop applies a Stop command. It does nothing if the execution may continue after all.
+func (tx Tx) applyStop(c Stop) {
 	if e := tx.State.Execution(c.Execution); e != nil {
 		tx.stopIfStale(e) // The reason may be gone, or another entry may have stopped it already.
 	}
 }
 
-// stopIfStale stops an execution that must not continue, and returns the reason.
+// stopIfStale stops an execution that must not continue, and returns the reason. It returns nil if
+// the execution may continue.
 func (tx Tx) stopIfStale(e *Execution) *entry.Error {
-	reason := tx.State.recheck(e)
+	reason := tx.State.checkCanContinue(e)
 	if reason != nil {
-		e = e.copy()
-		tx.halt(e, Stopped, reason.Cause())
-		tx.settle(e)
+		e = e.clone()
+		tx.haltExecution(e, Stopped, reason.Cause())
+		tx.advanceExecution(e)
 	}
 	return reason
 }
@@ -43,16 +48,17 @@ func (tx Tx) stopIfStale(e *Execution) *entry.Error {
 // more, or nil. It implements [cluster.Policy].
 func (b *State) RecheckExecution(id uint64) *entry.Error {
 	if e := b.Execution(id); e != nil && e.State == Running {
-		return b.recheck(e)
+		return b.checkCanContinue(e)
 	}
 	return nil
 }
 
-// recheck returns the reason why an execution must not continue, or nil. An execution that only has
-// to route clients, verify data or clean up always continues.
-func (b *State) recheck(e *Execution) *entry.Error {
+// checkCanContinue returns an error if an execution must not continue, because a permission was
+// lost or a primary changed unexpectedly. An execution that only has to route clients, verify data
+// or clean up always continues.
+func (b *State) checkCanContinue(e *Execution) *entry.Error {
 	continues := e.State == Running || e.FinalState == RolledBack
-	if !continues || e.Mode == ModeAfterFailover || !slices.ContainsFunc(e.Steps, b.mayStillInterfere) {
+	if !continues || e.Mode == ModeAfterFailover || !slices.ContainsFunc(e.Steps, b.mayStillDisrupt) {
 		return nil
 	}
 	if e.State == Running { // The requests of a rollback check their own permissions.
@@ -66,34 +72,36 @@ func (b *State) recheck(e *Execution) *entry.Error {
 	return nil
 }
 
-// mayStillInterfere reports whether the step can still start something that affects a service.
-func (b *State) mayStillInterfere(s *Step) bool {
+// mayStillDisrupt reports whether a step can still start something that affects a service.
+func (b *State) mayStillDisrupt(s *Step) bool {
 	if s.Kind == StepHook { // A running hook may be waiting for its agent.
-		return !s.HasEnded() && !s.aftercare()
+		return !s.HasEnded() && !s.isFinalization()
 	}
 	switchesPower := s.Kind == StepFence && s.Undoes == ""
-	interferes := s.ChangesPrimary() || switchesPower || s.is(StepDrain, DrainBegin)
+	interferes := s.ChangesPrimary() || switchesPower || s.hasAction(StepDrain, DrainBegin)
 	r := b.clusters.Request(s.Request)
 	requestWaits := r != nil && r.Effect() == api.EffectPending
 	return interferes && (s.State == Pending || requestWaits)
 }
 
-// recheckPermissions checks the author of an execution and everyone who approved one of its steps.
-func (b *State) recheckPermissions(e *Execution) *entry.Error {
-	people := b.clusters.AccessChecker
-	if err := people.Reauthorize(e.Who.Principal, e.Credential, b.ExecutionPermissions(e)...); err != nil {
+// recheckPermissions returns an error if the author of an execution, or any user who approved one
+// of its steps, no longer has the required permissions.
+func (b *State) recheckPermissions(execution *Execution) *entry.Error {
+	access := b.clusters.AccessChecker
+	authorNeeds := b.ExecutionPermissions(execution)
+	if err := access.Reauthorize(execution.Who.Principal, execution.Credential, authorNeeds...); err != nil {
 		return err
 	}
-	for _, s := range e.Steps {
-		if len(s.Approvals) == 0 || s.ID == AlertAckStepID {
+	for _, step := range execution.Steps {
+		if len(step.Approvals) == 0 || step.ID == AlertAckStepID {
 			continue
 		}
 		var needs []entry.RequiredPermission
-		for _, name := range b.ClustersAffectedBy(e) {
+		for _, name := range b.ClustersAffectedBy(execution) {
 			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: name})
 		}
-		for _, a := range s.Approvals {
-			if err := people.Reauthorize(a.Who.Principal, a.Credential, needs...); err != nil {
+		for _, approval := range step.Approvals {
+			if err := access.Reauthorize(approval.Who.Principal, approval.Credential, needs...); err != nil {
 				return err
 			}
 		}
@@ -101,8 +109,9 @@ func (b *State) recheckPermissions(e *Execution) *entry.Error {
 	return nil
 }
 
-// ExecutionPermissions returns the permissions that the author of an execution must have: each step requires what
-// its request would require alone. An execution without clusters requires a role without a scope.
+// ExecutionPermissions returns the permissions that the author of an execution must have: each step
+// requires what its request would require alone. An execution without clusters requires a role
+// without a scope.
 func (b *State) ExecutionPermissions(e *Execution) (needs []entry.RequiredPermission) {
 	if len(e.Targets) == 0 {
 		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionSwitchover})
@@ -122,22 +131,24 @@ func (b *State) ExecutionPermissions(e *Execution) (needs []entry.RequiredPermis
 	return needs
 }
 
-// poweredHosts returns the hosts that the steps of an execution may power off or on.
-func (b *State) poweredHosts(e *Execution) (hosts []string) {
+// poweredHosts returns the sorted hosts that the steps of an execution may power off or on. A
+// failover powers off the primary's host. If that primary cannot be predicted, the hosts of all
+// members are included.
+func (b *State) poweredHosts(execution *Execution) (hosts []string) {
 	movedBefore := map[string]bool{}
-	for _, s := range e.Steps {
-		if s.Kind == StepFence {
-			hosts = append(hosts, s.Host)
+	for _, step := range execution.Steps {
+		if step.Kind == StepFence {
+			hosts = append(hosts, step.Host)
 		}
-		c := b.clusters.Cluster(s.Cluster)
-		if c == nil || !s.ChangesPrimary() {
+		c := b.clusters.Cluster(step.Cluster)
+		if c == nil || !step.ChangesPrimary() {
 			continue
 		}
-		primaryIsKnown := c.Traits().SinglePrimary && !movedBefore[c.Name] && e.Target(c.Name).From != ""
-		for _, m := range c.Spec.Members {
-			mayBePrimary := !primaryIsKnown || m.Name == e.Target(c.Name).From
-			if s.Kind == StepFailover && mayBePrimary {
-				hosts = append(hosts, m.Host)
+		primaryIsKnown := c.Traits().SinglePrimary && !movedBefore[c.Name] && execution.Target(c.Name).From != ""
+		for _, member := range c.Spec.Members {
+			mayBePrimary := !primaryIsKnown || member.Name == execution.Target(c.Name).From
+			if step.Kind == StepFailover && mayBePrimary {
+				hosts = append(hosts, member.Host)
 			}
 		}
 		for name := range b.clusters.AffectedClusterNames(c.Name, "") {
@@ -148,8 +159,9 @@ func (b *State) poweredHosts(e *Execution) (hosts []string) {
 	return slices.Compact(hosts)
 }
 
-// ClustersAffectedBy returns the sorted names of all clusters that an execution may affect. These are the
-// clusters of its plan, the clusters that move with them, and those on the hosts that it switches.
+// ClustersAffectedBy returns the sorted names of all clusters that an execution may affect. These
+// are the clusters of its plan, the clusters that are colocated with them, and the clusters on the
+// hosts that it powers off or on.
 func (b *State) ClustersAffectedBy(e *Execution) []string {
 	names := e.Clusters()
 	for _, a := range e.Targets {
@@ -162,7 +174,8 @@ func (b *State) ClustersAffectedBy(e *Execution) []string {
 	return slices.Compact(names)
 }
 
-// currentPrimaries returns the value for Execution.ExpectedEpochs that accepts the present situation.
+// currentPrimaries returns the value for Execution.ExpectedEpochs that accepts the present
+// situation.
 func (b *State) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 	for _, name := range b.ClustersAffectedBy(e) {
 		if c := b.clusters.Cluster(name); c != nil && c.Traits().SinglePrimary {
@@ -173,22 +186,23 @@ func (b *State) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 }
 
 // unexpectedPrimary describes the first cluster whose primary is not the one that the execution
-// expects, or returns "".
-func (b *State) unexpectedPrimary(e *Execution) message.Message {
-	for _, want := range e.ExpectedEpochs {
-		c := b.clusters.Cluster(want.Cluster)
+// expects, or returns message.None. A primary that had failed and has since recovered is also
+// unexpected.
+func (b *State) unexpectedPrimary(execution *Execution) message.Message {
+	for _, expected := range execution.ExpectedEpochs {
+		c := b.clusters.Cluster(expected.Cluster)
 		if c == nil {
 			continue
 		}
-		replaced := c.Epoch > want.Epoch
-		recovered := want.Role == cluster.RoleFailedPrimary && !c.LacksLivePrimary()
+		replaced := c.Epoch > expected.Epoch
+		recovered := expected.Role == cluster.RoleFailedPrimary && !c.LacksLivePrimary()
 		switch {
-		case e.wouldAcceptUnseenLoss(c, want):
+		case execution.wouldAcceptUnseenLoss(c, expected):
 			return message.New("change.primary-failed", "cluster", c.Name)
-		case !replaced && !recovered, b.acceptsPrimary(e, c, want):
+		case !replaced && !recovered, b.acceptsPrimary(execution, c, expected):
 		case replaced:
 			return message.New("change.new-primary",
-				"cluster", c.Name, "old_epoch", want.Epoch, "epoch", c.Epoch)
+				"cluster", c.Name, "old_epoch", expected.Epoch, "epoch", c.Epoch)
 		default:
 			return message.New("change.member-recovered", "member", c.Primary, "cluster", c.Name)
 		}
@@ -211,39 +225,45 @@ func (e *Execution) wouldAcceptUnseenLoss(c *cluster.Cluster, want cluster.Preco
 	return false
 }
 
-// acceptsPrimary reports whether an execution can continue although the primary of a cluster changed.
-func (b *State) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Precondition) bool {
-	var nextMove *Step
+// acceptsPrimary reports whether an execution can continue although the primary of a cluster has
+// changed or recovered. expected is the cluster's epoch and role as the execution last saw them.
+//
+// Invariant: an execution never replaces or powers off a primary that its author did not know of.
+func (b *State) acceptsPrimary(execution *Execution, c *cluster.Cluster, expected cluster.Precondition) bool {
+	var nextChange *Step // This is the next pending disruptive step of the cluster.
 	var runsHook, disruptsLater bool
-	for _, s := range e.Steps {
-		own := s.Cluster == c.Name
+	for _, step := range execution.Steps {
+		isForCluster := step.Cluster == c.Name
 		switch {
-		case s.State == Running && own && s.ChangesPrimary():
-			return true
-		case s.State == Running && own && s.Kind == StepHook:
+		case step.State == Running && isForCluster && step.ChangesPrimary():
+			return true // The execution is changing this primary itself.
+		case step.State == Running && isForCluster && step.Kind == StepHook:
 			runsHook = true
-		case s.State != Pending || !s.IsDisruptive():
-		case own && nextMove == nil:
-			nextMove, disruptsLater = s, true
-		case b.willPowerOff(e, s, c.PrimaryHost) && !e.movesBefore(c.Name, s):
-			return false
+		case step.State != Pending || !step.IsDisruptive():
+		case isForCluster && nextChange == nil:
+			nextChange = step
+			disruptsLater = true
+		case b.willPowerOff(execution, step, c.PrimaryHost) && !execution.changesPrimaryBefore(c.Name, step):
+			return false // The step would power off the new primary.
 		default:
 			disruptsLater = true
 		}
 	}
 	switch {
-	case e.Target(c.Name) == nil: // It only shares a host, and its new primary is not in danger.
+	case execution.Target(c.Name) == nil: // The cluster only shares a host, and its new primary is not in danger.
 		return true
-	case nextMove != nil:
-		return slices.Contains(b.wanted(e, c, nextMove.To), c.Primary)
+	case nextChange != nil: // The step has nothing to do if the new primary is one of its targets.
+		return slices.Contains(b.acceptableMembers(execution, c, nextChange.To), c.Primary)
 	case runsHook && !disruptsLater: // The hook may have changed the primary on purpose.
 		return true
 	}
-	return want.Role == cluster.RoleFailedPrimary && c.Epoch <= want.Epoch+1
+	// If the primary had already failed, its recovery or one promotion is no surprise.
+	return expected.Role == cluster.RoleFailedPrimary && c.Epoch <= expected.Epoch+1
 }
 
-// movesBefore reports whether a pending step moves a cluster before another step.
-func (e *Execution) movesBefore(name string, later *Step) bool {
+// changesPrimaryBefore reports whether a pending step that is listed before the step later changes
+// the primary of a cluster.
+func (e *Execution) changesPrimaryBefore(name string, later *Step) bool {
 	return slices.ContainsFunc(e.Steps[:slices.Index(e.Steps, later)], func(s *Step) bool {
 		return s.State == Pending && s.ChangesPrimary() && s.Cluster == name
 	})
@@ -253,13 +273,14 @@ func (e *Execution) movesBefore(name string, later *Step) bool {
 func (b *State) willPowerOff(e *Execution, s *Step, host string) bool {
 	c := b.clusters.Cluster(s.Cluster)
 	if s.Kind == StepFailover && c != nil {
-		return c.PrimaryHost == host && !slices.Contains(b.wanted(e, c, s.To), c.Primary)
+		return c.PrimaryHost == host && !slices.Contains(b.acceptableMembers(e, c, s.To), c.Primary)
 	}
-	return s.is(StepFence, FenceOff) && s.Host == host
+	return s.hasAction(StepFence, FenceOff) && s.Host == host
 }
 
-// expect records the highest epoch of a cluster that the execution accepts without further checks.
-func (e *Execution) expect(name string, epoch uint64) {
+// expectEpoch records the highest epoch of a cluster that the execution accepts without further
+// checks.
+func (e *Execution) expectEpoch(name string, epoch uint64) {
 	i := slices.IndexFunc(e.ExpectedEpochs, func(p cluster.Precondition) bool { return p.Cluster == name })
 	if i >= 0 {
 		e.ExpectedEpochs = slices.Clone(e.ExpectedEpochs)
@@ -267,7 +288,8 @@ func (e *Execution) expect(name string, epoch uint64) {
 	}
 }
 
-// expectEffect lets an execution accept the changes of primary that a step causes by beginning.
+// expectEffect updates the expected epochs when a step starts, so that the promotions that the step
+// causes do not stop its own execution.
 func (b *State) expectEffect(e *Execution, s *Step) {
 	if !s.IsDisruptive() {
 		return
@@ -278,37 +300,42 @@ func (b *State) expectEffect(e *Execution, s *Step) {
 		moves := slices.Contains(moved, c.Name)
 		switch {
 		case losesHost, moves && (s.Request != 0 || c.LacksLivePrimary()):
-			e.expect(c.Name, c.Epoch+1)
+			e.expectEpoch(c.Name, c.Epoch+1)
 		case moves:
-			e.expect(c.Name, c.Epoch)
+			e.expectEpoch(c.Name, c.Epoch)
 		}
 	}
 }
 
-// expectOutcome corrects the expected epochs when a step that began has ended.
-func (b *State) expectOutcome(e *Execution, s *Step) {
-	if r := b.clusters.Request(s.Request); r != nil && r.Effect() == api.EffectNone {
-		for c := range b.clusters.AffectedClusters(s.Cluster, s.FencedHost) {
-			e.ExpectedEpochs = slices.Clone(e.ExpectedEpochs)
-			for i, want := range e.ExpectedEpochs {
+// expectOutcome corrects the expected epochs when a step has ended. If the step's request had no
+// effect, the promotions that were expected from it are no longer accepted. Otherwise, the
+// execution accepts the primary that the step has produced. It also accepts any change by a hook,
+// provided that no disruptive step is pending.
+func (b *State) expectOutcome(execution *Execution, step *Step) {
+	if request := b.clusters.Request(step.Request); request != nil && request.Effect() == api.EffectNone {
+		for c := range b.clusters.AffectedClusters(step.Cluster, step.FencedHost) {
+			execution.ExpectedEpochs = slices.Clone(execution.ExpectedEpochs)
+			for i, want := range execution.ExpectedEpochs {
 				if want.Cluster == c.Name && want.Epoch > c.Epoch {
-					e.ExpectedEpochs[i] = b.clusters.PreconditionOf(c, "")
+					execution.ExpectedEpochs[i] = b.clusters.PreconditionOf(c, "")
 				}
 			}
 		}
 		return
 	}
-	c := b.clusters.Cluster(s.Cluster)
-	if c == nil || !s.Dispatched {
+	c := b.clusters.Cluster(step.Cluster)
+	if c == nil || !step.Dispatched {
 		return
 	}
-	disruptsLater := slices.ContainsFunc(e.Steps, func(o *Step) bool { return o.State == Pending && o.IsDisruptive() })
+	disruptsLater := slices.ContainsFunc(execution.Steps, func(other *Step) bool {
+		return other.State == Pending && other.IsDisruptive()
+	})
 	switch {
-	case s.ChangesPrimary() && c.Epoch > s.Epoch:
-		e.expect(c.Name, c.Epoch)
-	case s.Kind == StepHook && !disruptsLater && c.LacksLivePrimary():
-		e.expect(c.Name, c.Epoch+1)
-	case s.Kind == StepHook && !disruptsLater:
-		e.expect(c.Name, c.Epoch)
+	case step.ChangesPrimary() && c.Epoch > step.Epoch:
+		execution.expectEpoch(c.Name, c.Epoch)
+	case step.Kind == StepHook && !disruptsLater && c.LacksLivePrimary():
+		execution.expectEpoch(c.Name, c.Epoch+1)
+	case step.Kind == StepHook && !disruptsLater:
+		execution.expectEpoch(c.Name, c.Epoch)
 	}
 }

@@ -20,42 +20,49 @@ plans:
   - {name: move-db, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}]}
 `
 
-// stepDown lets the primary of db release its leader key, and lets a member take the key.
+// stepDown makes the primary of db release its leader key, and promotes successor.
 func (r *rig) stepDown(successor, standby string) {
 	key := []byte("/service/db/leader")
 	r.Must(cluster.Txn{Req: kv.TxnRequest{
 		Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(r.State().Cluster("db").Primary)}},
 		Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
 	}})
-	r.lead("db", successor, standby)
+	r.promoteMember("db", successor, standby)
 }
 
 func TestTwoPlansCannotBreakOneRule(t *testing.T) {
 	r := newRig(t, oneStays)
-	first := r.start(recovery.StartRequest{Plan: "move-app"})
-	second := r.start(recovery.StartRequest{Plan: "move-db"})
-	r.ends(first, recovery.Completed, "sn")
-	must.Contain(t, r.ends(second, recovery.Stopped, "sn").Reason.String(), "rule one-stays")
+	first := r.startExecution(recovery.StartRequest{Plan: "move-app"})
+	second := r.startExecution(recovery.StartRequest{Plan: "move-db"})
+	r.expectEnd(first, recovery.Completed, "sn")
+	must.Contain(t, r.expectEnd(second, recovery.Stopped, "sn").Reason.String(), "rule one-stays")
 }
 
 func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
 	r := newRig(t, oneStays)
-	r.ends(r.start(recovery.StartRequest{Plan: "move-app"}), recovery.Completed, "sn")
-	r.deaf = true // The way back of app begins, but may still fail.
-	r.run(r.start(recovery.StartRequest{Plan: "move-app"}), time.Second)
-	r.refused(recovery.StartRequest{Plan: "move-db"}, "rule.one-stays", "app has its primary at south")
+	r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "move-app"}), recovery.Completed, "sn")
+	r.patroniStalled = true // The switchover of app back to north begins, but may still fail.
+	r.run(r.startExecution(recovery.StartRequest{Plan: "move-app"}), time.Second)
+	r.expectRefusal(recovery.StartRequest{Plan: "move-db"}, "rule.one-stays", "app has its primary at south")
 }
 
 func TestADirectPowerOffObeysRules(t *testing.T) {
 	r := newRig(t, oneStays)
-	r.deaf = true
-	r.run(r.start(recovery.StartRequest{Plan: "move-app"}), time.Second)
-	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-n", By: "anna", Reason: "r", Override: []string{"fence.primary"}}
+	r.patroniStalled = true
+	r.run(r.startExecution(recovery.StartRequest{Plan: "move-app"}), time.Second)
+	request := cluster.Request{
+		Kind:     cluster.RequestFenceOff,
+		Host:     "db-n",
+		By:       "anna",
+		Reason:   "r",
+		Override: []string{"fence.primary"},
+	}
 	r.Must(cluster.RequestCmd{Request: request, ArrivedAt: r.State().Elapsed()})
 	id := r.State().Index
-	r.turn()
+	r.playRound()
 	must.Equal(t, r.State().Request(id).Rule, "rule.one-stays")
-	must.Contain(t, r.State().Request(id).Message.String(), "app is moving its primary to south", "--override rule.one-stays")
+	must.Contain(t, r.State().Request(id).Message.String(), "app is moving its primary to south",
+		"--override rule.one-stays")
 }
 
 const waitsThenFailsOver = `plans:
@@ -76,7 +83,7 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 			state:  recovery.Stopped, holders: "nn",
 		},
 		"the failed primary recovers": {
-			before: func(r *rig) { r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()}) },
+			before: func(r *rig) { r.Must(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()}) },
 			during: func(r *rig) {
 				r.Must(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.PutTxn("/service/db/leader", "n", 77))
 			},
@@ -92,11 +99,12 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 			if tc.before != nil {
 				tc.before(r)
 			}
-			id := r.start(recovery.StartRequest{Plan: "p", Mode: recovery.ModeFailover})
+			id := r.startExecution(recovery.StartRequest{Plan: "p", Mode: recovery.ModeFailover})
 			r.Must(r.view().DueCommands()...)
 			tc.during(r)
-			r.ends(id, tc.state, tc.holders)
-			must.Equal(t, r.State().Host("db-n").Fenced || r.State().Host("db-s").Fenced, false, "as whether a host is off")
+			r.expectEnd(id, tc.state, tc.holders)
+			must.Equal(t, r.State().Host("db-n").Fenced || r.State().Host("db-s").Fenced, false,
+				"as whether a host is off")
 		})
 	}
 }
@@ -104,23 +112,34 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 // A leader may decide to begin a step just before the permission is revoked.
 func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	r := newRig(t, oneStays)
-	id := r.start(recovery.StartRequest{Plan: "move-db"})
+	id := r.startExecution(recovery.StartRequest{Plan: "move-db"})
 	begin := r.view().DueCommands()
 	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "viewer"))
 	r.Do(begin[0])
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Reason.String(), "a required permission was lost", "anna no longer has the permission switchover")
+	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "a required permission was lost",
+		"anna no longer has the permission switchover")
 }
 
 func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
-	const plan = "plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, duration: 1h}]}]"
-	for revoked, want := range map[string][2]string{"anna": {recovery.RolledBack, "nn"}, "dora": {recovery.Stopped, "ns"}} {
+	const plan = "plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, " +
+		"kind: wait, duration: 1h}]}]"
+	for revoked, want := range map[string][2]string{
+		"anna": {recovery.RolledBack, "nn"},
+		"dora": {recovery.Stopped, "ns"},
+	} {
 		r := newRig(t, plan)
 		r.Must(r.SetPrincipalCommand("dora", access.KindUser, "operator"))
-		id := r.start(recovery.StartRequest{Plan: "p"})
+		id := r.startExecution(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
-		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "dora", Reason: "r", Operator: &recovery.Operator{Principal: "dora"}})
+		r.Must(recovery.Abort{
+			Execution: id,
+			Rollback:  true,
+			By:        "dora",
+			Reason:    "r",
+			Operator:  &recovery.Operator{Principal: "dora"},
+		})
 		r.Must(r.SetPrincipalCommand(revoked, access.KindUser, "viewer"))
-		r.ends(id, want[0], want[1])
+		r.expectEnd(id, want[0], want[1])
 	}
 }
 
@@ -134,22 +153,32 @@ plans:
 	for want, prepare := range map[string]func(*rig){
 		"rule one-stays": func(*rig) {},
 		"year-end": func(r *rig) {
-			r.Must(witness.Configure{Config: config(t, plans[strings.Index(plans, "plans:"):]+freeze)})
+			r.Must(witness.Configure{Config: parseConfig(t, plans[strings.Index(plans, "plans:"):]+freeze)})
 		},
 	} {
 		r := newRig(t, plans)
-		id := r.start(recovery.StartRequest{Plan: "p"})
+		id := r.startExecution(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
 		prepare(r)
-		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "anna", Reason: "r", Operator: &recovery.Operator{Principal: "anna"}})
-		must.Contain(t, r.ends(id, recovery.Stopped, "ns").NextStep.String(), want)
+		r.Must(recovery.Abort{
+			Execution: id,
+			Rollback:  true,
+			By:        "anna",
+			Reason:    "r",
+			Operator:  &recovery.Operator{Principal: "anna"},
+		})
+		must.Contain(t, r.expectEnd(id, recovery.Stopped, "ns").NextStep.String(), want)
 	}
 }
 
 func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
 	r := newRig(t, oneStays)
 	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "operator cluster=db"))
-	e, err := r.view().BuildExecution(recovery.StartRequest{Plan: "move-db", Override: []string{"rule.one-stays"}, Who: anna})
+	e, err := r.view().BuildExecution(recovery.StartRequest{
+		Plan:     "move-db",
+		Override: []string{"rule.one-stays"},
+		Who:      anna,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-const base = `
+const baseConfig = `
 sites: [{name: north}, {name: south}]
 devices: [{name: bmc, driver: redfish}]
 hosts:
@@ -43,53 +43,65 @@ endpoints:
   - {name: chat, driver: webhook}
 `
 
-func config(t *testing.T, more string) (cfg witness.Config) {
+// parseConfig parses baseConfig followed by more YAML.
+func parseConfig(t *testing.T, more string) (cfg witness.Config) {
 	t.Helper()
-	must.NoError(t, yaml.Unmarshal([]byte(base+more), &cfg))
+	must.NoError(t, yaml.Unmarshal([]byte(baseConfig+more), &cfg))
 	return cfg
 }
 
-// rig is a leader, and a world that does what it is told: both clusters are held in the north.
+// rig simulates a Raft leader together with Patroni, fence devices, endpoints and agents. Both
+// clusters, app and db, start with their member n in the north as the primary.
 type rig struct {
 	*memlog.Log
-	fails    string   // the id of a step whose endpoint or agent fails
-	deaf     bool     // Patroni does not hand over
-	told     []string // the steps that endpoints and agents have done
-	standbys []recovery.StandbyLag
+	failingStep    string   // The endpoint or agent of the step with this ID fails.
+	patroniStalled bool     // Patroni neither performs switchovers nor elects a primary.
+	reportedSteps  []string // Endpoints and agents have reported these steps.
+	standbys       []recovery.StandbyLag
 }
 
 var anna = entry.Attribution{Principal: "anna", By: "anna", Reason: "practice"}
 
+// newRig returns a rig with four users and with baseConfig followed by more YAML.
 func newRig(t *testing.T, more string) *rig {
 	r := &rig{Log: memlog.NewBootstrapped(t)}
 	r.RestartAfterEachEntry = true
-	r.Must(r.SetPrincipalCommand("root", access.KindUser, "admin"), r.SetPrincipalCommand("anna", access.KindUser, "admin"), r.SetPrincipalCommand("bob", access.KindUser, "approver"),
-		r.SetPrincipalCommand("cara", access.KindUser, "approver"), witness.Configure{Config: config(t, more)})
+	r.Must(r.SetPrincipalCommand("root", access.KindUser, "admin"),
+		r.SetPrincipalCommand("anna", access.KindUser, "admin"),
+		r.SetPrincipalCommand("bob", access.KindUser, "approver"),
+		r.SetPrincipalCommand("cara", access.KindUser, "approver"), witness.Configure{Config: parseConfig(t, more)})
 	for _, name := range []string{"app", "db"} {
-		r.Must(cluster.LeaseGrant{ID: lease(name, "n"), TTL: 30}, cluster.LeaseGrant{ID: lease(name, "s"), TTL: 30})
-		r.lead(name, "n", "s")
+		r.Must(cluster.LeaseGrant{ID: leaseID(name, "n"), TTL: 30}, cluster.LeaseGrant{ID: leaseID(name, "s"), TTL: 30})
+		r.promoteMember(name, "n", "s")
 	}
 	return r
 }
 
-func lease(cluster, member string) int64 { return int64(1000*len(cluster)) + int64(member[0]) }
+// leaseID returns a distinct etcd lease ID for each member of the test clusters.
+func leaseID(cluster, member string) int64 { return int64(1000*len(cluster)) + int64(member[0]) }
 
-// lead lets a member take the vacant key, and others follow it.
-func (r *rig) lead(name, member string, replicas ...string) {
+// promoteMember makes a member acquire the vacant leader key, and registers the replicas.
+func (r *rig) promoteMember(name, member string, replicas ...string) {
 	at := "/service/" + name + "/"
-	r.Must(memlog.PutTxn(at+"members/"+member, `{"role":"primary","state":"running"}`, lease(name, member)), memlog.CreateTxn(at+"leader", member, lease(name, member)))
+	r.Must(memlog.PutTxn(at+"members/"+member, `{"role":"primary","state":"running"}`, leaseID(name, member)),
+		memlog.CreateTxn(at+"leader", member, leaseID(name, member)))
 	for _, m := range replicas {
-		r.Must(memlog.PutTxn(at+"members/"+m, `{"role":"replica","state":"running"}`, lease(name, m)))
+		r.Must(memlog.PutTxn(at+"members/"+m, `{"role":"replica","state":"running"}`, leaseID(name, m)))
 	}
 }
 
+// view returns the view of the leader, whose wall clock stands at noon on 2026-12-24.
 func (r *rig) view() recovery.View {
-	v := witness.View{State: r.State(), Presence: host.Presence{Now: r.Now(), Voters: []string{"w1"}, Alive: []string{"w1"}}}.Recovery(time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC))
+	v := witness.View{
+		State:    r.State(),
+		Presence: host.Presence{Now: r.Now(), Voters: []string{"w1"}, Alive: []string{"w1"}},
+	}.Recovery(time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC))
 	v.StandbyLags = func(string) []recovery.StandbyLag { return r.standbys }
 	return v
 }
 
-func (r *rig) start(w recovery.StartRequest) uint64 {
+// startExecution starts an execution as the user anna, and returns its ID.
+func (r *rig) startExecution(w recovery.StartRequest) uint64 {
 	r.T.Helper()
 	w.Who = anna
 	e, err := r.view().BuildExecution(w)
@@ -100,7 +112,9 @@ func (r *rig) start(w recovery.StartRequest) uint64 {
 	return r.State().Index
 }
 
-func (r *rig) refused(w recovery.StartRequest, rule string, parts ...string) {
+// expectRefusal checks that a rule refuses a request by anna, with a message that contains all
+// parts.
+func (r *rig) expectRefusal(w recovery.StartRequest, rule string, parts ...string) {
 	r.T.Helper()
 	w.Who = anna
 	_, err := r.view().BuildExecution(w)
@@ -110,56 +124,75 @@ func (r *rig) refused(w recovery.StartRequest, rule string, parts ...string) {
 	must.Contain(r.T, err.Msg, parts...)
 }
 
-// turn lets leader and world do one thing each, and says whether anything happened.
-func (r *rig) turn() bool {
+// playRound lets the leader and each simulated component act once. It reports whether any entry was
+// added to the log.
+func (r *rig) playRound() bool {
 	before := r.State().Index
 	for _, cmd := range r.view().DueCommands() {
 		r.Do(cmd)
-		r.Do(cmd) // as a leader does that has not heard of the first
+		r.Do(cmd) // A leader that missed the first result proposes the command again.
 	}
 	if p := witness.Decide(witness.View{State: r.State(), Presence: r.view().Presence}); p != nil {
 		r.Must(cluster.DecisionCmd{Decision: *p})
 	}
 	for _, a := range r.State().PendingActions() {
-		r.Must(cluster.StartAction{Action: a.ID}, cluster.ActionResult{Action: a.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
+		r.Must(cluster.StartAction{Action: a.ID}, cluster.ActionResult{
+			Action:       a.ID,
+			Outcome:      cluster.OutcomeConfirmed,
+			EvidenceKind: host.EvidenceObservedOff,
+		})
 		name, at, _ := strings.Cut(a.Host, "-")
-		r.Do(cluster.LeaseExpire{IDs: []int64{lease(name, at)}, Term: r.Term()})
+		r.Do(cluster.LeaseExpire{IDs: []int64{leaseID(name, at)}, Term: r.Term()})
 	}
 	for name, c := range r.State().Clusters() {
-		r.patroni(name, c)
+		r.simulatePatroni(name, c)
 		if cmd, ok := r.view().PostFailoverCommand(name); ok {
 			r.Must(cmd)
 		}
 	}
 	for _, e := range r.State().OpenExecutions() {
 		for _, s := range e.Steps {
-			if s.State == recovery.Running && s.Endpoint+s.Agent != "" && r.State().Execution(e.ID).Step(s.ID).State == recovery.Running {
-				r.told = append(r.told, strings.TrimSpace(s.ID+" "+s.Action))
-				r.Must(recovery.EndStep{Execution: e.ID, Step: s.ID, Agent: s.Agent, Outcome: recovery.Outcome{OK: s.ID != r.fails, Text: "so it is"}})
+			if s.State == recovery.Running && s.Endpoint+s.Agent != "" &&
+				r.State().Execution(e.ID).Step(s.ID).State == recovery.Running {
+				r.reportedSteps = append(r.reportedSteps, strings.TrimSpace(s.ID+" "+s.Action))
+				r.Must(recovery.EndStep{
+					Execution: e.ID,
+					Step:      s.ID,
+					Agent:     s.Agent,
+					Outcome:   recovery.Outcome{OK: s.ID != r.failingStep, Text: "so it is"},
+				})
 			}
 		}
 	}
 	return r.State().Index != before
 }
 
-func (r *rig) patroni(name string, c *cluster.Cluster) {
-	var wish struct{ Leader, Member string }
+// simulatePatroni promotes the other member if a cluster has no primary, and performs a switchover
+// if the failover key requests one.
+func (r *rig) simulatePatroni(name string, c *cluster.Cluster) {
+	var request struct{ Leader, Member string }
 	switch at := "/service/" + name + "/"; {
-	case r.deaf:
+	case r.patroniStalled:
 	case c.Primary == "":
-		r.lead(name, map[string]string{"n": "s", "s": "n"}[c.LastPrimary])
-	case json.Unmarshal([]byte(patroni.StateOf(c).FailoverKey), &wish) == nil:
+		r.promoteMember(name, map[string]string{"n": "s", "s": "n"}[c.LastPrimary])
+	case json.Unmarshal([]byte(patroni.StateOf(c).FailoverKey), &request) == nil:
 		key := []byte(at + "leader")
-		r.Must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Primary)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
-		r.lead(name, wish.Member, wish.Leader)
+		r.Must(cluster.Txn{
+			Req: kv.TxnRequest{
+				Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Primary)}},
+				Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
+			},
+		})
+		r.promoteMember(name, request.Member, request.Leader)
 		r.Must(memlog.PutTxn(at+"failover", "{}", 0))
 	}
 }
 
-// run plays for some time, or until the execution is over, and returns it.
+// run plays rounds until an execution has ended or the simulated time limit has passed, and returns
+// the execution.
 func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
 	for until := r.Now().Add(limit); r.State().Execution(id).IsOpen(); {
-		if !r.turn() {
+		if !r.playRound() {
 			if r.Now() >= until {
 				break
 			}
@@ -169,12 +202,15 @@ func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
 	return r.State().Execution(id)
 }
 
-// ends wants an execution to end in a state, with app and db at these members.
-func (r *rig) ends(id uint64, state, holders string) *recovery.Execution {
+// expectEnd runs an execution and checks its final state and the primaries of app and db, such as
+// "ns". It also checks that the execution has cleaned up, and has left advice after a failure.
+func (r *rig) expectEnd(id uint64, state, primaries string) *recovery.Execution {
 	r.T.Helper()
 	e := r.run(id, 2*time.Hour)
-	must.Equal(r.T, fmt.Sprint(e.State, " ", r.State().Cluster("app").Primary, r.State().Cluster("db").Primary), state+" "+holders, e.Reason)
-	if len(e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin)) > 0 && r.fails == "" || r.State().Cluster("db").PreparedChange != nil {
+	got := fmt.Sprint(e.State, " ", r.State().Cluster("app").Primary, r.State().Cluster("db").Primary)
+	must.Equal(r.T, got, state+" "+primaries, e.Reason)
+	if len(e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin)) > 0 && r.failingStep == "" ||
+		r.State().Cluster("db").PreparedChange != nil {
 		r.T.Error("a drain or a low TTL is left")
 	}
 	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.NextStep == message.None {
@@ -184,6 +220,12 @@ func (r *rig) ends(id uint64, state, holders string) *recovery.Execution {
 	return e
 }
 
-func (r *rig) answer(id uint64, step, who string, roles ...string) recovery.SubmitApproval {
-	return recovery.SubmitApproval{Execution: id, Step: step, Roles: roles, Approval: recovery.Approval{Who: entry.Attribution{Principal: who, By: who, Reason: "seen"}}}
+// approvalCommand returns the command by which a user with the given roles approves a step.
+func (r *rig) approvalCommand(id uint64, step, who string, roles ...string) recovery.SubmitApproval {
+	return recovery.SubmitApproval{
+		Execution: id,
+		Step:      step,
+		Roles:     roles,
+		Approval:  recovery.Approval{Who: entry.Attribution{Principal: who, By: who, Reason: "seen"}},
+	}
 }

@@ -13,34 +13,43 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// View is what executions are composed and driven from. It is no part of the state.
+// View combines the replicated state with the local observations of one witness. Executions are
+// built and driven from a View. The View itself is not replicated.
 type View struct {
 	State *State
 	host.Presence
-	Wall    time.Time  // for freezes
-	Elapsed entry.Time // see entry.Log.Elapsed
-	// StandbyLags returns what the database itself says, or nil if that is not known now; it may be nil.
+	Wall    time.Time  // Wall is the wall-clock time, which is used for freezes.
+	Elapsed entry.Time // Elapsed is the current time on the clock of [entry.Log.Elapsed].
+	// StandbyLags returns the lags that were measured in the database, or nil if they are currently
+	// unknown. The function itself may be nil.
 	StandbyLags func(cluster string) []StandbyLag
-	// IsReadOnly reports whether a member's PostgreSQL is configured to reject writes. It may be nil.
+	// IsReadOnly reports whether a member's PostgreSQL is configured to reject writes. It may be
+	// nil.
 	IsReadOnly func(cluster, member string) bool
 	// HasSecondaries reports whether this witness notifies DNS secondaries.
 	HasSecondaries bool
 }
 
-// ChecksSecondaries reports whether the outcome of a step comes from queries to the DNS secondaries.
+// ChecksSecondaries reports whether the outcome of a step comes from queries to the DNS
+// secondaries.
 func (v View) ChecksSecondaries(s *Step) bool {
-	return v.HasSecondaries && s.is(StepDNS, DNSLowerTTL) && s.Duration > 0
+	return v.HasSecondaries && s.hasAction(StepDNS, DNSLowerTTL) && s.Duration > 0
 }
 
-func (v View) clusters() cluster.View {
+// clusterView returns the same view for package cluster.
+func (v View) clusterView() cluster.View {
 	return cluster.View{State: v.State.clusters, Presence: v.Presence}
 }
 
-// holder returns who holds a cluster with a live lease, or "". Where the witnesses have only the vote, it is what the agents said
-// in this execution.
-func (b *State) holder(e *Execution, c *cluster.Cluster) string {
+// knownPrimary returns the primary of a cluster if its lease is live, or "". In a corosync cluster,
+// the witnesses only provide the quorum vote and do not know the primary. The result is then the
+// target of the execution's last successful change of primary, as confirmed by an agent.
+func (b *State) knownPrimary(e *Execution, c *cluster.Cluster) string {
 	if c.Traits().SinglePrimary {
-		return textutil.Either(c.LacksLivePrimary(), "", c.Primary)
+		if c.LacksLivePrimary() {
+			return ""
+		}
+		return c.Primary
 	}
 	for _, s := range slices.Backward(e.Steps) {
 		if s.ChangesPrimary() && s.Cluster == c.Name && s.State == Done {
@@ -50,15 +59,23 @@ func (b *State) holder(e *Execution, c *cluster.Cluster) string {
 	return ""
 }
 
-// wanted returns the members at one of which a step wants its cluster.
-func (b *State) wanted(e *Execution, c *cluster.Cluster, to string) (members []string) {
-	aim := cmp.Or(e.Target(c.Name), &ClusterTarget{})
-	switch to = cmp.Or(to, aim.Destination); to {
+// destinationOf returns to, which is a step's own target, or else the execution's destination for a
+// cluster. The result is "" if neither is set. The execution must cover the cluster.
+func (e *Execution) destinationOf(name, to string) string {
+	return cmp.Or(to, e.Target(name).Destination)
+}
+
+// acceptableMembers returns the members that satisfy a step whose target is to, which is a site, a
+// member, ToOrigin or "". Without a target in the step or in the execution, these are all members
+// except the original primary.
+func (b *State) acceptableMembers(e *Execution, c *cluster.Cluster, to string) (members []string) {
+	target := cmp.Or(e.Target(c.Name), &ClusterTarget{})
+	switch to = cmp.Or(to, target.Destination); to {
 	case ToOrigin:
-		return MembersAt(b.config, c.Spec, aim.From)
+		return MembersAt(b.config, c.Spec, target.From)
 	case "":
 		for _, m := range c.Spec.Members {
-			if m.Name != aim.From {
+			if m.Name != target.From {
 				members = append(members, m.Name)
 			}
 		}
@@ -67,13 +84,15 @@ func (b *State) wanted(e *Execution, c *cluster.Cluster, to string) (members []s
 	return MembersAt(b.config, c.Spec, to)
 }
 
-// StandbyLag returns how far a member is behind: as the database says, or else as the members have last reported.
+// StandbyLag returns how far a member is behind the primary, and whether it can be promoted. The
+// lag is the one measured in the database if available, and otherwise comes from the members' last
+// reports.
 func (v View) StandbyLag(c *cluster.Cluster, member string) StandbyLag {
-	out, m := StandbyLag{Member: member}, c.MemberNamed(member)
+	out, reported := StandbyLag{Member: member}, c.MemberNamed(member)
 	if v.StandbyLags != nil {
-		for _, s := range v.StandbyLags(c.Name) {
-			if s.Member == member {
-				out = s
+		for _, measured := range v.StandbyLags(c.Name) {
+			if measured.Member == member {
+				out = measured
 			}
 		}
 	}
@@ -82,152 +101,227 @@ func (v View) StandbyLag(c *cluster.Cluster, member string) StandbyLag {
 		out.IneligibleReason = "its host is powered off"
 	case !c.Traits().SinglePrimary:
 		out.IneligibleReason = c.Kind().Connection(c, member).IneligibleReason
-	case m == nil:
+	case reported == nil:
 		out.IneligibleReason = "it is not reporting its status"
 	default:
-		out.IneligibleReason = cmp.Or(out.IneligibleReason, v.State.clusters.IneligibleReason(c, m))
+		if out.IneligibleReason == "" {
+			out.IneligibleReason = v.State.clusters.IneligibleReason(c, reported)
+		}
 		if !out.Measured {
-			out.LagBytes = uint64(c.Lag(m))
+			out.LagBytes = uint64(c.Lag(reported))
 		}
 	}
 	return out
 }
 
-// target returns the member that a step leads to: the holder if the cluster is there, or else the one that would lose least.
-func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
-	members, holder := v.State.wanted(e, c, to), v.State.holder(e, c)
-	if len(members) == 0 || slices.Contains(members, holder) {
-		return textutil.Either(len(members) == 0, "", holder)
+// chooseTarget returns the member that a step with the target to should promote, or "" if no member
+// matches. It returns the current primary if that already satisfies the step, and otherwise the
+// acceptable member that would lose the least data.
+func (v View) chooseTarget(execution *Execution, c *cluster.Cluster, to string) string {
+	members := v.State.acceptableMembers(execution, c, to)
+	if len(members) == 0 {
+		return ""
 	}
-	if c.Traits().SinglePrimary && cmp.Or(to, e.Target(c.Name).Destination) == "" { // the cluster's own preferences, such as Patroni's failover_priority
-		if p := v.preview(e, c, "").Decision; p != nil && len(p.Actions) > 0 && v.StandbyLag(c, p.Actions[0].To).IneligibleReason == "" {
-			return p.Actions[0].To
+	if primary := v.State.knownPrimary(execution, c); slices.Contains(members, primary) {
+		return primary
+	}
+	// Without a destination, the cluster's own preferences apply, such as Patroni's
+	// failover_priority.
+	if c.Traits().SinglePrimary && execution.destinationOf(c.Name, to) == "" {
+		if decision := v.previewSwitchover(execution, c, "").Decision; decision != nil && len(decision.Actions) > 0 {
+			preferred := decision.Actions[0].To
+			if v.StandbyLag(c, preferred).IneligibleReason == "" {
+				return preferred
+			}
 		}
 	}
-	rank := func(s StandbyLag) int {
-		return textutil.Either(s.IneligibleReason != "", 2, textutil.Either(s.Sync, 0, 1))
-	}
 	return slices.MinFunc(members, func(a, b string) int {
-		x, y := v.StandbyLag(c, a), v.StandbyLag(c, b)
-		return cmp.Or(rank(x)-rank(y), cmp.Compare(x.LagBytes, y.LagBytes))
+		lagA, lagB := v.StandbyLag(c, a), v.StandbyLag(c, b)
+		if difference := lagA.promotionRank() - lagB.promotionRank(); difference != 0 {
+			return difference
+		}
+		return cmp.Compare(lagA.LagBytes, lagB.LagBytes)
 	})
 }
 
-// order returns the order that an execution gives, but for its kind and what it is about.
-func (e *Execution) order() cluster.Request {
+// promotionRank orders candidates for promotion, lowest first: synchronous standbys, asynchronous
+// standbys, and ineligible members.
+func (s StandbyLag) promotionRank() int {
+	switch {
+	case s.IneligibleReason != "":
+		return 2
+	case s.Sync:
+		return 0
+	}
+	return 1
+}
+
+// baseRequest returns the fields that all switchover and fence requests of an execution share. The
+// request uses the permissions of the author, or of the operator who asked for a rollback. Its
+// Execution is never 0, so that the request is recognized as part of a plan even in a dry run.
+func (e *Execution) baseRequest() cluster.Request {
 	r := cluster.Request{
-		By: textutil.TruncateName(e.Who.String()), Reason: e.Who.Reason, OnBehalfOf: e.OnBehalfOf, Execution: max(e.ID, 1),
-		Principal: e.Who.Principal, Credential: e.Credential, Accounts: e.Who.Accounts,
+		By:         textutil.TruncateName(e.Who.String()),
+		Reason:     e.Who.Reason,
+		OnBehalfOf: e.OnBehalfOf,
+		Execution:  max(e.ID, 1),
+		Principal:  e.Who.Principal,
+		Credential: e.Credential,
+		Accounts:   e.Who.Accounts,
 	}
 	if op := e.RollbackBy; op != nil {
-		r.Principal, r.Credential = op.Principal, op.Credential
+		r.Principal = op.Principal
+		r.Credential = op.Credential
 	}
 	return r
 }
 
-// overrides returns those of some rules that the execution overrides.
-func (e *Execution) overrides(rules ...string) []string {
+// filterOverrides returns those of the given rules that the execution overrides.
+func (e *Execution) filterOverrides(rules ...string) []string {
 	return slices.DeleteFunc(slices.Clone(e.Override), func(rule string) bool { return !slices.Contains(rules, rule) })
 }
 
-func (e *Execution) switchover(c *cluster.Cluster, to string) cluster.Request {
-	r := e.order()
-	r.Kind, r.Cluster, r.To = cluster.RequestSwitchover, c.Name, to
+// switchoverRequest returns the request for a switchover of a cluster to the member named to.
+func (e *Execution) switchoverRequest(c *cluster.Cluster, to string) cluster.Request {
+	r := e.baseRequest()
+	r.Kind = cluster.RequestSwitchover
+	r.Cluster = c.Name
+	r.To = to
 	if e.State != Undoing && c.CanAcceptLoss() { // The loss was not accepted for a rollback.
-		r.Override = e.overrides(cluster.RuleBehind)
+		r.Override = e.filterOverrides(cluster.RuleBehind)
 	}
 	return r
 }
 
-// fence returns the order of a fence step, or that of a failover, whose very purpose is to give a holder up.
-func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
-	r := e.order()
-	r.Kind, r.Host = textutil.Either(s.Action == FenceOn, cluster.RequestFenceOn, cluster.RequestFenceOff), host
-	if s.Action != FenceOn {
-		r.Override = e.overrides(cluster.OverridableRules...)
+// fenceRequest returns the power request of a fence step or a failover step. A failover always
+// overrides the rule against fencing a primary, because that is its purpose. A fence step of a
+// drill may power off only a host that runs no primary.
+func (e *Execution) fenceRequest(step *StepSpec, host string) cluster.Request {
+	request := e.baseRequest()
+	request.Host = host
+	if step.Action == FenceOn {
+		request.Kind = cluster.RequestFenceOn
+	} else {
+		request.Kind = cluster.RequestFenceOff
+		request.Override = e.filterOverrides(cluster.OverridableRules...)
 	}
 	// A drill must power its host on again even if its author has lost the permission since.
-	if e.Drill != "" && s.Action == FenceOn && e.State == Undoing {
-		r.Principal, r.Credential = "", entry.Credential{}
+	if e.Drill != "" && step.Action == FenceOn && e.State == Undoing {
+		request.Principal = ""
+		request.Credential = entry.Credential{}
 	}
-	r.SpareOnly = e.Drill != "" && s.is(StepFence, FenceOff)
-	if s.Kind == StepFailover && !r.Overrides("fence.primary") {
-		r.Override = append(r.Override, "fence.primary")
+	request.SpareOnly = e.Drill != "" && step.hasAction(StepFence, FenceOff)
+	if step.Kind == StepFailover && !request.Overrides("fence.primary") {
+		request.Override = append(request.Override, "fence.primary")
 	}
-	return r
+	return request
 }
 
-func (v View) preview(e *Execution, c *cluster.Cluster, to string) cluster.Verdict {
-	verdict, _ := v.clusters().PreviewRequest(e.switchover(c, to))
+// previewSwitchover returns what the Raft leader would decide if the execution requested a
+// switchover now. If to is "", the decision shows which member the cluster would choose.
+func (v View) previewSwitchover(e *Execution, c *cluster.Cluster, to string) cluster.Verdict {
+	verdict, _ := v.clusterView().PreviewRequest(e.switchoverRequest(c, to))
 	return verdict
 }
 
-// refusal returns why an order would be refused now.
-func (v View) refusal(r cluster.Request) []health.Finding {
-	verdict, err := v.clusters().PreviewRequest(r)
+// previewRefusals returns the reason why a request would be refused now, or nil.
+func (v View) previewRefusals(r cluster.Request) []health.Finding {
+	verdict, err := v.clusterView().PreviewRequest(r)
 	switch p := verdict.Decision; {
 	case err != nil:
-		return []health.Finding{no("plan.order", "%s", err.Msg)}
+		return []health.Finding{newRefusal("plan.order", "%s", err.Msg)}
 	case p != nil && p.Refuse:
-		return []health.Finding{no(p.Rule, "%s", p.Reason)}
+		return []health.Finding{newRefusal(p.Rule, "%s", p.Reason)}
 	}
 	return nil
 }
 
-// victim returns the host that a failover powers off: "" if the holder is lost already, or where it is wanted.
-func (v View) victim(e *Execution, c *cluster.Cluster, s *StepSpec, target string) (host string, single bool) {
-	if holder := v.State.holder(e, c); c.Traits().SinglePrimary || holder != "" {
-		return textutil.Either(holder == target, "", v.State.LocateMember(c.Spec, holder).Host), true
+// hostToFence returns the host that a failover step powers off. That is the primary's host, or ""
+// if the primary is already down or is the target.
+//
+// If the primary of a corosync cluster is unknown, it could run on any host that is not a target
+// of the step. isUnambiguous is false if more than one of those hosts is on.
+func (v View) hostToFence(
+	e *Execution, c *cluster.Cluster, s *StepSpec, target string,
+) (host string, isUnambiguous bool) {
+	if primary := v.State.knownPrimary(e, c); c.Traits().SinglePrimary || primary != "" {
+		if primary == target {
+			return "", true
+		}
+		return v.State.LocateMember(c.Spec, primary).Host, true
 	}
-	stay, hosts := v.State.wanted(e, c, s.To), []string{}
+	targets := v.State.acceptableMembers(e, c, s.To)
+	candidates := 0
 	for _, m := range c.Spec.Members {
-		if !slices.Contains(stay, m.Name) && !v.State.clusters.Host(m.Host).Fenced {
-			hosts, host = append(hosts, m.Host), m.Host
+		if !slices.Contains(targets, m.Name) && !v.State.clusters.Host(m.Host).Fenced {
+			host = m.Host
+			candidates++
 		}
 	}
-	return host, len(hosts) <= 1
+	return host, candidates <= 1
 }
 
-// possible judges whether a step that moves a cluster could be done now.
-func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target string) []health.Finding {
+// checkPrimaryChange returns the reasons why a switchover or failover step could not promote target
+// now. It returns nil if target is already the primary. Freezes and configured rules are checked
+// separately.
+func (v View) checkPrimaryChange(
+	execution *Execution, c *cluster.Cluster, step *StepSpec, target string,
+) []health.Finding {
 	switch {
 	case target == "":
-		return []health.Finding{no("plan.target", "%s has no member that matches the target %q", c.Name, cmp.Or(s.To, e.Target(c.Name).Destination))}
-	case target == v.State.holder(e, c):
+		return []health.Finding{
+			newRefusal("plan.target", "%s has no member that matches the target %q",
+				c.Name, execution.destinationOf(c.Name, step.To)),
+		}
+	case target == v.State.knownPrimary(execution, c):
 		return nil
-	case !c.Traits().SinglePrimary && cmp.Or(s.To, e.Target(c.Name).Destination) == "":
-		return []health.Finding{no("plan.target", "a target is required for %s, because only Pacemaker knows where its resources run. "+
-			"Name the target node or site with `--to`", c.Name)}
+	case !c.Traits().SinglePrimary && execution.destinationOf(c.Name, step.To) == "":
+		return []health.Finding{
+			newRefusal("plan.target",
+				"a target is required for %s, because only Pacemaker knows where its resources run. "+
+					"Name the target node or site with `--to`", c.Name),
+		}
 	}
 	if host := v.State.LocateMember(c.Spec, target).Host; v.State.clusters.Host(host).Fenced {
-		return []health.Finding{no("switchover.target", "cannot promote %s, because its host %s is powered off. "+
-			"Save any data that exists only on that host, then run `witnessctl fence on %[2]s --reason TEXT`", target, host)}
+		return []health.Finding{
+			newRefusal("switchover.target", "cannot promote %s, because its host %s is powered off. "+
+				"Save any data that exists only on that host, then run `witnessctl fence on %[2]s --reason TEXT`",
+				target, host),
+		}
 	}
 	var out []health.Finding
-	if s.Kind == StepSwitchover && c.Traits().SinglePrimary {
-		if out = v.refusal(e.switchover(c, target)); len(out) > 0 || c.CanAcceptLoss() && slices.Contains(e.Override, cluster.RuleBehind) {
+	if step.Kind == StepSwitchover && c.Traits().SinglePrimary {
+		out = v.previewRefusals(execution.switchoverRequest(c, target))
+		// If the author accepts data loss, the target does not have to pass the check below.
+		acceptsLoss := c.CanAcceptLoss() && slices.Contains(execution.Override, cluster.RuleBehind)
+		if len(out) > 0 || acceptsLoss {
 			return out
 		}
 	}
-	out = append(out, v.unfitTarget(e, c, target)...)
-	if host, single := v.victim(e, c, s, target); s.Kind == StepFailover && !single {
-		out = append(out, no("plan.failover", "cannot fail over %s in one step, because several nodes would have to be powered off. "+
-			"Write a plan with a fence step for each node", c.Name))
-	} else if s.Kind == StepFailover && host != "" {
-		out = append(out, v.refusal(e.fence(s, host))...)
+	out = append(out, v.checkTargetEligible(execution, c, target)...)
+	if host, isUnambiguous := v.hostToFence(execution, c, step, target); step.Kind == StepFailover && !isUnambiguous {
+		out = append(out, newRefusal("plan.failover",
+			"cannot fail over %s in one step, because several nodes would have to be powered off. "+
+				"Write a plan with a fence step for each node", c.Name))
+	} else if step.Kind == StepFailover && host != "" {
+		out = append(out, v.previewRefusals(execution.fenceRequest(step, host))...)
 	}
 	return out
 }
 
-// unfitTarget refuses a move to a member that cannot take over.
-func (v View) unfitTarget(e *Execution, c *cluster.Cluster, target string) []health.Finding {
-	why := v.StandbyLag(c, target).IneligibleReason
-	if why == "" {
+// checkTargetEligible returns a refusal if a member cannot be promoted. The execution may override
+// it.
+func (v View) checkTargetEligible(e *Execution, c *cluster.Cluster, target string) []health.Finding {
+	reason := v.StandbyLag(c, target).IneligibleReason
+	if reason == "" {
 		return nil
 	}
-	return []health.Finding{e.judged(no("plan.standby", "%s cannot become the primary of %s: %s", target, c.Name, why))}
+	return []health.Finding{
+		e.applyOverride(newRefusal("plan.standby", "%s cannot become the primary of %s: %s", target, c.Name, reason)),
+	}
 }
 
-func no(rule, format string, args ...any) health.Finding {
+// newRefusal returns a finding by which a rule forbids an action.
+func newRefusal(rule, format string, args ...any) health.Finding {
 	return health.Finding{Rule: rule, Verdict: health.No, Text: fmt.Sprintf(format, args...)}
 }

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -12,88 +11,143 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// halt begins the end of an execution that does not complete. Steps that have not begun never will, and those that run are ended,
-// but for what cannot be taken back: that is waited for, so that clients are led to whoever holds afterwards.
-func (tx Tx) halt(e *Execution, ending string, why message.Message) {
-	e.State, e.FinalState, e.Reason, e.UndoStepsAdded = Undoing, ending, why.Truncate(entry.MaxClientText), false
-	if ending == RolledBack { // The way back starts from wherever the clusters are now.
-		e.ExpectedEpochs = tx.State.currentPrimaries(e)
+// haltExecution begins to end an execution that will not complete, and records the state in which
+// it will end. Pending steps are skipped, and running steps are interrupted.
+//
+// A running switchover, failover or fence step cannot be taken back once its request has started.
+// The execution waits for such a step, so that clients are directed to the resulting primary.
+func (tx Tx) haltExecution(execution *Execution, finalState string, reason message.Message) {
+	execution.State = Undoing
+	execution.FinalState = finalState
+	execution.Reason = reason.Truncate(entry.MaxClientText)
+	execution.UndoStepsAdded = false
+	if finalState == RolledBack { // The rollback starts from the current primaries, whichever they are.
+		execution.ExpectedEpochs = tx.State.currentPrimaries(execution)
 	}
-	tx.event(e, nil, "execution-halted", entry.SeverityWarn, "", e.Reason)
-	for _, s := range e.Steps {
-		if s.State == Running {
-			tx.CancelRequest(s.Request, message.New("execution.halted", "execution", e.ID))
+	tx.emitEvent(execution, nil, "execution-halted", entry.SeverityWarn, "", execution.Reason)
+	for _, step := range execution.Steps {
+		if step.State == Running {
+			tx.CancelRequest(step.Request, message.New("execution.halted", "execution", execution.ID))
 		}
-		if s.State == Pending || s.State == Running && !s.ChangesPrimary() && s.Kind != StepFence {
-			s = e.edit(s.ID)
-			if s.State == Running {
-				s.Outcome.Cause = message.New("step.interrupted")
+		isInterruptible := !step.ChangesPrimary() && step.Kind != StepFence
+		if step.State == Pending || step.State == Running && isInterruptible {
+			step = execution.editStep(step.ID)
+			if step.State == Running {
+				step.Outcome.Cause = message.New("step.interrupted")
 			}
-			s.State, s.Ended = Skipped, tx.now()
+			step.State = Skipped
+			step.Ended = tx.now()
 		}
 	}
 }
 
-// settle puts an execution into the state. When its last step is over, it adds those that tidy up; after these it ends.
-func (tx Tx) settle(e *Execution) {
-	defer func() {
-		if e.Paused != nil && e.State != Running {
-			e.unpause(tx.now(), "")
-		}
-		tx.put(e)
-	}()
-	tx.leave(e)
-	if slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.HasEnded() }) {
-		return
-	}
-	if !e.UndoStepsAdded {
+// advanceExecution stores an execution after a change. When all steps have ended, it first adds the
+// undo steps, which clean up or roll back. When those have ended too, it finishes the execution.
+func (tx Tx) advanceExecution(e *Execution) {
+	tx.delegateFollowUp(e)
+	isDone := !slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.HasEnded() })
+	if isDone && !e.UndoStepsAdded {
 		e.UndoStepsAdded = true
-		if undo := tx.undo(e); len(undo) > 0 {
-			e.State, e.Steps = Undoing, append(e.Steps, undo...)
-			return
+		if undoSteps := tx.buildUndoSteps(e); len(undoSteps) > 0 {
+			e.State = Undoing
+			e.Steps = append(e.Steps, undoSteps...)
+			isDone = false
 		}
 	}
-	var failed, left []message.Message
-	for _, s := range e.Steps {
-		if s.State == Failed && s.Undoes != "" && s.Kind != StepWait && !s.is(StepDrain, DrainBegin) {
-			left = append(left, message.New("step.undo-failed", "step", s.Describe(), "cause", s.Outcome.Summary()))
-		} else if s.State == Failed {
-			failed = append(failed, message.New("step.failed", "step", s.ID, "cause", s.Outcome.Summary()))
-		}
+	if isDone {
+		tx.finishExecution(e)
 	}
-	e.State, e.FinalState, e.Ended = textutil.OrDefault(e.FinalState, Completed), "", tx.now()
-	e.ExpectedEpochs = nil
-	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Targets, func(a ClusterTarget) bool { return tx.State.moved(e, a.Cluster) }) {
-		e.State = Stopped
+	if e.Paused != nil && e.State != Running {
+		e.endPause(tx.now(), "")
 	}
-	e.Reason = cmp.Or(e.Reason, message.Join(append(failed, left...))).Truncate(entry.MaxClientText)
-	e.NextStep = tx.wayOut(e, left).Truncate(entry.MaxClientText)
-	level := textutil.Either(e.State == Stopped || len(failed) > 0, entry.SeverityAlert, textutil.Either(e.State == Completed, entry.SeverityInfo, entry.SeverityWarn))
-	tx.event(e, nil, "execution-"+e.State, level, "", message.New("execution.ended",
-		"state", e.State, "took_seconds", e.Ended.Sub(e.Started), "cause", e.Reason, "next_steps", e.NextStep))
+	tx.storeExecution(e)
 }
 
-// leave gives a move to an execution of ModeAfterFailover if this one does not lead clients to the new holder, or ends before its backup.
-func (tx Tx) leave(e *Execution) {
-	b := tx.State
-	for i, move := range e.Steps {
-		if followed, _ := b.followed.Get(move.Cluster); !move.ChangesPrimary() || !move.Dispatched || followed != move.Epoch+1 {
+// finishExecution sets the final state of an execution whose steps have all ended, and emits the
+// last event. The state is Stopped if the cleanup or the rollback has left work for an operator.
+func (tx Tx) finishExecution(execution *Execution) {
+	var failures, manualSteps []message.Message
+	for _, step := range execution.Steps {
+		if step.State != Failed {
 			continue
 		}
-		for _, at := range b.config.RecoveryConfig().EndpointsOf(move.Cluster, DriverHAProxy, DriverPgBouncer, DriverBackup) {
-			backup := at.Driver == DriverBackup
-			sees := slices.ContainsFunc(e.Steps[i:], func(s *Step) bool {
-				return s.State != Skipped && (backup && s.Cluster == at.Cluster && s.Command == CommandBackup || s.Endpoint == at.Name && s.Action == DrainEnd)
-			})
-			undoes := !backup && !e.UndoStepsAdded && slices.ContainsFunc(e.StepsToUndo(StepDrain, DrainBegin), func(s *Step) bool { return s.Endpoint == at.Name })
-			if !sees && !undoes && (!backup || e.FinalState == Stopped || e.FinalState == Aborted) {
-				b.followed = b.followed.Set(move.Cluster, move.Epoch)
+		needsManualUndo := step.Undoes != "" && step.Kind != StepWait && !step.hasAction(StepDrain, DrainBegin)
+		cause := step.Outcome.Summary()
+		if needsManualUndo {
+			manualSteps = append(manualSteps, message.New("step.undo-failed", "step", step.Describe(), "cause", cause))
+		} else {
+			failures = append(failures, message.New("step.failed", "step", step.ID, "cause", cause))
+		}
+	}
+	execution.State = textutil.OrDefault(execution.FinalState, Completed)
+	execution.FinalState = ""
+	execution.Ended = tx.now()
+	execution.ExpectedEpochs = nil
+	isAway := func(target ClusterTarget) bool { return tx.State.isAwayFromOrigin(execution, target.Cluster) }
+	if len(manualSteps) > 0 || execution.State == RolledBack && slices.ContainsFunc(execution.Targets, isAway) {
+		execution.State = Stopped
+	}
+	if execution.Reason == message.None {
+		execution.Reason = message.Join(append(failures, manualSteps...))
+	}
+	execution.Reason = execution.Reason.Truncate(entry.MaxClientText)
+	execution.NextStep = tx.describeNextSteps(execution, manualSteps).Truncate(entry.MaxClientText)
+
+	severity := entry.SeverityWarn
+	switch {
+	case execution.State == Stopped || len(failures) > 0:
+		severity = entry.SeverityAlert
+	case execution.State == Completed:
+		severity = entry.SeverityInfo
+	}
+	tx.emitEvent(execution, nil, "execution-"+execution.State, severity, "", message.New("execution.ended",
+		"state", execution.State, "took_seconds", execution.Ended.Sub(execution.Started), "cause", execution.Reason,
+		"next_steps", execution.NextStep))
+}
+
+// delegateFollowUp allows a follow-up execution (ModeAfterFailover) for each change of primary that
+// e has started but will not see through. That is the case if e does not direct the clients to the
+// new primary, or ends before its backup. It resets the cluster's covered epoch, so that the change
+// counts as one that no execution handles.
+func (tx Tx) delegateFollowUp(e *Execution) {
+	b := tx.State
+	for i, s := range e.Steps {
+		coveredEpoch, _ := b.coveredEpochs.Get(s.Cluster)
+		if !s.ChangesPrimary() || !s.Dispatched || coveredEpoch != s.Epoch+1 {
+			continue
+		}
+		for _, endpoint := range b.config.RecoveryConfig().EndpointsOf(s.Cluster, DriverHAProxy, DriverPgBouncer,
+			DriverBackup) {
+			if !e.handlesEndpoint(endpoint, e.Steps[i:]) {
+				b.coveredEpochs = b.coveredEpochs.Set(s.Cluster, s.Epoch)
 			}
 		}
 	}
 }
 
-// StepsToUndo returns the steps whose effect lasts, and that no later step has taken back: drains, low TTLs, hosts that are off.
+// handlesEndpoint reports whether a pooler, load balancer or backup endpoint needs no follow-up
+// execution after a change of primary. laterSteps are the steps from that change on.
+func (e *Execution) handlesEndpoint(endpoint *EndpointSpec, laterSteps []*Step) bool {
+	isBackup := endpoint.Driver == DriverBackup
+	hasStep := slices.ContainsFunc(laterSteps, func(s *Step) bool {
+		takesBackup := isBackup && s.Cluster == endpoint.Cluster && s.Command == CommandBackup
+		endsDrain := s.Endpoint == endpoint.Name && s.Action == DrainEnd
+		return s.State != Skipped && (takesBackup || endsDrain)
+	})
+	if hasStep {
+		return true
+	}
+	if isBackup { // A missing backup is made up for only if the execution was stopped or aborted.
+		return e.FinalState != Stopped && e.FinalState != Aborted
+	}
+	// An undo step that has yet to be added will end an active drain.
+	drainsEndpoint := func(s *Step) bool { return s.Endpoint == endpoint.Name }
+	return !e.UndoStepsAdded && slices.ContainsFunc(e.StepsToUndo(StepDrain, DrainBegin), drainsEndpoint)
+}
+
+// StepsToUndo returns the started steps of a kind and action whose effect no later step has
+// reversed, such as active drains, lowered TTLs or powered-off hosts. A step counts even if it
+// failed, whereas the reversing step must have succeeded.
 func (e *Execution) StepsToUndo(kind, action string) (out []*Step) {
 	for _, s := range e.Steps {
 		same := func(o *Step) bool { return o.Cluster == s.Cluster && o.Endpoint == s.Endpoint && o.Host == s.Host }
@@ -108,151 +162,242 @@ func (e *Execution) StepsToUndo(kind, action string) (out []*Step) {
 	return out
 }
 
-// holdsBack says whether clients of a cluster wait in a drain.
-func (e *Execution) holdsBack(cluster string) bool {
+// isDraining reports whether the execution is holding back the clients of a cluster.
+func (e *Execution) isDraining(cluster string) bool {
 	return slices.ContainsFunc(e.StepsToUndo(StepDrain, DrainBegin), func(s *Step) bool { return s.Cluster == cluster })
 }
 
-// undo returns the steps that tidy up. Each is taken whatever became of the one before.
-func (tx Tx) undo(e *Execution) (out []*Step) {
-	var last []string
-	then := func(of *Step, specs ...StepSpec) {
-		needs := last
-		for i, s := range specs {
-			s.ID, s.Needs, s.When, s.OnFailure, s.Duration, s.Timeout = fmt.Sprintf("undo.%d", len(e.Steps)+len(out)), needs, nil, OnFailureContinue, 0, 0
-			for e.Step(s.ID) != nil {
-				s.ID += "x"
-			}
-			s.Timeout = entry.Duration(3 * s.EffectiveTimeout()) // nobody comes after it
-			out, last = append(out, &Step{StepSpec: s, Undoes: of.ID, State: Pending, Added: tx.now()}), append(slices.Clip(last[:min(i, len(last))]), s.ID)
+// buildUndoSteps returns the steps that clean up after an execution, in this order: end the active
+// drains, power hosts on, restore the original primaries in a rollback, and restore the DNS TTLs.
+// Each step runs even if the previous one has failed.
+func (tx Tx) buildUndoSteps(execution *Execution) []*Step {
+	builder := &undoBuilder{state: tx.State, execution: execution, now: tx.now()}
+	if drains := execution.StepsToUndo(StepDrain, DrainBegin); len(drains) > 0 {
+		builder.addDrains(drains[0], DrainEnd, drains)
+	}
+	poweredOn := map[string]bool{}
+	for _, step := range execution.StepsToUndo(StepFence, FenceOff) {
+		poweredOn[step.Host] = tx.State.shouldPowerOn(execution, step)
+		if poweredOn[step.Host] {
+			builder.addParallel(step, copyWithAction(FenceOn, step)...)
 		}
 	}
-	with := func(action string, steps ...*Step) (specs []StepSpec) {
-		for _, s := range steps {
-			spec := s.StepSpec
-			if spec.Action = action; !slices.ContainsFunc(specs, func(o StepSpec) bool { return o.Endpoint == s.Endpoint && s.Endpoint != "" }) {
-				specs = append(specs, spec)
-			}
-		}
-		return specs
+	if execution.FinalState == RolledBack {
+		builder.addRollback(poweredOn)
 	}
-	drain := func(of *Step, action string, steps []*Step) {
-		for _, specs := range inTurn(tx.State.config, with(action, steps...)) {
-			then(of, specs...)
-		}
+	if lowered := execution.StepsToUndo(StepDNS, DNSLowerTTL); len(lowered) > 0 {
+		builder.addParallel(lowered[0], copyWithAction(DNSRestoreTTL, lowered...)...)
 	}
-	if held := e.StepsToUndo(StepDrain, DrainBegin); len(held) > 0 {
-		drain(held[0], DrainEnd, held)
-	}
-	on := map[string]bool{}
-	for _, s := range e.StepsToUndo(StepFence, FenceOff) { // a drill leaves nothing off, however it ends, and also if nothing proved it off
-		r, off := tx.State.clusters.Request(s.Request), tx.State.clusters.Host(s.Host).Fenced
-		if on[s.Host] = s.FencedHost != "" && (off && e.FinalState == RolledBack || e.Drill != "" && (off || r != nil && r.Effect() == api.EffectUnknown)); on[s.Host] {
-			then(s, with(FenceOn, s)...)
-		}
-	}
-	if e.FinalState == RolledBack {
-		seen := map[string]bool{}
-		for _, s := range e.Steps { // in the order of the plan, which is that of the dependencies
-			if !s.ChangesPrimary() || seen[s.Cluster] || !tx.State.moved(e, s.Cluster) {
-				continue
-			}
-			seen[s.Cluster] = true
-			// A holder that was given up may have what nobody else has: only a person powers it on.
-			if home := tx.State.LocateMember(tx.State.config.Cluster(s.Cluster), e.Target(s.Cluster).From).Host; tx.State.clusters.Host(home).Fenced && !on[home] {
-				continue
-			}
-			drains := slices.DeleteFunc(slices.Clone(e.Steps), func(o *Step) bool { return o.Kind != StepDrain || o.Cluster != s.Cluster })
-			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilRejoined})
-			drain(s, DrainBegin, drains)
-			then(s, StepSpec{Kind: StepSwitchover, Cluster: s.Cluster, To: ToOrigin})
-			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilWritable})
-			drain(s, DrainEnd, drains)
-		}
-	}
-	if low := e.StepsToUndo(StepDNS, DNSLowerTTL); len(low) > 0 {
-		then(low[0], with(DNSRestoreTTL, low...)...)
-	}
-	return out
+	return builder.steps
 }
 
-// moved says whether a step has taken a cluster from where it was, and it is not back.
-func (b *State) moved(e *Execution, name string) bool {
-	c, from := b.clusters.Cluster(name), e.Target(name).From
-	tried := slices.ContainsFunc(e.Steps, func(s *Step) bool {
-		return s.ChangesPrimary() && s.Cluster == name && (s.Request != 0 || s.State == Done)
+// shouldPowerOn reports whether the undo steps power on the host of a fence step. A host that was
+// off before the step stays off. A rollback powers on a host that is confirmed off. A drill leaves
+// no host off, however it ends, and even if the power-off is unconfirmed.
+func (b *State) shouldPowerOn(e *Execution, s *Step) bool {
+	if s.FencedHost == "" {
+		return false
+	}
+	isOff := b.clusters.Host(s.Host).Fenced
+	if e.Drill != "" {
+		request := b.clusters.Request(s.Request)
+		return isOff || request != nil && request.Effect() == api.EffectUnknown
+	}
+	return isOff && e.FinalState == RolledBack
+}
+
+// undoBuilder builds the undo steps of an execution, one stage after another.
+type undoBuilder struct {
+	state     *State
+	execution *Execution
+	now       entry.Time
+	steps     []*Step
+	last      []string // The next stage depends on the steps with these IDs.
+}
+
+// addParallel adds a stage of steps that run in parallel after the previous stage. undone is the
+// step that they reverse. Without specs, it does nothing.
+func (u *undoBuilder) addParallel(undone *Step, specs ...StepSpec) {
+	if len(specs) == 0 {
+		return
+	}
+	var ids []string
+	for _, spec := range specs {
+		spec.ID = fmt.Sprintf("undo.%d", len(u.execution.Steps)+len(u.steps))
+		for u.execution.Step(spec.ID) != nil { // The plan already uses this ID.
+			spec.ID += "x"
+		}
+		spec.Needs = u.last
+		spec.When = nil
+		spec.OnFailure = OnFailureContinue
+		// The step gets three times the default timeout of its kind, because nothing retries it.
+		spec.Duration = 0
+		spec.Timeout = 0
+		spec.Timeout = entry.Duration(3 * spec.EffectiveTimeout())
+		u.steps = append(u.steps, &Step{StepSpec: spec, Undoes: undone.ID, State: Pending, Added: u.now})
+		ids = append(ids, spec.ID)
+	}
+	u.last = ids
+}
+
+// addDrains adds the steps that begin or end a drain on the endpoints of earlier drain steps.
+func (u *undoBuilder) addDrains(undone *Step, action string, drains []*Step) {
+	for _, stage := range orderDrains(u.state.config, copyWithAction(action, drains...)) {
+		u.addParallel(undone, stage...)
+	}
+}
+
+// addRollback adds a switchover back to the original primary for each cluster whose primary has
+// changed. It keeps the order of the plan, which is the order of the dependencies. poweredOn holds
+// the hosts that earlier undo steps power on.
+func (u *undoBuilder) addRollback(poweredOn map[string]bool) {
+	state, execution := u.state, u.execution
+	seen := map[string]bool{}
+	for _, step := range execution.Steps {
+		if !step.ChangesPrimary() || seen[step.Cluster] || !state.isAwayFromOrigin(execution, step.Cluster) {
+			continue
+		}
+		seen[step.Cluster] = true
+		// A fenced primary may have data that exists nowhere else, so only an operator powers it
+		// on.
+		originHost := state.LocateMember(state.config.Cluster(step.Cluster), execution.Target(step.Cluster).From).Host
+		if state.clusters.Host(originHost).Fenced && !poweredOn[originHost] {
+			continue
+		}
+		drains := slices.DeleteFunc(slices.Clone(execution.Steps), func(other *Step) bool {
+			return other.Kind != StepDrain || other.Cluster != step.Cluster
+		})
+		u.addParallel(step, StepSpec{Kind: StepWait, Cluster: step.Cluster, Until: UntilRejoined})
+		u.addDrains(step, DrainBegin, drains)
+		u.addParallel(step, StepSpec{Kind: StepSwitchover, Cluster: step.Cluster, To: ToOrigin})
+		u.addParallel(step, StepSpec{Kind: StepWait, Cluster: step.Cluster, Until: UntilWritable})
+		u.addDrains(step, DrainEnd, drains)
+	}
+}
+
+// copyWithAction returns copies of the steps with another action, at most one for each endpoint.
+func copyWithAction(action string, steps ...*Step) (specs []StepSpec) {
+	for _, s := range steps {
+		hasSameEndpoint := func(other StepSpec) bool { return other.Endpoint == s.Endpoint }
+		if s.Endpoint != "" && slices.ContainsFunc(specs, hasSameEndpoint) {
+			continue
+		}
+		spec := s.StepSpec
+		spec.Action = action
+		specs = append(specs, spec)
+	}
+	return specs
+}
+
+// isAwayFromOrigin reports whether a step has tried to change the primary of a cluster, and the
+// original primary is not the primary now.
+func (b *State) isAwayFromOrigin(e *Execution, name string) bool {
+	c := b.clusters.Cluster(name)
+	origin := e.Target(name).From
+	if c == nil || origin == "" {
+		return false
+	}
+	hasTried := slices.ContainsFunc(e.Steps, func(s *Step) bool {
+		mayHaveActed := s.Request != 0 || s.State == Done
+		return s.ChangesPrimary() && s.Cluster == name && mayHaveActed
 	})
-	return tried && c != nil && from != "" && b.holder(e, c) != from
+	return hasTried && b.knownPrimary(e, c) != origin
 }
 
-// wayOut says where things are, and what a person does now; "" if all went well.
-func (tx Tx) wayOut(e *Execution, left []message.Message) message.Message {
+// describeNextSteps tells the operator in what state a finished execution has left its clusters,
+// and what to do now. manualSteps describes the undo steps that failed. The result is empty if
+// nothing went wrong.
+func (tx Tx) describeNextSteps(execution *Execution, manualSteps []message.Message) message.Message {
 	var out, moved []message.Message
-	for _, text := range left {
+	for _, text := range manualSteps {
 		out = append(out, message.New("remedy.manual-step", "step", text))
 	}
-	for _, a := range e.Targets {
-		c := tx.State.clusters.Cluster(a.Cluster)
+	if execution.Reason == message.None {
+		return message.Join(out)
+	}
+	for _, target := range execution.Targets {
+		c := tx.State.clusters.Cluster(target.Cluster)
+		if c == nil {
+			continue
+		}
 		switch {
-		case c == nil || e.Reason == message.None:
 		case c.IsPrimaryDown():
 			out = append(out, message.New("remedy.no-primary", "cluster", c.Name))
-		case tx.State.moved(e, c.Name):
-			moved = append(moved, message.New("remedy.moved", "cluster", c.Name, "member", tx.State.holder(e, c)))
+		case tx.State.isAwayFromOrigin(execution, c.Name):
+			moved = append(moved,
+				message.New("remedy.moved", "cluster", c.Name, "member", tx.State.knownPrimary(execution, c)))
 		}
-		if c != nil && e.Reason != message.None && (c.CurrentTransition() != nil && c.CurrentTransition().Kind == cluster.TransitionSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
-			return s.ChangesPrimary() && s.Cluster == c.Name && s.Agent != "" && s.State == Failed
-		})) {
+		if execution.mayStillSwitchOver(c) {
 			out = append(out, message.New("remedy.switchover-pending", "cluster", c.Name))
 		}
 	}
-	for _, s := range e.Steps {
-		if s.FencedHost != "" && tx.State.clusters.Host(s.FencedHost).Fenced && e.Reason != message.None {
-			out = append(out, message.New("remedy.power-on", "host", s.FencedHost))
+	for _, step := range execution.Steps {
+		if step.FencedHost != "" && tx.State.clusters.Host(step.FencedHost).Fenced {
+			out = append(out, message.New("remedy.power-on", "host", step.FencedHost))
 		}
 	}
-	if len(moved) > 0 && e.State != Completed {
-		out = append(out, message.New("remedy.fail-back", "moved", message.JoinFirst(moved, 5), "execution", e.ID))
+	if len(moved) > 0 && execution.State != Completed {
+		out = append(out,
+			message.New("remedy.fail-back", "moved", message.JoinFirst(moved, 5), "execution", execution.ID))
 	}
 	switch {
-	case e.Reason == message.None || e.Mode == ModeAfterFailover && e.State == Aborted:
-	case e.State == Completed || e.Mode == ModeAfterFailover:
-		out = append(out, message.New("remedy.show-execution", "execution", e.ID))
-	case e.Drill != "":
-		out = append(out, message.New("remedy.repeat-drill", "drill", e.Drill))
-	case e.FailbackOf != 0:
-		out = append(out, message.New("remedy.repeat-failback", "execution", e.FailbackOf))
+	case execution.Mode == ModeAfterFailover && execution.State == Aborted:
+	case execution.State == Completed || execution.Mode == ModeAfterFailover:
+		out = append(out, message.New("remedy.show-execution", "execution", execution.ID))
+	case execution.Drill != "":
+		out = append(out, message.New("remedy.repeat-drill", "drill", execution.Drill))
+	case execution.FailbackOf != 0:
+		out = append(out, message.New("remedy.repeat-failback", "execution", execution.FailbackOf))
 	default:
-		if again := tx.again(e, len(moved) > 0); len(again) > 0 {
-			out = append(out, message.New("remedy.continue", "commands", message.JoinFirst(again, 5)))
+		if commands := tx.retryCommands(execution, len(moved) > 0); len(commands) > 0 {
+			out = append(out, message.New("remedy.continue", "commands", message.JoinFirst(commands, 5)))
 		}
 	}
 	return message.Join(out)
 }
 
-// again returns the commands that do the rest. Without a target the plan itself would move on what has moved already.
-func (tx Tx) again(e *Execution, moved bool) (out []message.Message) {
-	run := func(plan, to string) {
-		out = append(out, message.New("remedy.run-plan",
-			"plan", plan, "target", to, "failover", e.Mode == ModeFailover))
+// mayStillSwitchOver reports whether a switchover of a cluster may complete after the execution has
+// ended. Either one is in progress, or an agent's step failed and Pacemaker may still act on it.
+func (e *Execution) mayStillSwitchOver(c *cluster.Cluster) bool {
+	if current := c.CurrentTransition(); current != nil && current.Kind == cluster.TransitionSwitchover {
+		return true
 	}
-	var rest []ClusterTarget
-	for _, a := range e.Targets {
-		if !tx.State.moved(e, a.Cluster) {
-			rest = append(rest, a)
+	return slices.ContainsFunc(e.Steps, func(s *Step) bool {
+		hasFailedOnAgent := s.Agent != "" && s.State == Failed
+		return s.ChangesPrimary() && s.Cluster == c.Name && hasFailedOnAgent
+	})
+}
+
+// retryCommands returns the witnessctl commands that do the remaining work of a failed execution.
+// anyMoved reports that some cluster already has a new primary. Repeating the plan without a target
+// would change that primary again, so the commands then name a target.
+func (tx Tx) retryCommands(execution *Execution, anyMoved bool) (commands []message.Message) {
+	addCommand := func(plan, to string) {
+		commands = append(commands, message.New("remedy.run-plan",
+			"plan", plan, "target", to, "failover", execution.Mode == ModeFailover))
+	}
+	var remaining []ClusterTarget
+	for _, target := range execution.Targets {
+		if !tx.State.isAwayFromOrigin(execution, target.Cluster) {
+			remaining = append(remaining, target)
 		}
 	}
-	switch generated := tx.State.config.RecoveryConfig().Plan(e.Plan) == nil || len(tx.State.config.RecoveryConfig().Plan(e.Plan).Steps) == 0; {
-	case len(rest) == 0 && generated:
-	case moved && slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.To == ToOrigin && s.Undoes == "" }): // its origin would be where it is now
-	case e.To != "" || len(e.Targets) > 1 && !moved:
-		run(e.Plan, e.To)
-	case len(e.Targets) == 1:
-		run(e.Plan, e.Targets[0].To)
+	plan := tx.State.config.RecoveryConfig().Plan(execution.Plan)
+	isGenerated := plan == nil || len(plan.Steps) == 0
+	returnsToOrigin := slices.ContainsFunc(execution.Steps, func(step *Step) bool {
+		return step.To == ToOrigin && step.Undoes == ""
+	})
+	switch {
+	case len(remaining) == 0 && isGenerated:
+	case anyMoved && returnsToOrigin: // A new execution would take the current primary as the origin.
+	case execution.To != "" || len(execution.Targets) > 1 && !anyMoved:
+		addCommand(execution.Plan, execution.To)
+	case len(execution.Targets) == 1:
+		addCommand(execution.Plan, execution.Targets[0].To)
 	default:
-		for _, a := range rest {
-			run(a.Cluster, a.To)
+		for _, target := range remaining {
+			addCommand(target.Cluster, target.To)
 		}
 	}
-	return out
+	return commands
 }

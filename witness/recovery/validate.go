@@ -11,44 +11,52 @@ import (
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
-// checker adds the faults of what this room declares.
+// checker validates the recovery configuration. Its methods add errors to the Validator, and their
+// path parameter is the location of the checked value in the configuration.
 type checker struct {
 	*host.Validator
 	config Config
 }
 
-// Validate adds every fault of endpoints, plans, freezes, rules and dependencies. Clusters and tiers come before. The settings of
-// endpoints are for their drivers.
+// Validate adds all errors in endpoints, plans, freezes, rules and cluster dependencies to v.
+// Clusters and tiers must have been validated before. The settings of an endpoint are validated by
+// its driver.
 func Validate(v *host.Validator, cfg Config, clusters []cluster.ClusterSpec) {
-	c, d := checker{v, cfg}, cfg.RecoveryConfig()
+	c, specs := checker{v, cfg}, cfg.RecoveryConfig()
 	for i := range clusters {
-		at, spec := fmt.Sprintf("clusters[%d].depends_on", i), &clusters[i]
-		if c.clusters(at, spec.DependsOn); len(spec.DependsOn) > 0 && dependencies(cfg, spec.Name)[spec.Name] {
-			v.Add(at, "cluster %q has a circular dependency. It depends on itself, directly or through other clusters", spec.Name)
+		spec := &clusters[i]
+		path := fmt.Sprintf("clusters[%d].depends_on", i)
+		c.checkClusterList(path, spec.DependsOn)
+		if len(spec.DependsOn) > 0 && transitiveDependencies(cfg, spec.Name)[spec.Name] {
+			v.Add(path,
+				"cluster %q has a circular dependency. It depends on itself, directly or through other clusters",
+				spec.Name)
 		}
 	}
-	for i := range d.Endpoints {
-		c.endpoint(fmt.Sprintf("endpoints[%d]", i), &d.Endpoints[i])
+	for i := range specs.Endpoints {
+		c.checkEndpoint(fmt.Sprintf("endpoints[%d]", i), &specs.Endpoints[i])
 	}
-	for i := range d.Plans {
-		c.plan(fmt.Sprintf("plans[%d]", i), &d.Plans[i])
+	for i := range specs.Plans {
+		c.checkPlan(fmt.Sprintf("plans[%d]", i), &specs.Plans[i])
 	}
-	for i := range d.Freezes {
-		c.freeze(fmt.Sprintf("freezes[%d]", i), &d.Freezes[i])
+	for i := range specs.Freezes {
+		c.checkFreeze(fmt.Sprintf("freezes[%d]", i), &specs.Freezes[i])
 	}
-	for i := range d.Rules {
-		c.rule(fmt.Sprintf("rules[%d]", i), &d.Rules[i])
+	for i := range specs.Rules {
+		c.checkRule(fmt.Sprintf("rules[%d]", i), &specs.Rules[i])
 	}
 }
 
-// dependencies returns all that a cluster depends on, also through others.
-func dependencies(cfg Config, name string) map[string]bool {
+// transitiveDependencies returns the clusters that a cluster depends on, directly or indirectly.
+// The result includes the cluster itself only if it is part of a cycle.
+func transitiveDependencies(cfg Config, name string) map[string]bool {
 	all := map[string]bool{}
 	for todo := []string{name}; len(todo) > 0; todo = todo[1:] {
 		if spec := cfg.Cluster(todo[0]); spec != nil {
 			for _, d := range spec.DependsOn {
 				if !all[d] {
-					all[d], todo = true, append(todo, d)
+					all[d] = true
+					todo = append(todo, d)
 				}
 			}
 		}
@@ -56,100 +64,123 @@ func dependencies(cfg Config, name string) map[string]bool {
 	return all
 }
 
-func (c checker) cluster(at, name string) *cluster.ClusterSpec {
-	spec := c.config.Cluster(name)
-	if spec == nil {
-		c.AddMissing("cluster", name, at, "cluster %q is not configured", name)
+// checkClusterExists adds an error if a cluster is not configured.
+func (c checker) checkClusterExists(path, name string) {
+	if c.config.Cluster(name) == nil {
+		c.AddMissing("cluster", name, path, "cluster %q is not configured", name)
 	}
-	return spec
 }
 
-func (c checker) clusters(at string, names []string) {
+// checkClusterList adds an error for each cluster in a list that is unknown or repeated.
+func (c checker) checkClusterList(path string, names []string) {
 	for i, name := range names {
-		if c.cluster(fmt.Sprintf("%s[%d]", at, i), name); slices.Index(names, name) < i {
-			c.Add(fmt.Sprintf("%s[%d]", at, i), "cluster %q is listed twice", name)
+		c.checkClusterExists(fmt.Sprintf("%s[%d]", path, i), name)
+		if slices.Index(names, name) < i {
+			c.Add(fmt.Sprintf("%s[%d]", path, i), "cluster %q is listed twice", name)
 		}
 	}
 }
 
-// choice is OneOf for what has no default.
-func (c checker) choice(at, got string, allowed ...string) {
+// checkChoice adds an error unless got is one of the allowed values. It replaces OneOf for settings
+// that have no default.
+func (c checker) checkChoice(path, got string, allowed ...string) {
 	if !slices.Contains(allowed, got) {
-		c.Add(at, "%q is not one of %s", got, strings.Join(allowed, ", "))
+		c.Add(path, "%q is not one of %s", got, strings.Join(allowed, ", "))
 	}
 }
 
-func (c checker) endpoint(at string, e *EndpointSpec) {
-	c.CheckName(c.DefinedNames("endpoint"), at+".name", e.Name, "endpoint")
-	c.choice(at+".driver", e.Driver, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverWebhook, DriverBackup)...)
+// checkEndpoint validates the name, the driver and the cluster of an endpoint.
+func (c checker) checkEndpoint(path string, endpoint *EndpointSpec) {
+	c.CheckName(c.DefinedNames("endpoint"), path+".name", endpoint.Name, "endpoint")
+	c.checkChoice(path+".driver", endpoint.Driver,
+		withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverWebhook, DriverBackup)...)
 	switch {
-	case e.Cluster != "":
-		c.cluster(at+".cluster", e.Cluster)
-	case e.Driver != DriverWebhook:
-		c.Add(at, "endpoint %q requires a cluster. Only a webhook endpoint can omit `cluster`", e.Name)
+	case endpoint.Cluster != "":
+		c.checkClusterExists(path+".cluster", endpoint.Cluster)
+	case endpoint.Driver != DriverWebhook:
+		c.Add(path, "endpoint %q requires a cluster. Only a webhook endpoint can omit `cluster`", endpoint.Name)
 	}
 	job := "" // A cluster has at most one endpoint for each job.
-	if slices.Contains(clientDrivers, e.Driver) {
+	if slices.Contains(clientDrivers, endpoint.Driver) {
 		job = "synthetic client"
-	} else if e.Driver == DriverBackup {
+	} else if endpoint.Driver == DriverBackup {
 		job = "backup"
 	}
-	if job != "" && e.Cluster != "" {
-		if other, ok := c.Owners(job)[e.Cluster]; ok {
-			c.Add(at+".cluster", "cluster %q already has a %s endpoint (%q), and only one is allowed", e.Cluster, job, other)
+	if job != "" && endpoint.Cluster != "" {
+		if other, ok := c.Owners(job)[endpoint.Cluster]; ok {
+			c.Add(path+".cluster", "cluster %q already has a %s endpoint (%q), and only one is allowed",
+				endpoint.Cluster, job, other)
 		}
-		c.Owners(job)[e.Cluster] = e.Name
+		c.Owners(job)[endpoint.Cluster] = endpoint.Name
 	}
-	if name := e.Settings["host"]; e.Driver == DriverBackup && name != "" && c.config.Host(name) == nil {
-		c.AddMissing("host", name, at+".settings.host", "host %q is not configured", name)
+	if name := endpoint.Settings["host"]; endpoint.Driver == DriverBackup && name != "" && c.config.Host(name) == nil {
+		c.AddMissing("host", name, path+".settings.host", "host %q is not configured", name)
 	}
 }
 
-func (c checker) freeze(at string, f *FreezeSpec) {
-	c.CheckName(c.DefinedNames("freeze"), at+".name", f.Name, "freeze")
-	c.clusters(at+".clusters", f.Clusters)
+// checkFreeze validates the name, the clusters and the time windows of a change freeze.
+func (c checker) checkFreeze(path string, f *FreezeSpec) {
+	c.CheckName(c.DefinedNames("freeze"), path+".name", f.Name, "freeze")
+	c.checkClusterList(path+".clusters", f.Clusters)
 	if len(f.During) == 0 {
-		c.Add(at, "freeze %q has no times. Set `during`, for example to [\"2027-12-20..2028-01-05\"]", f.Name)
+		c.Add(path, "freeze %q has no times. Set `during`, for example to [\"2027-12-20..2028-01-05\"]", f.Name)
 	}
 	for i, text := range f.During {
 		if err := calendar.Validate(text); err != nil {
-			c.Add(fmt.Sprintf("%s.during[%d]", at, i), "%v", err)
+			c.Add(fmt.Sprintf("%s.during[%d]", path, i), "%v", err)
 		}
 	}
 }
 
-func (c checker) rule(at string, r *RuleSpec) {
-	c.CheckName(c.DefinedNames("rule"), at+".name", r.Name, "rule")
-	c.clusters(at+".clusters", r.Clusters)
-	c.clusters(at+".condition_clusters", r.ConditionClusters)
-	if len(r.Clusters) == 0 {
-		c.Add(at, "rule %q must list at least one cluster", r.Name)
+// checkRule validates a rule. It must have exactly one condition, and the settings for that
+// condition.
+func (c checker) checkRule(path string, rule *RuleSpec) {
+	c.CheckName(c.DefinedNames("rule"), path+".name", rule.Name, "rule")
+	c.checkClusterList(path+".clusters", rule.Clusters)
+	c.checkClusterList(path+".condition_clusters", rule.ConditionClusters)
+	if len(rule.Clusters) == 0 {
+		c.Add(path, "rule %q must list at least one cluster", rule.Name)
 	}
-	if (r.Invariant == "") == (r.Precondition == "") {
-		c.Add(at, "rule %q must set exactly one of `invariant` (must stay true) and `precondition` (must be true before a step)", r.Name)
+	if (rule.Invariant == "") == (rule.Precondition == "") {
+		c.Add(path, "rule %q must set exactly one of `invariant` (must stay true) and `precondition` (must be true "+
+			"before a step)", rule.Name)
 		return
 	}
-	is := r.Invariant + r.Precondition
-	c.choice(at+textutil.Either(r.Precondition == "", ".invariant", ".precondition"), is, ConditionProtected, ConditionAtSite, ConditionHasReplica, ConditionLowLag, ConditionSynchronous)
-	if r.AtLeast < 0 || r.AtLeast > len(r.about()) {
-		c.Add(at+".at_least", "rule %q checks %s, so at_least cannot be %d. `at_least` sets how many of those clusters must meet the rule", r.Name, textutil.FormatCount(len(r.about()), "cluster"), r.AtLeast)
+	condition := rule.condition()
+	key := ".precondition"
+	if rule.Precondition == "" {
+		key = ".invariant"
+	}
+	c.checkChoice(path+key, condition, ConditionProtected, ConditionAtSite, ConditionHasReplica, ConditionLowLag,
+		ConditionSynchronous)
+	if count := len(rule.evaluatedClusters()); rule.AtLeast < 0 || rule.AtLeast > count {
+		c.Add(path+".at_least", "rule %q checks %s, so at_least cannot be %d. "+
+			"`at_least` sets how many of those clusters must meet the rule",
+			rule.Name, textutil.FormatCount(count, "cluster"), rule.AtLeast)
 	}
 	switch {
-	case r.Site != "" && is != ConditionAtSite:
-		c.Add(at+".site", "`site` cannot be used with the condition %s. It applies only to `at-site`", is)
-	case r.Site != "" && !c.DefinedNames("site")[r.Site]:
-		c.AddMissing("site", r.Site, at+".site", "site %q is not configured", r.Site)
-	case r.Site == "" && r.Invariant == ConditionAtSite:
-		c.Add(at, "rule %q requires `site`, because its invariant is `at-site`. Name the site where the primary must stay", r.Name)
+	case rule.Site != "" && condition != ConditionAtSite:
+		c.Add(path+".site", "`site` cannot be used with the condition %s. It applies only to `at-site`", condition)
+	case rule.Site != "" && !c.DefinedNames("site")[rule.Site]:
+		c.AddMissing("site", rule.Site, path+".site", "site %q is not configured", rule.Site)
+	case rule.Site == "" && rule.Invariant == ConditionAtSite:
+		c.Add(path,
+			"rule %q requires `site`, because its invariant is `at-site`. Name the site where the primary must stay",
+			rule.Name)
 	}
-	switch hasLimit := r.MaxLagTime > 0 || r.MaxLagBytes > 0; {
-	case is == ConditionLowLag && (r.MaxLagTime < 0 || !hasLimit):
-		c.Add(at, "the condition `low-lag` requires a positive `max_lag_time` (such as 2s) or `max_lag` (in bytes)")
-	case is != ConditionLowLag && (r.MaxLagTime < 0 || hasLimit):
-		c.Add(at, "`max_lag_time` and `max_lag` cannot be used with the condition %s. They apply only to `low-lag`", is)
+	switch hasLimit := rule.MaxLagTime > 0 || rule.MaxLagBytes > 0; {
+	case condition == ConditionLowLag && (rule.MaxLagTime < 0 || !hasLimit):
+		c.Add(path, "the condition `low-lag` requires a positive `max_lag_time` (such as 2s) or `max_lag` (in bytes)")
+	case condition != ConditionLowLag && (rule.MaxLagTime < 0 || hasLimit):
+		c.Add(path, "`max_lag_time` and `max_lag` cannot be used with the condition %s. They apply only to `low-lag`",
+			condition)
 	}
 }
 
-func (r *RuleSpec) about() []string {
-	return textutil.Either(len(r.ConditionClusters) > 0, r.ConditionClusters, r.Clusters)
+// evaluatedClusters returns the clusters for which the condition of a rule is evaluated.
+func (r *RuleSpec) evaluatedClusters() []string {
+	if len(r.ConditionClusters) > 0 {
+		return r.ConditionClusters
+	}
+	return r.Clusters
 }

@@ -10,177 +10,278 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Limits, which bound an entry and the state.
+// These limits on one plan bound the size of a Raft log entry and of the state.
 const (
-	maxClusters = 50   // of one plan
-	maxSteps    = 1000 // of one plan
-	maxCuts     = 100  // steps of one plan that switch power or drain: each is compared with the others, inside Apply
-	maxTimeout  = 7 * 24 * time.Hour
+	maxClusters = 50
+	maxSteps    = 1000
+	// maxPowerAndDrainSteps limits the steps that switch power or begin a drain. Validation
+	// compares each of them with all other steps, and runs inside the state machine.
+	maxPowerAndDrainSteps = 100
+	maxTimeout            = 7 * 24 * time.Hour
 )
 
-func (c checker) plan(at string, p *PlanSpec) {
-	c.CheckName(c.DefinedNames("plan"), at+".name", p.Name, "plan")
-	if c.config.Cluster(p.Name) != nil {
-		c.Add(at+".name", "the name %q is already used by a cluster. "+
-			"Quorate generates a default plan with each cluster's name. Choose another name", p.Name)
+// checkPlan validates a plan: its name and size, each step, and the dependencies between the steps.
+// Errors are added to the checker, with path as their location in the configuration.
+func (c checker) checkPlan(path string, plan *PlanSpec) {
+	c.CheckName(c.DefinedNames("plan"), path+".name", plan.Name, "plan")
+	if c.config.Cluster(plan.Name) != nil {
+		c.Add(path+".name", "the name %q is already used by a cluster. "+
+			"Quorate generates a default plan with each cluster's name. Choose another name", plan.Name)
 	}
-	if p.TargetDuration < 0 {
-		c.Add(at+".target_duration", "the target duration must not be negative")
+	if plan.TargetDuration < 0 {
+		c.Add(path+".target_duration", "the target duration must not be negative")
 	}
-	if len(p.Clusters) == 0 || len(p.Clusters) > maxClusters || len(p.Steps) > maxSteps || len(p.steps(c.config)) > maxSteps {
-		c.Add(at, "plan %q must have 1 to %d clusters and at most %d steps", p.Name, maxClusters, maxSteps)
+	hasInvalidClusterCount := len(plan.Clusters) == 0 || len(plan.Clusters) > maxClusters
+	if hasInvalidClusterCount || len(plan.effectiveSteps(c.config)) > maxSteps {
+		c.Add(path, "plan %q must have 1 to %d clusters and at most %d steps", plan.Name, maxClusters, maxSteps)
 		return
 	}
-	c.clusters(at+".clusters", p.Clusters)
+	c.checkClusterList(path+".clusters", plan.Clusters)
 	seen := map[string]bool{NeedsStart: true}
-	for i := range p.Steps {
-		s, here := &p.Steps[i], fmt.Sprintf("%s.steps[%d]", at, i)
-		for j, id := range s.Needs {
+	for i := range plan.Steps {
+		step := &plan.Steps[i]
+		stepPath := fmt.Sprintf("%s.steps[%d]", path, i)
+		for j, id := range step.Needs {
 			if !seen[id] {
-				c.Add(fmt.Sprintf("%s.needs[%d]", here, j), "no earlier step has the ID %q. A step can depend only on steps that are listed before it", id)
+				c.Add(fmt.Sprintf("%s.needs[%d]", stepPath, j),
+					"no earlier step has the ID %q. A step can depend only on steps that are listed before it", id)
 			}
 		}
-		if s.ID == NeedsStart {
-			c.Add(here+".id", "the ID %q is reserved for the start of the plan. Choose another ID", NeedsStart)
+		if step.ID == NeedsStart {
+			c.Add(stepPath+".id", "the ID %q is reserved for the start of the plan. Choose another ID", NeedsStart)
 		} else {
-			c.CheckName(seen, here+".id", s.ID, "step")
+			c.CheckName(seen, stepPath+".id", step.ID, "step")
 		}
-		c.step(here, p, s)
+		c.checkStep(stepPath, plan, step)
 	}
-	if cuts := slices.DeleteFunc(slices.Clone(p.Steps), func(s StepSpec) bool {
-		return s.Kind != StepFence && s.Kind != StepFailover && !s.is(StepDrain, DrainBegin)
-	}); len(cuts) > maxCuts {
-		c.Add(at, "plan %q has %d steps that fence, fail over or start a drain, but the limit is %d", p.Name, len(cuts), maxCuts)
+	powerAndDrainSteps := 0
+	for _, step := range plan.Steps {
+		if step.Kind == StepFence || step.Kind == StepFailover || step.hasAction(StepDrain, DrainBegin) {
+			powerAndDrainSteps++
+		}
+	}
+	if powerAndDrainSteps > maxPowerAndDrainSteps {
+		c.Add(path, "plan %q has %d steps that fence, fail over or start a drain, but the limit is %d",
+			plan.Name, powerAndDrainSteps, maxPowerAndDrainSteps)
 		return
 	}
-	c.course(at, p)
+	c.checkStepGraph(path, plan)
 }
 
-func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
-	k, known := kindOf(s.Kind)
+// checkStep validates one step of a plan by itself. The step may use only the settings of its kind,
+// and must have those that the kind requires.
+func (c checker) checkStep(path string, plan *PlanSpec, step *StepSpec) {
+	kind, known := lookupStepKind(step.Kind)
 	if !known {
 		var names []string
-		for _, k := range kinds {
-			names = append(names, k.name)
+		for _, kind := range stepKinds {
+			names = append(names, kind.name)
 		}
-		c.choice(at+".kind", s.Kind, names...)
+		c.checkChoice(path+".kind", step.Kind, names...)
 		return
 	}
 	set := map[string]bool{
-		"cluster": s.Cluster != "", "to": s.To != "", "host": s.Host != "", "endpoint": s.Endpoint != "", "action": s.Action != "", "command": s.Command != "",
-		"checks": len(s.Checks) > 0, "duration": s.Duration != 0, "until": s.Until != "", "message": s.Message != "", "approvers": len(s.Approvers) > 0, "required_approvals": s.RequiredApprovals != 0,
-		"escalate_after": s.EscalateAfter != 0,
+		"cluster":            step.Cluster != "",
+		"to":                 step.To != "",
+		"host":               step.Host != "",
+		"endpoint":           step.Endpoint != "",
+		"action":             step.Action != "",
+		"command":            step.Command != "",
+		"checks":             len(step.Checks) > 0,
+		"duration":           step.Duration != 0,
+		"until":              step.Until != "",
+		"message":            step.Message != "",
+		"approvers":          len(step.Approvers) > 0,
+		"required_approvals": step.RequiredApprovals != 0,
+		"escalate_after":     step.EscalateAfter != 0,
 	}
 	for _, key := range textutil.SortedKeys(set) {
-		if set[key] && !slices.Contains(k.settings, key) {
-			c.Add(at+"."+key, "%s cannot be used in a step of kind %s", key, s.Kind)
+		if set[key] && !slices.Contains(kind.settings, key) {
+			c.Add(path+"."+key, "%s cannot be used in a step of kind %s", key, step.Kind)
 		}
 	}
-	c.OneOf(at+".on_failure", s.OnFailure, "", OnFailureStop, OnFailureContinue, OnFailureRollback)
-	for i, mode := range s.When {
-		c.choice(fmt.Sprintf("%s.when[%d]", at, i), mode, ModePlanned, ModeFailover, ModeDrill)
+	c.OneOf(path+".on_failure", step.OnFailure, "", OnFailureStop, OnFailureContinue, OnFailureRollback)
+	for i, mode := range step.When {
+		c.checkChoice(fmt.Sprintf("%s.when[%d]", path, i), mode, ModePlanned, ModeFailover, ModeDrill)
 	}
-	if k.actions != nil {
-		c.choice(at+".action", s.Action, k.actions...)
+	if kind.actions != nil {
+		c.checkChoice(path+".action", step.Action, kind.actions...)
 	}
-	if min(s.Timeout, s.Duration, s.EscalateAfter) < 0 || max(s.Timeout, s.Duration, s.EscalateAfter) > entry.Duration(maxTimeout) {
-		c.Add(at, "`timeout`, `duration` and `escalate_after` of step %q must each be between 0s and %s", s.ID, maxTimeout)
+	shortest := min(step.Timeout, step.Duration, step.EscalateAfter)
+	longest := max(step.Timeout, step.Duration, step.EscalateAfter)
+	if shortest < 0 || longest > entry.Duration(maxTimeout) {
+		c.Add(path, "`timeout`, `duration` and `escalate_after` of step %q must each be between 0s and %s",
+			step.ID, maxTimeout)
 	}
-	if len(s.Message) > textutil.MaxNoteBytes {
-		c.Add(at+".message", "the message must be at most %d characters long", textutil.MaxNoteBytes)
+	if len(step.Message) > textutil.MaxNoteBytes {
+		c.Add(path+".message", "the message must be at most %d characters long", textutil.MaxNoteBytes)
 	}
-	spec := c.config.Cluster(s.Cluster)
-	if s.Cluster != "" && !slices.Contains(p.Clusters, s.Cluster) {
-		c.Add(at+".cluster", "cluster %q is not listed in the clusters of plan %q", s.Cluster, p.Name)
+	spec := c.config.Cluster(step.Cluster)
+	if step.Cluster != "" && !slices.Contains(plan.Clusters, step.Cluster) {
+		c.Add(path+".cluster", "cluster %q is not listed in the clusters of plan %q", step.Cluster, plan.Name)
 		spec = nil
 	}
-	c.named(at, s, k, spec)
-	c.complete(at, p, s, spec)
+	c.checkReferences(path, step, kind, spec)
+	c.checkRequiredSettings(path, plan, step, spec)
 }
 
-// named checks the things that a step names.
-func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec) {
-	switch e := c.config.RecoveryConfig().Endpoint(s.Endpoint); {
-	case s.Endpoint == "" || k.drivers == nil:
-	case e == nil:
-		c.AddMissing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not configured", s.Endpoint)
-	case !slices.Contains(k.drivers, e.Driver):
-		c.Add(at+".endpoint", "endpoint %q uses the driver %s, but a step of kind %s requires one of these drivers: %s", e.Name, e.Driver, s.Kind, textutil.JoinFirst(k.drivers, 5))
-	case e.Driver != DriverWebhook && s.Cluster != "" && e.Cluster != s.Cluster:
-		c.Add(at+".endpoint", "endpoint %q belongs to cluster %q, not to %q", e.Name, e.Cluster, s.Cluster)
+// checkReferences validates the endpoint, host, target, checks and wait condition that a step
+// names. spec is the step's cluster, or nil if the step has no valid one.
+func (c checker) checkReferences(path string, step *StepSpec, kind stepKind, spec *cluster.ClusterSpec) {
+	switch endpoint := c.config.RecoveryConfig().Endpoint(step.Endpoint); {
+	case step.Endpoint == "" || kind.drivers == nil:
+	case endpoint == nil:
+		c.AddMissing("endpoint", step.Endpoint, path+".endpoint", "endpoint %q is not configured", step.Endpoint)
+	case !slices.Contains(kind.drivers, endpoint.Driver):
+		c.Add(path+".endpoint",
+			"endpoint %q uses the driver %s, but a step of kind %s requires one of these drivers: %s",
+			endpoint.Name, endpoint.Driver, step.Kind, textutil.JoinFirst(kind.drivers, 5))
+	case endpoint.Driver != DriverWebhook && step.Cluster != "" && endpoint.Cluster != step.Cluster:
+		c.Add(path+".endpoint", "endpoint %q belongs to cluster %q, not to %q",
+			endpoint.Name, endpoint.Cluster, step.Cluster)
 	}
-	if s.Host != "" && c.config.Host(s.Host) == nil {
-		c.AddMissing("host", s.Host, at+".host", "host %q is not configured", s.Host)
+	if step.Host != "" && c.config.Host(step.Host) == nil {
+		c.AddMissing("host", step.Host, path+".host", "host %q is not configured", step.Host)
 	}
-	if spec != nil && s.To != "" && s.To != ToOrigin && len(MembersAt(c.config, spec, s.To)) == 0 {
-		c.Add(at+".to", "target %q must be a member of cluster %q, a site with such a member, or %q (the original primary)", s.To, spec.Name, ToOrigin)
+	namesMemberOrSite := step.To != "" && step.To != ToOrigin
+	if spec != nil && namesMemberOrSite && len(MembersAt(c.config, spec, step.To)) == 0 {
+		c.Add(path+".to",
+			"target %q must be a member of cluster %q, a site with such a member, or %q (the original primary)",
+			step.To, spec.Name, ToOrigin)
 	}
-	for i, check := range s.Checks {
-		c.choice(fmt.Sprintf("%s.checks[%d]", at, i), check, textutil.Either(s.Kind == StepCheck, []string{CheckAgent}, []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin})...)
+	allowedChecks := []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin}
+	if step.Kind == StepCheck {
+		allowedChecks = []string{CheckAgent}
 	}
-	c.OneOf(at+".until", s.Until, "", UntilWritable, UntilRejoined, UntilProtected)
+	for i, check := range step.Checks {
+		c.checkChoice(fmt.Sprintf("%s.checks[%d]", path, i), check, allowedChecks...)
+	}
+	c.OneOf(path+".until", step.Until, "", UntilWritable, UntilRejoined, UntilProtected)
 }
 
-// complete checks that a step has all that it takes.
-func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.ClusterSpec) {
-	lacks := func(missing bool, what string) {
-		if missing {
-			c.Add(at, "step %q requires %s", s.ID, what)
-		}
+// checkRequiredSettings adds an error for each requirement of its kind that a step does not meet.
+// spec is the step's cluster, or nil if the step has no valid one.
+func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSpec, spec *cluster.ClusterSpec) {
+	if step.needsCluster() && step.Cluster == "" {
+		c.addRequirement(path, step, "a cluster")
 	}
-	lacks(s.needsCluster() && s.Cluster == "", "a cluster")
-	switch s.Kind {
+	switch step.Kind {
 	case StepDrain:
-		lacks(s.Endpoint == "", "an endpoint")
+		if step.Endpoint == "" {
+			c.addRequirement(path, step, "an endpoint")
+		}
 	case StepFence:
-		lacks(s.Host == "" || c.config.Host(s.Host) != nil && len(clustersOn(c.config, p.Clusters, s.Host)) == 0, "a host that runs a member of one of the plan's clusters")
+		isOutsidePlan := c.config.Host(step.Host) != nil && len(clustersOn(c.config, plan.Clusters, step.Host)) == 0
+		if step.Host == "" || isOutsidePlan {
+			c.addRequirement(path, step, "a host that runs a member of one of the plan's clusters")
+		}
 	case StepHook:
-		lacks((s.Endpoint == "") == (s.Command == "") || s.Host != "" && s.Command == "", "either `endpoint` (to call a webhook) or `command` (to run on an agent). `host` is allowed only with `command`")
-		lacks(s.Command != "" && !textutil.IsValidName(s.Command), "the name of a command from agent.yaml, not a command line")
+		c.checkHookStep(path, step)
 	case StepDNS:
-		lacks(spec != nil && spec.Zone == "", "a cluster that has a DNS zone")
+		if spec != nil && spec.Zone == "" {
+			c.addRequirement(path, step, "a cluster that has a DNS zone")
+		}
 	case StepWait:
-		lacks((s.Duration == 0) == (s.Until == ""), "exactly one of `duration` and `until`")
-		lacks(s.Timeout != 0 && s.Timeout <= s.Duration, "a timeout that is longer than its duration")
+		c.checkWaitStep(path, step)
 	case StepCheck:
-		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster, and must not set `endpoint`. The step's `agent` check queries Pacemaker through witness-agent")
+		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
+		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
+			c.addRequirement(path, step, "a corosync cluster, and must not set `endpoint`. "+
+				"The step's `agent` check queries Pacemaker through witness-agent")
+		}
 	case StepVerify:
-		lacks(len(s.Checks) == 0, "at least one entry in `checks`")
-		client := c.config.RecoveryConfig().EndpointsOf(s.Cluster, clientDrivers...)
-		lacks(spec != nil && len(client) == 0, "a postgres, mariadb, redis or tcp endpoint for its cluster")
-		lacks(len(client) > 0 && client[0].Driver != DriverPostgres && slices.ContainsFunc(s.Checks, func(c string) bool { return c != CheckLoss }), "a postgres endpoint for any check other than `loss`")
+		c.checkVerifyStep(path, step, spec)
 	case StepNotify:
-		lacks(s.Message == "", "a message")
+		if step.Message == "" {
+			c.addRequirement(path, step, "a message")
+		}
 	case StepApprove:
-		c.gate(at, s)
+		c.checkApprovalStep(path, step)
 	}
 }
 
-// gate refuses an approval that could never be complete, whoever is declared.
-func (c checker) gate(at string, s *StepSpec) {
-	if s.OnFailure == OnFailureContinue {
-		c.Add(at+".on_failure", "approval step %q cannot use `continue`, because the plan would proceed without approval. Use `stop` or `rollback`", s.ID)
+// addRequirement adds the error that a step does not meet a requirement.
+func (c checker) addRequirement(path string, s *StepSpec, requirement string) {
+	c.Add(path, "step %q requires %s", s.ID, requirement)
+}
+
+// checkHookStep checks that a hook step either calls a webhook or names a command of an agent.
+func (c checker) checkHookStep(path string, s *StepSpec) {
+	hasBothOrNeither := (s.Endpoint == "") == (s.Command == "")
+	hasHostWithoutCommand := s.Host != "" && s.Command == ""
+	if hasBothOrNeither || hasHostWithoutCommand {
+		c.addRequirement(path, s, "either `endpoint` (to call a webhook) or `command` (to run on an agent). "+
+			"`host` is allowed only with `command`")
 	}
-	for i, name := range s.Approvers {
+	if s.Command != "" && !textutil.IsValidName(s.Command) {
+		c.addRequirement(path, s, "the name of a command from agent.yaml, not a command line")
+	}
+}
+
+// checkWaitStep checks that a wait step has one thing to wait for, and enough time for it.
+func (c checker) checkWaitStep(path string, s *StepSpec) {
+	if (s.Duration == 0) == (s.Until == "") {
+		c.addRequirement(path, s, "exactly one of `duration` and `until`")
+	}
+	if s.Timeout != 0 && s.Timeout <= s.Duration {
+		c.addRequirement(path, s, "a timeout that is longer than its duration")
+	}
+}
+
+// checkVerifyStep checks that a verify step lists checks, and that its cluster has an endpoint that
+// can perform them.
+func (c checker) checkVerifyStep(path string, s *StepSpec, spec *cluster.ClusterSpec) {
+	if len(s.Checks) == 0 {
+		c.addRequirement(path, s, "at least one entry in `checks`")
+	}
+	clients := c.config.RecoveryConfig().EndpointsOf(s.Cluster, clientDrivers...)
+	if spec != nil && len(clients) == 0 {
+		c.addRequirement(path, s, "a postgres, mariadb, redis or tcp endpoint for its cluster")
+	}
+	needsPostgres := slices.ContainsFunc(s.Checks, func(check string) bool { return check != CheckLoss })
+	if needsPostgres && len(clients) > 0 && clients[0].Driver != DriverPostgres {
+		c.addRequirement(path, s, "a postgres endpoint for any check other than `loss`")
+	}
+}
+
+// checkApprovalStep rejects an approval step that could be bypassed, or that could never be
+// completed whichever users are configured.
+func (c checker) checkApprovalStep(path string, step *StepSpec) {
+	if step.OnFailure == OnFailureContinue {
+		c.Add(path+".on_failure", "approval step %q cannot use `continue`, "+
+			"because the plan would proceed without approval. Use `stop` or `rollback`", step.ID)
+	}
+	for i, name := range step.Approvers {
 		if slices.Contains([]string{"viewer", "operator", "fencer"}, name) {
-			c.Add(fmt.Sprintf("%s.approvers[%d]", at, i), "the role %s cannot approve steps. Use the role %s or %s, or the name of a user", name, roleApprover, roleAdmin)
+			c.Add(fmt.Sprintf("%s.approvers[%d]", path, i),
+				"the role %s cannot approve steps. Use the role %s or %s, or the name of a user",
+				name, roleApprover, roleAdmin)
 		}
 	}
-	people := len(s.Approvers) > 0 && !slices.Contains(s.Approvers, roleApprover) && !slices.Contains(s.Approvers, roleAdmin)
-	if s.RequiredApprovals < 0 || s.RequiredApprovals > maxApprovals || people && s.RequiredApprovals > len(s.Approvers) {
-		c.Add(at+".required_approvals", "approval step %q cannot require %d approvals. The number must be between 1 and %d%s",
-			s.ID, s.RequiredApprovals, maxApprovals, textutil.Either(people, ", and must not exceed the number of listed approvers", ""))
+	listsOnlyUsers := len(step.Approvers) > 0 && !slices.ContainsFunc(step.Approvers, isApproverRole)
+	hasTooFewUsers := listsOnlyUsers && step.RequiredApprovals > len(step.Approvers)
+	if step.RequiredApprovals < 0 || step.RequiredApprovals > maxApprovals || hasTooFewUsers {
+		suffix := ""
+		if listsOnlyUsers {
+			suffix = ", and must not exceed the number of listed approvers"
+		}
+		c.Add(path+".required_approvals",
+			"approval step %q cannot require %d approvals. The number must be between 1 and %d%s",
+			step.ID, step.RequiredApprovals, maxApprovals, suffix)
 	}
-	switch last := time.Duration(s.EscalateAfter) * time.Duration(len(s.Approvers)-1); {
-	case s.EscalateAfter > 0 && len(s.Approvers) < 2:
-		c.Add(at+".escalate_after", "approval step %q has no approver to escalate to. List at least two approvers", s.ID)
-	case s.EscalateAfter > 0 && last >= s.EffectiveTimeout():
-		c.Add(at+".escalate_after", "the last approver would be notified after %s, but approval step %q times out after %s. "+
-			"Shorten `escalate_after`, or raise `timeout`", last, s.ID, s.EffectiveTimeout())
+	switch last := time.Duration(step.EscalateAfter) * time.Duration(len(step.Approvers)-1); {
+	case step.EscalateAfter > 0 && len(step.Approvers) < 2:
+		c.Add(path+".escalate_after", "approval step %q has no approver to escalate to. List at least two approvers",
+			step.ID)
+	case step.EscalateAfter > 0 && last >= step.EffectiveTimeout():
+		c.Add(path+".escalate_after",
+			"the last approver would be notified after %s, but approval step %q times out after %s. "+
+				"Shorten `escalate_after`, or raise `timeout`", last, step.ID, step.EffectiveTimeout())
 	}
 }
 
-// MembersAt returns the members that a target means: the one of that name, or else those at that site.
+// MembersAt resolves a target to members of a cluster. It returns the member with that name if
+// there is one, and otherwise the members at the site with that name.
 func MembersAt(cfg Config, spec *cluster.ClusterSpec, to string) (names []string) {
 	if spec.Member(to) != nil {
 		return []string{to}
@@ -193,7 +294,10 @@ func MembersAt(cfg Config, spec *cluster.ClusterSpec, to string) (names []string
 	return names
 }
 
-// clustersOn returns those of some clusters that have a member on a host.
+// clustersOn returns those of the given clusters that have a member on a host.
 func clustersOn(cfg Config, clusters []string, host string) []string {
-	return slices.DeleteFunc(slices.Clone(clusters), func(name string) bool { return cfg.Cluster(name) == nil || cfg.Cluster(name).MemberOn(host) == nil })
+	return slices.DeleteFunc(slices.Clone(clusters), func(name string) bool {
+		spec := cfg.Cluster(name)
+		return spec == nil || spec.MemberOn(host) == nil
+	})
 }
