@@ -1,4 +1,4 @@
-// Package calendar reads stretches of wall time as people write them, for freezes and drills:
+// Package calendar parses and evaluates time windows for freezes and drills, such as these:
 //
 //	Mon-Fri 09:00-16:00 Europe/Dublin
 //	2026-12-20..2027-01-05
@@ -17,27 +17,33 @@ import (
 	"time"
 )
 
-// Window is a set of moments: those at which a clock in its zone shows one of its days and hours. So an hour that daylight saving
-// leaves out is not in it, and one that it repeats is in it twice.
+// Window is the set of times at which a clock in the window's zone shows one of its days and hours.
+// An hour that daylight saving time skips is therefore not in the window, and a repeated hour is in
+// it twice.
 type Window struct {
-	first, last int64 // dates, in days since 1970; both are in it. 0, 0 = any
-	weekdays    uint8 // bit 0 is Sunday; 0 = any
-	from, to    time.Duration
-	zoneName    string         // The IANA name, if the window has one.
-	zone        *time.Location // nil if it is not known
+	// first and last are an inclusive range of dates, in days since 1970. Both are 0 if any date
+	// matches.
+	first, last int64
+	weekdays    uint8 // weekdays is a bit set in which bit 0 is Sunday. It is 0 if any day matches.
+	// from and to are times of day. If to is before from, the window spans midnight.
+	from, to time.Duration
+	zoneName string         // zoneName is the IANA name, if the window has one.
+	zone     *time.Location // zone is nil if the named zone is unknown.
 }
 
 const day = 24 * time.Hour
 
-// Horizon is how far [Window.End] and [Window.Next] look.
+// Horizon is how far ahead [Window.End] and [Window.Next] search.
 const Horizon = 5 * 366 * day
 
-// Parse reads up to four words, in any order, and returns all their faults:
+// Parse parses a time window of up to four space-separated fields, in any order. The error lists
+// the problems of all fields. The fields are:
 //
-//   - dates: 2026-12-24, or 2026-12-20..2027-01-05 with both in it
-//   - days of the week: Sat, Mon-Fri, Mon,Wed-Thu
-//   - hours: 09:00-16:00, without its end; 22:00-04:00 belongs to the day on which it begins
-//   - a zone: UTC (the default), +01:00 or Europe/Dublin
+//   - Dates: 2026-12-24, or the inclusive range 2026-12-20..2027-01-05.
+//   - Days of the week: Sat, Mon-Fri or Mon,Wed-Thu.
+//   - Hours: 09:00-16:00, which excludes its end. A range such as 22:00-04:00 belongs to the day on
+//     which it begins.
+//   - A zone: UTC (the default), +01:00 or Europe/Dublin.
 //
 // An unknown zone is not an error. See [Window.HasKnownZone] and [CheckZone].
 func Parse(text string) (Window, error) {
@@ -55,32 +61,36 @@ func Validate(text string) error {
 	return err
 }
 
+// parseSyntax parses a window, but does not look up a named zone. It recognizes each field by its
+// form.
 func parseSyntax(text string) (Window, error) {
 	w := Window{to: day, zone: time.UTC}
-	var faults []string
+	var problems []string
 	seen := map[string]bool{}
-	for _, word := range strings.Fields(text) {
-		part, read := "zone", w.readZone
-		switch digit := word[0] >= '0' && word[0] <= '9'; {
-		case digit && strings.Contains(word, ":"):
-			part, read = "hours", w.readHours
-		case digit:
-			part, read = "dates", w.readDates
-		case word != "UTC" && !strings.ContainsAny(word, "/:"):
-			part, read = "days", w.readDays
+	for _, field := range strings.Fields(text) {
+		part, parse := "zone", w.parseZone
+		switch startsWithDigit := field[0] >= '0' && field[0] <= '9'; {
+		case startsWithDigit && strings.Contains(field, ":"):
+			part, parse = "hours", w.parseHours
+		case startsWithDigit:
+			part, parse = "dates", w.parseDates
+		case field != "UTC" && !strings.ContainsAny(field, "/:"):
+			part, parse = "days", w.parseDays
 		}
 		if seen[part] {
-			faults = append(faults, fmt.Sprintf("this time window already specifies its %[2]s, so %[1]q cannot be added. Use two separate time windows", word, part))
-		} else if want := read(word); want != "" {
-			faults = append(faults, fmt.Sprintf("%q is not %s", word, want))
+			problems = append(problems, fmt.Sprintf("this time window already specifies its %[2]s, "+
+				"so %[1]q cannot be added. Use two separate time windows", field, part))
+		} else if err := parse(field); err != nil {
+			problems = append(problems, fmt.Sprintf("%q is not %s", field, err))
 		}
 		seen[part] = true
 	}
 	if !seen["hours"] && !seen["dates"] && !seen["days"] {
-		faults = append(faults, "a time window requires dates, days or hours, such as Mon-Fri 09:00-16:00 Europe/Dublin")
+		problems = append(problems,
+			"a time window requires dates, days or hours, such as Mon-Fri 09:00-16:00 Europe/Dublin")
 	}
-	if faults != nil {
-		return Window{}, errors.New(strings.Join(faults, "; "))
+	if problems != nil {
+		return Window{}, errors.New(strings.Join(problems, "; "))
 	}
 	return w, nil
 }
@@ -88,79 +98,92 @@ func parseSyntax(text string) (Window, error) {
 // CheckZone returns an error if a valid window names a zone that this process does not know.
 func CheckZone(text string) error {
 	if w, err := Parse(text); err == nil && !w.HasKnownZone() {
-		return fmt.Errorf("unknown time zone %s (tzdata %s). Use a name such as Europe/Dublin, or an offset such as +01:00",
+		return fmt.Errorf("unknown time zone %s (tzdata %s). "+
+			"Use a name such as Europe/Dublin, or an offset such as +01:00",
 			w.zoneName, zones().version)
 	}
 	return nil
 }
 
-// The readers return what they wanted, if the word is not that.
-
-func (w *Window) readZone(word string) (want string) {
+// parseZone sets the zone of the window from UTC, an offset or an IANA name. As with the other
+// field parsers, the error describes the expected form, and completes the sentence "FIELD is not
+// ...".
+func (w *Window) parseZone(field string) error {
 	switch {
-	case word == "UTC":
-	case word[0] == '+' || word[0] == '-':
-		offset := clock(word[1:])
+	case field == "UTC":
+	case field[0] == '+' || field[0] == '-':
+		offset := parseTimeOfDay(field[1:])
 		if offset < 0 || offset > 14*time.Hour {
-			return "a UTC offset such as +01:00"
+			return errors.New("a UTC offset such as +01:00")
 		}
-		if word[0] == '-' {
+		if field[0] == '-' {
 			offset = -offset
 		}
-		w.zone = time.FixedZone(word, int(offset/time.Second))
-	case len(word) > 64 || !zoneNameForm.MatchString(word):
-		return "a time zone such as Europe/Dublin"
+		w.zone = time.FixedZone(field, int(offset/time.Second))
+	case len(field) > 64 || !zoneNameForm.MatchString(field):
+		return errors.New("a time zone such as Europe/Dublin")
 	default:
-		w.zoneName = word
+		w.zoneName = field
 	}
-	return ""
+	return nil
 }
 
 var zoneNameForm = regexp.MustCompile(`^[\w+-]+(/[\w+-]+)*$`)
 
-func (w *Window) readDates(word string) (want string) {
-	a, b, span := strings.Cut(word, "..")
-	if !span {
-		b = a
+// parseDates sets the dates of the window from one date or an inclusive range, from the year 2000
+// on.
+func (w *Window) parseDates(field string) error {
+	firstText, lastText, isRange := strings.Cut(field, "..")
+	if !isRange {
+		lastText = firstText
 	}
-	first, err1 := time.Parse(time.DateOnly, a)
-	last, err2 := time.Parse(time.DateOnly, b)
-	if err1 != nil || err2 != nil || last.Before(first) || first.Year() < 2000 {
-		return "a date such as 2026-12-24, or an ascending date range such as 2026-12-20..2027-01-05"
+	first, firstErr := time.Parse(time.DateOnly, firstText)
+	last, lastErr := time.Parse(time.DateOnly, lastText)
+	isMalformed := firstErr != nil || lastErr != nil
+	if isMalformed || last.Before(first) || first.Year() < 2000 {
+		return errors.New("a date such as 2026-12-24, or an ascending date range such as 2026-12-20..2027-01-05")
 	}
-	w.first, w.last = first.Unix()/86400, last.Unix()/86400
-	return ""
+	w.first = first.Unix() / 86400
+	w.last = last.Unix() / 86400
+	return nil
 }
 
-func (w *Window) readDays(word string) (want string) {
+// parseDays sets the weekdays of the window from a comma-separated list of days and ranges. A range
+// may wrap around the end of the week, as in Fri-Mon.
+func (w *Window) parseDays(field string) error {
 	names := []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
-	for item := range strings.SplitSeq(strings.ToLower(word), ",") {
-		a, b, span := strings.Cut(item, "-")
-		if !span {
-			b = a
+	for item := range strings.SplitSeq(strings.ToLower(field), ",") {
+		firstName, lastName, isRange := strings.Cut(item, "-")
+		if !isRange {
+			lastName = firstName
 		}
-		first, last := slices.Index(names, a), slices.Index(names, b)
+		first, last := slices.Index(names, firstName), slices.Index(names, lastName)
 		if first < 0 || last < 0 {
-			return "a list of days such as Mon-Fri or Sat,Sun, or a time zone such as Europe/Dublin"
+			return errors.New("a list of days such as Mon-Fri or Sat,Sun, or a time zone such as Europe/Dublin")
 		}
 		for i := range (last-first+7)%7 + 1 {
 			w.weekdays |= 1 << ((first + i) % 7)
 		}
 	}
-	return ""
+	return nil
 }
 
-func (w *Window) readHours(word string) (want string) {
-	a, b, _ := strings.Cut(word, "-")
-	w.from, w.to = clock(a), clock(b)
-	if w.from < 0 || w.to < 0 || w.from == w.to || w.from == day {
-		return "a range of two different times, such as 09:00-16:00"
+// parseHours sets the hours of the window from a range such as 09:00-16:00. Only the end of the
+// range may be 24:00.
+func (w *Window) parseHours(field string) error {
+	fromText, toText, _ := strings.Cut(field, "-")
+	w.from = parseTimeOfDay(fromText)
+	w.to = parseTimeOfDay(toText)
+	isMalformed := w.from < 0 || w.to < 0
+	if isMalformed || w.from == w.to || w.from == day {
+		return errors.New("a range of two different times, such as 09:00-16:00")
 	}
-	return ""
+	return nil
 }
 
-// clock reads 00:00 to 24:00; anything else is negative.
-func clock(text string) time.Duration {
+// parseTimeOfDay parses a time from 00:00 to 24:00 as a duration since midnight. It returns a
+// negative value for any other text.
+func parseTimeOfDay(text string) time.Duration {
 	if text == "24:00" {
 		return day
 	}
@@ -171,6 +194,7 @@ func clock(text string) time.Duration {
 	return sinceMidnight(t)
 }
 
+// sinceMidnight returns the time of day that a clock in the zone of t shows, as a duration.
 func sinceMidnight(t time.Time) time.Duration {
 	h, m, s := t.Clock()
 	return time.Duration(h*3600+m*60+s)*time.Second + time.Duration(t.Nanosecond())
@@ -179,32 +203,39 @@ func sinceMidnight(t time.Time) time.Duration {
 // HasKnownZone reports whether the window's zone is in the time zone data of this process.
 func (w Window) HasKnownZone() bool { return w.zone != nil }
 
-// Contains says whether t is in the window. One that is not [Window.HasKnownZone] contains everything, so that a freeze holds; who
-// takes a window as a permission has to ask for that first.
+// Contains reports whether t is in the window. A window with an unknown zone contains all times, so
+// that a freeze fails closed. A caller that treats a window as a permission must therefore check
+// [Window.HasKnownZone] first.
 func (w Window) Contains(t time.Time) bool {
 	if !w.HasKnownZone() {
 		return true
 	}
 	t = t.In(w.zone)
 	_, offset := t.Zone()
-	date, at := (t.Unix()+int64(offset))/86400, sinceMidnight(t)
+	date := (t.Unix() + int64(offset)) / 86400
+	at := sinceMidnight(t)
 	switch {
 	case w.to < w.from && at < w.to:
-		date-- // the night of the day before
+		date-- // The hours after midnight belong to the previous day.
 	case at < w.from, w.from < w.to && at >= w.to:
 		return false
 	}
-	const thursday = 4 // 1970-01-01
-	return (w.last == 0 || w.first <= date && date <= w.last) && (w.weekdays == 0 || w.weekdays&(1<<uint((date+thursday)%7)) != 0)
+	const thursday = 4 // Day 0, which is 1970-01-01, was a Thursday.
+	matchesDate := w.last == 0 || w.first <= date && date <= w.last
+	matchesWeekday := w.weekdays == 0 || w.weekdays&(1<<uint((date+thursday)%7)) != 0
+	return matchesDate && matchesWeekday
 }
 
-// End returns when the stretch that contains t ends: t itself if it is not in the window, t + [Horizon] at the latest.
-func (w Window) End(t time.Time) time.Time { return w.until(t, false) }
+// End returns the first time from t on that is outside the window, or t + [Horizon] if that is
+// earlier. It returns t itself if t is outside the window.
+func (w Window) End(t time.Time) time.Time { return w.firstTimeWhere(t, false) }
 
-// Next returns the first moment from t on that is in the window, t + [Horizon] at the latest.
-func (w Window) Next(t time.Time) time.Time { return w.until(t, true) }
+// Next returns the first time from t on that is in the window, or t + [Horizon] if that is earlier.
+func (w Window) Next(t time.Time) time.Time { return w.firstTimeWhere(t, true) }
 
-func (w Window) until(t time.Time, inside bool) time.Time {
+// firstTimeWhere returns the first time from t on for which Contains returns inside, or t + Horizon
+// if that is earlier.
+func (w Window) firstTimeWhere(t time.Time, inside bool) time.Time {
 	limit := t.Add(Horizon)
 	for ; t.Before(limit); t = w.NextBoundary(t) {
 		if w.Contains(t) == inside {
@@ -214,7 +245,9 @@ func (w Window) until(t time.Time, inside bool) time.Time {
 	return limit
 }
 
-// NextBoundary returns a moment after t, at most a day later, before which [Window.Contains] says the same as at t.
+// NextBoundary returns the next time after t at which the result of [Window.Contains] may change.
+// That is the start or the end of the hours, midnight, or a change of the zone's offset, so it is
+// at most a day later.
 func (w Window) NextBoundary(t time.Time) time.Time {
 	if !w.HasKnownZone() {
 		return t.Add(day)

@@ -21,13 +21,16 @@ var builtinZip string
 // zoneDatabase loads zones from the system's database, unless the built-in one is newer.
 type zoneDatabase struct {
 	version string
-	origin  string   // Either "system" or "built-in".
-	sources []fs.FS  // In order of preference.
-	loaded  sync.Map // The *time.Location of each name that was found.
+	origin  string   // origin is "system" or "built-in".
+	sources []fs.FS  // sources is in order of preference.
+	loaded  sync.Map // loaded caches the *time.Location of each name that was found.
 }
 
+// zones returns the time zone database of this process, and opens it on first use.
 var zones = sync.OnceValue(func() *zoneDatabase { return openZones(os.DirFS("/usr/share/zoneinfo")) })
 
+// openZones returns a database that prefers the system's zone files if they are at least as new as
+// the built-in ones. Otherwise, it uses only the built-in files.
 func openZones(system fs.FS) *zoneDatabase {
 	builtin, err := zip.NewReader(strings.NewReader(builtinZip), int64(len(builtinZip)))
 	if err != nil {
