@@ -1,5 +1,6 @@
-// Package drain has the code that the drivers for poolers and load balancers share. It runs a step on
-// several instances in parallel, and maps addresses to members. See docs/guides/connection-draining.md.
+// Package drain contains the code that the drivers for poolers and load balancers share. It runs a
+// step on several instances in parallel, and maps addresses to members. See
+// docs/guides/connection-draining.md.
 package drain
 
 import (
@@ -30,34 +31,37 @@ func (r PermanentError) Error() string { return string(r) }
 const (
 	// PollInterval is the time between two queries of an instance.
 	PollInterval = 50 * time.Millisecond
-	// failedHostTimeout limits how long an instance on the host of a failed primary can delay a step.
+	// failedHostTimeout limits how long an instance on the host of a failed primary can delay a
+	// step.
 	failedHostTimeout = time.Second
 )
 
-// ParseAddresses parses the setting "address", which is a list of HOST:PORT.
-func ParseAddresses(faults *options.Errors, setting string) []string {
+// ParseAddresses parses the setting "address", which is a comma-separated list of HOST:PORT. It
+// adds any validation errors to errs.
+func ParseAddresses(errs *options.Errors, setting string) []string {
 	list := options.SplitList(setting)
 	if len(list) == 0 {
-		faults.Add("address: is required, in the form HOST:PORT. Separate multiple addresses with commas")
+		errs.Add("address: is required, in the form HOST:PORT. Separate multiple addresses with commas")
 	}
 	for _, a := range list {
 		host, port, _ := net.SplitHostPort(a)
 		if n, err := strconv.ParseUint(port, 10, 16); host == "" || n == 0 || err != nil {
-			faults.Add("address: %q is not in the form HOST:PORT", a)
+			errs.Add("address: %q is not in the form HOST:PORT", a)
 		}
 	}
 	return list
 }
 
-// ParseNames parses a list of names that will be used in commands.
-func ParseNames(faults *options.Errors, key, setting string) []string {
+// ParseNames parses a comma-separated list of names that will be used in commands. It adds an error
+// to errs if the list is empty or a name is unsafe. key is the name of the setting.
+func ParseNames(errs *options.Errors, key, setting string) []string {
 	list := options.SplitList(setting)
 	if len(list) == 0 {
-		faults.Add("%s: is required. Separate multiple names with commas", key)
+		errs.Add("%s: is required. Separate multiple names with commas", key)
 	}
 	for _, name := range list {
 		if !IsSafeName(name) {
-			faults.Add("%s: %q may contain only letters, digits and _ . : -", key, name)
+			errs.Add("%s: %q may contain only letters, digits and _ . : -", key, name)
 		}
 	}
 	return list
@@ -74,22 +78,23 @@ type Step struct {
 	recovery.StepInput
 	started time.Time
 
-	mu         sync.Mutex
-	tookEffect time.Duration
+	mu          sync.Mutex
+	effectDelay time.Duration
 
 	unconfirmed atomic.Bool
 }
 
-// NewStep must be called when the driver receives the work.
-func NewStep(w recovery.StepInput) *Step { return &Step{StepInput: w, started: time.Now()} }
+// NewStep returns a Step for an input. A driver must call it as soon as it receives the input,
+// because the delay of the step's effect is measured from this call.
+func NewStep(input recovery.StepInput) *Step { return &Step{StepInput: input, started: time.Now()} }
 
-// RecordEffect records that an instance has just begun to hold clients back, or to let them through.
-// The outage starts with the first instance and ends with the last.
+// RecordEffect records that an instance has just begun to hold clients back, or to let them
+// through. The outage starts with the first instance and ends with the last.
 func (s *Step) RecordEffect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.tookEffect == 0 || s.Step.Action == recovery.DrainEnd {
-		s.tookEffect = max(s.Step.EffectiveTimeout()-s.Remaining, 0) + time.Since(s.started)
+	if s.effectDelay == 0 || s.Step.Action == recovery.DrainEnd {
+		s.effectDelay = max(s.Step.EffectiveTimeout()-s.Remaining, 0) + time.Since(s.started)
 	}
 }
 
@@ -97,16 +102,20 @@ func (s *Step) RecordEffect() {
 // step succeeds. The reported RTO is then a lower bound.
 func (s *Step) MarkUnconfirmed() { s.unconfirmed.Store(true) }
 
-// RunOnAll calls do for all addresses in parallel. It retries after any error but a [Refusal], until the
-// context ends. The step succeeds if all calls do. Each text follows "PRODUCT at ADDRESS".
+// RunOnAll calls do for all addresses in parallel. It retries after any error but a
+// [PermanentError], until the context is done. The step succeeds if all calls do. In the outcome,
+// the text that do returns follows "PRODUCT at ADDRESS".
 func (s *Step) RunOnAll(
-	ctx context.Context, product string, addresses []string, do func(ctx context.Context, address string) (string, error),
+	ctx context.Context,
+	product string,
+	addresses []string,
+	do func(ctx context.Context, address string) (string, error),
 ) recovery.Outcome {
 	texts, errs := make([]string, len(addresses)), make([]error, len(addresses))
 	var group panics.Group
 	for i, address := range addresses {
 		group.Go(func() {
-			texts[i], errs[i] = s.runAt(ctx, address, do)
+			texts[i], errs[i] = s.runOnInstance(ctx, address, do)
 			if errs[i] != nil {
 				texts[i] = product + " at " + address + ": " + errs[i].Error()
 			} else {
@@ -118,14 +127,15 @@ func (s *Step) RunOnAll(
 	return recovery.Outcome{
 		OK:          errors.Join(errs...) == nil,
 		Text:        strings.Join(texts, "; "),
-		EffectDelay: s.tookEffect,
+		EffectDelay: s.effectDelay,
 		Unconfirmed: s.unconfirmed.Load(),
 	}
 }
 
-// runAt does not wait for an instance that was lost with its host. That would keep the clients of the
-// other instances waiting for the later steps.
-func (s *Step) runAt(
+// runOnInstance calls do for one address, with retries. It skips an instance on a fenced host, and
+// waits only briefly for one on the host of a failed primary. Waiting for a lost instance would
+// delay the later steps, and with them the clients of the other instances.
+func (s *Step) runOnInstance(
 	ctx context.Context, address string, do func(context.Context, string) (string, error),
 ) (string, error) {
 	host, _, _ := net.SplitHostPort(address)
@@ -135,19 +145,23 @@ func (s *Step) runAt(
 	}
 	hasFailed := s.IsUnplanned() && owner.Member != "" && owner.Member == s.PreviousPrimary
 	if !hasFailed {
-		return repeat(ctx, address, do)
+		return callWithRetries(ctx, address, do)
 	}
 	ctx, cancel := context.WithTimeout(ctx, failedHostTimeout)
 	defer cancel()
-	text, err := repeat(ctx, address, do)
+	text, err := callWithRetries(ctx, address, do)
 	if err != nil && !errors.As(err, new(PermanentError)) {
 		s.MarkUnconfirmed()
-		return "was skipped, because it did not respond as expected. It runs on the host of the failed primary, so it may be down", nil
+		return "was skipped, because it did not respond as expected. " +
+			"It runs on the host of the failed primary, so it may be down", nil
 	}
 	return text, err
 }
 
-func repeat(
+// callWithRetries calls do, with backoff, until it succeeds, returns a PermanentError, or the
+// context is done. After a failure, it returns the last error from before the context was done, if
+// there is one.
+func callWithRetries(
 	ctx context.Context, address string, do func(context.Context, string) (string, error),
 ) (text string, cause error) {
 	for pause := PollInterval; ; pause = retry.Backoff(pause, 250*time.Millisecond) {
@@ -164,8 +178,8 @@ func repeat(
 	}
 }
 
-// IsContextDone reports whether a context is done. A network call can fail at the deadline a moment before
-// the context itself reports it.
+// IsContextDone reports whether a context is done. A network call can fail at the deadline a moment
+// before the context itself reports it.
 func IsContextDone(ctx context.Context) bool {
 	deadline, hasDeadline := ctx.Deadline()
 	return ctx.Err() != nil || hasDeadline && !time.Now().Before(deadline)
@@ -176,8 +190,8 @@ func (s *Step) IsUnplanned() bool {
 	return s.Mode == recovery.ModeFailover || s.Mode == recovery.ModeAfterFailover
 }
 
-// DrainTimeout returns how long a drain waits for clients to finish. That is the configured time, but at
-// most half of the step's time limit, and 0 for a primary that has failed.
+// DrainTimeout returns how long a drain waits for clients to finish. That is the configured time,
+// but at most half of the step's time limit, and 0 for a primary that has failed.
 func (s *Step) DrainTimeout(configured time.Duration) time.Duration {
 	if s.IsUnplanned() {
 		return 0
@@ -212,8 +226,9 @@ func (s *Step) HasPooler(member recovery.MemberLocation) bool {
 	})
 }
 
-// Connect opens a connection that discards unsent data when it is closed. The kernel would otherwise
-// deliver a command to hold clients back when a partition heals, long after its sender gave up.
+// Connect opens a connection that discards unsent data when it is closed. The kernel would
+// otherwise deliver a command to hold clients back when a partition heals, long after its sender
+// gave up.
 func Connect(ctx context.Context, dial Dial, address string) (net.Conn, error) {
 	conn, err := dial(ctx, "tcp", address)
 	if tcp, ok := conn.(*net.TCPConn); ok && err == nil {

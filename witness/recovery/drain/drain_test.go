@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
+// The DNS name that follows the primary must not match a host that happens to be named "primary".
 func TestServiceNameIsNotAHostName(t *testing.T) {
 	step := NewStep(recovery.StepInput{
 		Step:    recovery.StepSpec{Cluster: "shop"},
