@@ -13,23 +13,24 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Tx is one entry while it is applied to the diary.
+// Tx applies one Raft log entry to the drill state. A handler rejects the entry by setting Err.
 type Tx struct {
 	recovery.Tx
 	State *State
 }
 
-// Commands are those of this room.
+// Commands lists the handlers for the log commands of this package.
 var Commands = []entry.Handler[Tx]{
-	entry.NewHandler(Tx.schedule),
-	entry.NewHandler(Tx.announce),
-	entry.NewHandler(Tx.begin),
-	entry.NewHandler(Tx.close),
-	entry.NewHandler(Tx.skip),
-	entry.NewHandler(Tx.note),
+	entry.NewHandler(Tx.applySchedule),
+	entry.NewHandler(Tx.applyAnnounce),
+	entry.NewHandler(Tx.applyStart),
+	entry.NewHandler(Tx.applyFinish),
+	entry.NewHandler(Tx.applySkip),
+	entry.NewHandler(Tx.applyAddNote),
 }
 
-// The kinds of event that are no verdict; those of a verdict are "drill-" and it.
+// These are the kinds of the events about a drill's schedule. An event about a result has the kind
+// "drill-" followed by the outcome.
 const (
 	EventPlanned = "drill-planned"
 	EventWarning = "drill-warning"
@@ -37,24 +38,34 @@ const (
 	EventClock   = "drill-clock"
 )
 
-// date returns a copy of the date that the leader has looked at, or refuses the entry.
-func (tx Tx) date(drill string, version uint64) (*Spec, *Occurrence) {
-	spec, t := tx.State.config.Drill(drill), *cmp.Or(tx.State.NextOccurrence(drill), &Occurrence{Drill: drill})
-	if spec == nil || spec.Interval == "" || t.Version != version {
-		tx.Err = entry.Errorf(entry.CodeConflict, "a scheduled action for drill %q was skipped, because the drill's schedule has changed", textutil.TruncateName(drill))
+// editOccurrence returns a drill's configuration and a modifiable copy of its next occurrence.
+// version is the version of the occurrence on which the leader based its command. If the occurrence
+// has changed since, or the drill is no longer scheduled, editOccurrence rejects the entry and
+// returns nil for both.
+func (tx Tx) editOccurrence(drill string, version uint64) (*Spec, *Occurrence) {
+	spec := tx.State.config.Drill(drill)
+	occurrence := *cmp.Or(tx.State.NextOccurrence(drill), &Occurrence{Drill: drill})
+	if spec == nil || spec.Interval == "" || occurrence.Version != version {
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"a scheduled action for drill %q was skipped, because the drill's schedule has changed",
+			textutil.TruncateName(drill))
 		return nil, nil
 	}
-	return spec, &t
+	return spec, &occurrence
 }
 
-func (tx Tx) put(t *Occurrence) {
-	t.Version = tx.Entry.Index
-	tx.State.dates = tx.State.dates.Set(t.Drill, t)
+// storeOccurrence stores a drill's next occurrence under a new version, which invalidates all
+// commands that are based on the previous version.
+func (tx Tx) storeOccurrence(occurrence *Occurrence) {
+	occurrence.Version = tx.Entry.Index
+	tx.State.occurrences = tx.State.occurrences.Set(occurrence.Drill, occurrence)
 }
 
-func (tx Tx) say(drill, kind, level string, text message.Message) {
+// emitEvent emits an event about a drill. The event is attributed to the drill's cluster, if it has
+// one.
+func (tx Tx) emitEvent(drill, kind, severity string, text message.Message) {
 	ev := entry.Event{
-		Kind: kind, Severity: level,
+		Kind: kind, Severity: severity,
 		Message: message.New("drill.event", "drill", drill, "event", text),
 	}
 	if spec := tx.State.config.Drill(drill); spec != nil {
@@ -63,144 +74,209 @@ func (tx Tx) say(drill, kind, level string, text message.Message) {
 	tx.Emit(ev)
 }
 
-func (tx Tx) schedule(c Schedule) {
-	spec, old := tx.date(c.Occurrence.Drill, c.Occurrence.Version)
+// applySchedule replaces a drill's next occurrence with the one that the leader has chosen. If the
+// command has an outcome, applySchedule first records that the drill did not run at its previous
+// occurrence.
+func (tx Tx) applySchedule(c Schedule) {
+	spec, old := tx.editOccurrence(c.Occurrence.Drill, c.Occurrence.Version)
 	if spec == nil {
 		return
 	}
 	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Outcome) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s", textutil.TruncateName(c.Outcome))
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s",
+			textutil.TruncateName(c.Outcome))
 		return
 	}
 	if c.ClockJump != 0 {
-		tx.say(spec.Name, EventClock, entry.SeverityAlert, message.New("drill.clock-jumped", "jump_seconds", c.ClockJump))
+		tx.emitEvent(spec.Name, EventClock, entry.SeverityAlert,
+			message.New("drill.clock-jumped", "jump_seconds", c.ClockJump))
 	}
 	if c.Outcome != "" {
-		tx.record(tx.unheld(spec, old, c.Outcome, message.Text(c.Reason)))
+		tx.recordResult(tx.newNotRunResult(spec, old, c.Outcome, message.Text(c.Reason)))
 	}
-	t := c.Occurrence
-	t.AnnouncedAt, t.BlockedReason = 0, ""
-	switch late := time.Duration(t.From-t.Due) * time.Millisecond; {
-	case t.From == old.From && c.ClockJump == 0:
-		t.AnnouncedAt, t.BlockedReason = old.AnnouncedAt, old.BlockedReason
-	case t.From == 0:
-	case late > max(spec.IntervalDuration(), 7*day):
-		tx.say(spec.Name, EventPlanned, entry.SeverityWarn, message.New("drill.no-window",
-			"due_at", time.UnixMilli(t.Due), "start_at", time.UnixMilli(t.From)))
+	next := c.Occurrence
+	next.AnnouncedAt = 0
+	next.BlockedReason = ""
+	switch delay := time.Duration(next.From-next.Due) * time.Millisecond; {
+	case next.From == old.From && c.ClockJump == 0:
+		// The start time is unchanged, so the drill is not announced again.
+		next.AnnouncedAt = old.AnnouncedAt
+		next.BlockedReason = old.BlockedReason
+	case next.From == 0:
+		// No start time was found, so there is no schedule to report.
+	case delay > max(spec.IntervalDuration(), 7*day):
+		tx.emitEvent(spec.Name, EventPlanned, entry.SeverityWarn, message.New("drill.no-window",
+			"due_at", time.UnixMilli(next.Due), "start_at", time.UnixMilli(next.From)))
 	case spec.Kind != KindDryRun:
-		tx.say(spec.Name, EventPlanned, entry.SeverityInfo, message.New("drill.scheduled", "start_at", time.UnixMilli(t.From)))
+		tx.emitEvent(spec.Name, EventPlanned, entry.SeverityInfo,
+			message.New("drill.scheduled", "start_at", time.UnixMilli(next.From)))
 	}
-	tx.put(&t)
+	tx.storeOccurrence(&next)
 }
 
-func (tx Tx) announce(c Announce) {
-	spec, t := tx.date(c.Drill, c.Version)
+// applyAnnounce records that an upcoming drill has been announced, or why a due drill cannot start,
+// and emits the matching event.
+func (tx Tx) applyAnnounce(c Announce) {
+	spec, occurrence := tx.editOccurrence(c.Drill, c.Version)
 	switch {
 	case spec == nil:
 		return
 	case c.BlockedReason != "":
-		t.BlockedReason = clip(c.BlockedReason)
-		tx.say(spec.Name, EventBlocked, entry.SeverityWarn, message.New("drill.waiting", "deadline_at", time.UnixMilli(t.Until), "reason", t.BlockedReason))
+		occurrence.BlockedReason = truncateNote(c.BlockedReason)
+		tx.emitEvent(spec.Name, EventBlocked, entry.SeverityWarn, message.New("drill.waiting", "deadline_at",
+			time.UnixMilli(occurrence.Until), "reason", occurrence.BlockedReason))
 	default:
-		t.AnnouncedAt = max(tx.State.clusters.Elapsed(), 1)
-		tx.say(spec.Name, EventWarning, entry.SeverityWarn, message.New("drill.announced",
-			"kind", spec.Kind, "notice_seconds", spec.AnnounceLeadTime(), "deadline_at", time.UnixMilli(t.Until),
+		// The value 0 would mean that the drill has not been announced.
+		occurrence.AnnouncedAt = max(tx.State.clusters.Elapsed(), 1)
+		tx.emitEvent(spec.Name, EventWarning, entry.SeverityWarn, message.New("drill.announced",
+			"kind", spec.Kind, "notice_seconds", spec.AnnounceLeadTime(), "deadline_at",
+			time.UnixMilli(occurrence.Until),
 			"drill", spec.Name))
 	}
-	tx.put(t)
+	tx.storeOccurrence(occurrence)
 }
 
-func (tx Tx) begin(c Start) {
-	d, e := tx.State, &c.Start.Execution
-	spec, t := d.config.Drill(e.Drill), &Occurrence{}
+// applyStart starts the execution of a drill and records the drill as running. For a scheduled
+// drill, it also advances the schedule. It copies the configured texts for the report into notes,
+// so that a later configuration change cannot alter them.
+func (tx Tx) applyStart(c Start) {
+	state, execution := tx.State, &c.Start.Execution
+	spec := state.config.Drill(execution.Drill)
+	occurrence := &Occurrence{}
 	if c.Version != 0 {
-		if spec, t = tx.date(e.Drill, c.Version); spec == nil {
+		if spec, occurrence = tx.editOccurrence(execution.Drill, c.Version); spec == nil {
 			return
 		}
 	}
-	switch busy := d.busy(); {
-	case spec == nil || e.Mode != recovery.ModeDrill || e.IdempotencyKey != "" || c.Start.Timeout <= 0:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot start the drill. The request must name a configured drill and have a timeout")
-	case busy != "":
-		tx.Err = entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busy)
+	isDrillExecution := execution.Mode == recovery.ModeDrill && execution.IdempotencyKey == ""
+	switch busyErr := state.checkIdle(); {
+	case spec == nil || !isDrillExecution || c.Start.Timeout <= 0:
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"cannot start the drill. The request must name a configured drill and have a timeout")
+	case busyErr != nil:
+		tx.Err = entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busyErr)
 	}
 	if tx.Err != nil || tx.Start(c.Start) == 0 {
 		return
 	}
-	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: textutil.TruncateName(c.Subject), Duration: spec.lasts(), ScheduledAt: t.From, Since: d.clusters.Now}
-	if c.Version != 0 {
-		tx.pass(spec, t, c.Wall)
+	state.Running = &Run{
+		Execution:   tx.ID,
+		Drill:       spec.Name,
+		Kind:        spec.Kind,
+		Subject:     textutil.TruncateName(c.Subject),
+		Duration:    spec.effectiveDuration(),
+		ScheduledAt: occurrence.From,
+		Since:       state.clusters.Now,
 	}
-	fix := func(kind string, texts ...string) {
+	if c.Version != 0 {
+		tx.advanceOccurrence(spec, occurrence, c.Wall)
+	}
+	addNotes := func(kind string, texts ...string) {
 		for _, text := range texts {
 			if text != "" {
-				d.notes = append(slices.Clip(d.notes), Note{ReportID: tx.ID, Kind: kind, Text: message.Text(text), Wall: d.clusters.Wall, Preconfigured: true})
+				state.notes = append(slices.Clip(state.notes), Note{
+					ReportID:      tx.ID,
+					Kind:          kind,
+					Text:          message.Text(text),
+					Wall:          state.clusters.Wall,
+					Preconfigured: true,
+				})
 			}
 		}
 	}
-	fix(NoteScenario, spec.Scenario)
-	fix(NoteObjective, spec.Objectives...)
-	fix(NoteAssumption, spec.Assumptions...)
-	fix(NoteThirdParty, spec.ThirdParties...)
+	addNotes(NoteScenario, spec.Scenario)
+	addNotes(NoteObjective, spec.Objectives...)
+	addNotes(NoteAssumption, spec.Assumptions...)
+	addNotes(NoteThirdParty, spec.ThirdParties...)
 }
 
-// pass leaves a date behind. The rhythm is kept, but a drill that was late is not followed at once by the next.
-func (tx Tx) pass(spec *Spec, t *Occurrence, at int64) {
-	period := spec.IntervalDuration().Milliseconds()
-	tx.put(&Occurrence{Drill: t.Drill, Due: max(t.Due+period, at+period/2), Wall: t.Wall, Elapsed: t.Elapsed})
+// advanceOccurrence replaces a drill's occurrence with the following one, whose start time the
+// leader chooses later. The new occurrence is due one interval after the old one, but at least half
+// an interval after wallMillis (Unix milliseconds), so that a late drill is not followed
+// immediately by the next.
+func (tx Tx) advanceOccurrence(spec *Spec, occurrence *Occurrence, wallMillis int64) {
+	interval := spec.IntervalDuration().Milliseconds()
+	tx.storeOccurrence(&Occurrence{
+		Drill:   occurrence.Drill,
+		Due:     max(occurrence.Due+interval, wallMillis+interval/2),
+		Wall:    occurrence.Wall,
+		Elapsed: occurrence.Elapsed,
+	})
 }
 
-// busy says what is under way, or "".
-func (d *State) busy() string {
+// checkIdle returns an error that names a drill, plan execution, request or action that is in
+// progress. A drill may start only if there is none.
+func (d *State) checkIdle() error {
 	if r := d.Running; r != nil {
-		return fmt.Sprintf("drill %s is still running as execution %d", r.Drill, r.Execution)
+		return fmt.Errorf("drill %s is still running as execution %d", r.Drill, r.Execution)
 	}
-	if open := d.book.OpenExecutions(); len(open) > 0 {
-		return fmt.Sprintf("execution %d of plan %s is still running", open[0].ID, open[0].Plan)
+	if open := d.recoveryState.OpenExecutions(); len(open) > 0 {
+		return fmt.Errorf("execution %d of plan %s is still running", open[0].ID, open[0].Plan)
 	}
 	for id, r := range d.clusters.Requests() {
 		if r.IsOpen() {
-			return fmt.Sprintf("request %d (%s) is still in progress", id, r.Kind)
+			return fmt.Errorf("request %d (%s) is still in progress", id, r.Kind)
 		}
 	}
 	if pending := d.clusters.PendingActions(); len(pending) > 0 {
-		return fmt.Sprintf("action %s (%s) is still in progress", pending[0].ID, pending[0].Kind)
+		return fmt.Errorf("action %s (%s) is still in progress", pending[0].ID, pending[0].Kind)
 	}
-	return ""
+	return nil
 }
 
-func (tx Tx) close(c Finish) {
-	run, e := tx.State.Running, tx.State.book.Execution(c.Execution)
-	if run == nil || run.Execution != c.Execution || e != nil && e.IsOpen() {
-		cause := textutil.Either(e != nil && e.IsOpen(), "is still running", "is not the current drill")
+// applyFinish records the result of the running drill after its execution has ended, which allows
+// the next drill to start. If the execution is no longer stored, the drill counts as failed.
+func (tx Tx) applyFinish(c Finish) {
+	run, e := tx.State.Running, tx.State.recoveryState.Execution(c.Execution)
+	isStillOpen := e != nil && e.IsOpen()
+	if run == nil || run.Execution != c.Execution || isStillOpen {
+		cause := "is not the current drill"
+		if isStillOpen {
+			cause = "is still running"
+		}
 		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record a drill result for execution %d, because it %s",
 			c.Execution, cause)
 		return
 	}
 	e = cmp.Or(e, &recovery.Execution{Reason: message.New("drill.execution-gone"), Wall: tx.State.clusters.Wall})
-	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, ScheduledAt: run.ScheduledAt, Wall: e.Wall}
-	r.Outcome, r.Reason = Evaluate(e)
-	if r.Kind == KindSwitchover && (r.Outcome == Passed || r.Outcome == NotMeasured) { // only those are tested
-		r.Clusters = moved(e)
+	result := &Result{
+		ID:          run.Execution,
+		Drill:       run.Drill,
+		Kind:        run.Kind,
+		Clusters:    e.Clusters(),
+		Subject:     run.Subject,
+		ScheduledAt: run.ScheduledAt,
+		Wall:        e.Wall,
 	}
-	r.Metrics, _ = e.Metrics()
+	result.Outcome, result.Reason = Evaluate(e)
+	// Only the clusters whose primary changed count as tested.
+	if result.Kind == KindSwitchover && (result.Outcome == Passed || result.Outcome == NotMeasured) {
+		result.Clusters = switchedClusters(e)
+	}
+	result.Metrics, _ = e.Metrics()
 	tx.State.Running = nil
-	tx.record(r)
+	tx.recordResult(result)
 }
 
-// moved returns the clusters that a step has handed to another member.
-func moved(e *recovery.Execution) []string {
+// switchedClusters returns the clusters whose primary was changed by a step of the execution.
+func switchedClusters(e *recovery.Execution) []string {
 	return slices.DeleteFunc(e.Clusters(), func(name string) bool { return !e.HasChangedPrimary(name) })
 }
 
-// Evaluate returns the verdict on an execution that has ended, and why unless it has passed.
-func Evaluate(e *recovery.Execution) (verdict string, why message.Message) {
+// Evaluate returns the outcome of an execution that has ended: Passed, NotMeasured, Aborted or
+// Failed. It also returns the reason, unless the outcome is Passed. A completed execution fails if
+// a step failed or an objective was missed, or if it is a drill whose switchover steps changed no
+// primary.
+func Evaluate(e *recovery.Execution) (outcome string, reason message.Message) {
 	_, missed := e.Metrics()
 	failed := slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
-	if e.Drill != "" && slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.ChangesPrimary() }) && len(moved(e)) == 0 {
+	hasPrimaryChangeStep := slices.ContainsFunc(e.Steps, (*recovery.Step).ChangesPrimary)
+	if e.Drill != "" && hasPrimaryChangeStep && len(switchedClusters(e)) == 0 {
 		missed = append(missed, message.New("drill.nothing-moved"))
 	}
-	isComplete, unmeasured := e.State == recovery.Completed && !failed, e.UnmeasuredReasons()
+	isComplete := e.State == recovery.Completed && !failed
+	wasStopped := e.State == recovery.Aborted || e.State == recovery.RolledBack
+	unmeasured := e.UnmeasuredReasons()
 	switch {
 	case isComplete && len(missed) > 0:
 		return Failed, message.Join(missed)
@@ -208,35 +284,53 @@ func Evaluate(e *recovery.Execution) (verdict string, why message.Message) {
 		return NotMeasured, message.Join(unmeasured)
 	case isComplete:
 		return Passed, message.None
-	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !e.TimedOut:
+	case wasStopped && !failed && !e.TimedOut:
 		return Aborted, e.Reason
 	}
 	return Failed, e.Reason
 }
 
-func (tx Tx) skip(c Skip) {
-	spec, t := tx.State.config.Drill(c.Drill), tx.State.NextOccurrence(c.Drill)
+// applySkip records that an operator has skipped the next scheduled run of a drill, and advances
+// the schedule. Only one upcoming run can be skipped at a time.
+func (tx Tx) applySkip(c Skip) {
+	spec, next := tx.State.config.Drill(c.Drill), tx.State.NextOccurrence(c.Drill)
 	switch {
 	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "":
-		tx.Err = entry.Errorf(entry.CodeInvalid, "your name (--by) and a reason (--reason) are required to skip a drill")
-	case spec == nil || t == nil || t.From == 0:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "drill %q is not scheduled. Run `witnessctl drill list` to see the scheduled drills", textutil.TruncateName(c.Drill))
-	case c.ScheduledAt != 0 && c.ScheduledAt != t.From:
-		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s was not skipped, because it has been rescheduled to %s. Check the new time and try again", c.Drill, stamp(t.From))
-	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Outcome == Skipped && r.ScheduledAt > tx.State.clusters.Wall }):
-		tx.Err = entry.Errorf(entry.CodeConflict, "an upcoming run of drill %s has already been skipped. To suspend the drill for longer, set its `blackout_windows`", c.Drill)
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"your name (--by) and a reason (--reason) are required to skip a drill")
+	case spec == nil || next == nil || next.From == 0:
+		tx.Err = entry.Errorf(entry.CodeNotFound,
+			"drill %q is not scheduled. Run `witnessctl drill list` to see the scheduled drills",
+			textutil.TruncateName(c.Drill))
+	case c.ScheduledAt != 0 && c.ScheduledAt != next.From:
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"drill %s was not skipped, because it has been rescheduled to %s. Check the new time and try again",
+			c.Drill, formatWallTime(next.From))
+	case tx.State.hasUpcomingSkip(c.Drill):
+		tx.Err = entry.Errorf(entry.CodeConflict, "an upcoming run of drill %s has already been skipped. "+
+			"To suspend the drill for longer, set its `blackout_windows`", c.Drill)
 	default:
-		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.TruncateName(c.By), "reason", tx.ReasonSuffix(c.Reason))))
-		tx.pass(spec, t, t.From)
+		reason := message.New("log.requester", "by", textutil.TruncateName(c.By), "reason", tx.ReasonSuffix(c.Reason))
+		tx.recordResult(tx.newNotRunResult(spec, next, Skipped, reason))
+		tx.advanceOccurrence(spec, next, next.From)
 		tx.ID = tx.Entry.Index
 	}
 }
 
-// Configure forgets the dates of drills that have left the calendar. Their results stay.
+// hasUpcomingSkip reports whether a run of the drill was skipped whose scheduled time is still in
+// the future.
+func (d *State) hasUpcomingSkip(drill string) bool {
+	return slices.ContainsFunc(d.Results(drill), func(r *Result) bool {
+		return r.Outcome == Skipped && r.ScheduledAt > d.clusters.Wall
+	})
+}
+
+// Configure must be called after a configuration change. It removes the occurrences of drills that
+// were deleted or no longer have an interval, and keeps their results.
 func (tx Tx) Configure() {
-	for name := range tx.State.dates.All() {
+	for name := range tx.State.occurrences.All() {
 		if spec := tx.State.config.Drill(name); spec == nil || spec.Interval == "" {
-			tx.State.dates = tx.State.dates.Delete(name)
+			tx.State.occurrences = tx.State.occurrences.Delete(name)
 		}
 	}
 }

@@ -8,43 +8,52 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Schedule is the leader's word when a drill comes next, and what became of the date before if it was not kept.
+// Schedule is the command with which the Raft leader sets the next occurrence of a drill. If the
+// drill did not run at the previous occurrence, Outcome and Reason record why.
 type Schedule struct {
-	Occurrence Occurrence    `json:"date"` // its Version is that of the date which it replaces
-	Outcome    string        `json:"verdict,omitempty"`
-	Reason     string        `json:"why,omitempty"`
-	ClockJump  time.Duration `json:"jump,omitempty"` // of the wall clock
+	// Occurrence is the new occurrence. Its Version is that of the occurrence that it replaces.
+	Occurrence Occurrence `json:"date"`
+	Outcome    string     `json:"verdict,omitempty"`
+	Reason     string     `json:"why,omitempty"`
+	// ClockJump is how far the leader's wall clock has jumped, or 0.
+	ClockJump time.Duration `json:"jump,omitempty"`
 }
 
-// Announce warns of a drill, or with Held says why it cannot begin.
+// Announce is the command that announces an upcoming drill. If BlockedReason is set, it instead
+// records why a due drill cannot start. Version must match the drill's current occurrence.
 type Announce struct {
 	Drill         string `json:"drill"`
 	Version       uint64 `json:"version"`
 	BlockedReason string `json:"held,omitempty"`
 }
 
-// Start starts a drill that [View.BuildExecution] has made.
+// Start is the command that starts a drill. [View.BuildStart] creates it.
 type Start struct {
 	Start   recovery.StartCommand `json:"start"`
-	Subject string                `json:"subject,omitempty"` // see Run
-	Version uint64                `json:"version,omitempty"` // of the date that it keeps; 0 = by hand, which leaves the calendar alone
-	Wall    int64                 `json:"wall,omitempty"`    // by the clock that found it due
+	Subject string                `json:"subject,omitempty"` // Subject becomes [Run.Subject].
+	// Version is the version of the occurrence for which the drill runs. It is 0 for a manual run,
+	// which does not affect the schedule.
+	Version uint64 `json:"version,omitempty"`
+	// Wall is the time at which the leader found the drill due, in Unix milliseconds.
+	Wall int64 `json:"wall,omitempty"`
 }
 
-// Finish writes the result of the drill whose execution has ended.
+// Finish is the command that records the result of a drill whose execution has ended.
 type Finish struct {
 	Execution uint64 `json:"execution"`
 }
 
-// Skip leaves the next date of a drill out.
+// Skip is the command with which an operator skips the next scheduled run of a drill.
 type Skip struct {
-	Drill       string `json:"drill"`
-	ScheduledAt int64  `json:"from,omitempty"` // the date that is meant; 0 = whichever is next
+	Drill string `json:"drill"`
+	// ScheduledAt is the start time of the run to skip, in Unix milliseconds. The value 0 selects
+	// the next run, whenever it is.
+	ScheduledAt int64  `json:"from,omitempty"`
 	By          string `json:"by"`
 	Reason      string `json:"reason"`
 }
 
-// AddNote records a note.
+// AddNote is the command that adds a note to the report of an execution or a drill result.
 type AddNote struct {
 	Note Note `json:"note"`
 }
@@ -56,14 +65,18 @@ func (Finish) CommandName() string   { return "drill-close" }
 func (Skip) CommandName() string     { return "drill-skip" }
 func (AddNote) CommandName() string  { return "report-note" }
 
+// Requester returns who asked for the drill, and a description of the request.
 func (c Start) Requester() (by string, what message.Message) {
-	return c.Start.Execution.Who.By, message.New("command.run-drill", "drill", textutil.TruncateName(c.Start.Execution.Drill))
+	return c.Start.Execution.Who.By, message.New("command.run-drill", "drill",
+		textutil.TruncateName(c.Start.Execution.Drill))
 }
 
+// Requester returns who asked to skip the drill, and a description of the request.
 func (c Skip) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.skip-drill", "drill", c.Drill)
 }
 
+// Requester returns the author of the note, and a description of the request.
 func (c AddNote) Requester() (by string, what message.Message) {
 	return c.Note.Who.By, message.New("command.add-note", "report", c.Note.ReportID)
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-const byHand = `
+// manualDrills configures drills of every kind without a schedule.
+const manualDrills = `
 plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}]}]
 drills:
   - {name: move, kind: switchover, cluster: db, scenario: the north is flooded}
@@ -29,206 +30,246 @@ drills:
   - {name: check, kind: dry-run, plan: p}
 `
 
-func started(t *testing.T, name string) *world {
-	w := newWorld(t, byHand)
-	must.Equal(t, w.begin(name), nil)
+// newWorldWithDrill returns a simulated world in which the named drill has just been started.
+func newWorldWithDrill(t *testing.T, name string) *world {
+	w := newWorld(t, manualDrills)
+	must.Equal(t, w.startDrill(name), nil)
 	return w
 }
 
-func (w *world) at(step string) func() bool {
-	return func() bool { return w.s.Execution(w.s.Drills.Running.Execution).Step(step).State == recovery.Running }
+// isStepRunning returns a predicate that reports whether a step of the current drill is running.
+func (w *world) isStepRunning(step string) func() bool {
+	return func() bool {
+		return w.state.Execution(w.state.Drills.Running.Execution).Step(step).State == recovery.Running
+	}
 }
 
+// TestEachKindPasses runs every kind of drill in a healthy world, and checks the recorded results.
 func TestEachKindPasses(t *testing.T) {
-	w, said := newWorld(t, byHand), ""
+	w, subjects := newWorld(t, manualDrills), ""
 	for _, name := range []string{"move", "own", "spare", "lose", "lose", "backup", "page", "check", "check"} {
-		must.Equal(t, w.begin(name), nil, name)
-		must.Equal(t, w.begin("check").Rule, drill.RuleBusy)
-		said += w.ends(drill.Passed).Subject + " "
+		must.Equal(t, w.startDrill(name), nil, name)
+		must.Equal(t, w.startDrill("check").Rule, drill.RuleBusy)
+		subjects += w.expectOutcome(drill.Passed).Subject + " "
 	}
-	must.Equal(t, said, "  s w1 w2 scratch    ")
-	must.Equal(t, w.s.Cluster("db").Epoch, 6, "there and back, twice")
-	must.Equal(t, w.s.Drills.Results("page")[0].ManualTime.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
-	notes := w.s.Drills.Notes(w.s.Drills.Results("page")[0].ID)
+	must.Equal(t, subjects, "  s w1 w2 scratch    ")
+	must.Equal(t, w.state.Cluster("db").Epoch, 6, "there and back, twice")
+	must.Equal(t, w.state.Drills.Results("page")[0].ManualTime.Truncate(time.Minute), 5*time.Minute,
+		"until it was acknowledged")
+	notes := w.state.Drills.Notes(w.state.Drills.Results("page")[0].ID)
 	must.Contain(t, fmt.Sprint(notes), "receiver pager accepted the test alert", "receiver broken had NOT accepted")
 	if stored := string(must.Get(json.Marshal(notes))(t)); strings.Contains(stored, "the test alert") {
 		t.Errorf("the state contains the wording of a note: %s", stored)
 	}
-	must.Equal(t, w.s.Drills.Results("check")[0].Repeats, 1)
+	must.Equal(t, w.state.Drills.Results("check")[0].Repeats, 1)
 }
 
-// However a fence test ends, the spare is on again.
+// TestSpareComesBack checks that the fenced replica is powered on again after an abort or a
+// timeout.
 func TestSpareComesBack(t *testing.T) {
-	w := started(t, "spare")
-	w.play(w.at("stay-off"))
-	w.must(recovery.Abort{Execution: w.s.Drills.Running.Execution, By: "bob", Reason: "no"})
-	w.ends(drill.Aborted, "bob")
+	w := newWorldWithDrill(t, "spare")
+	w.runUntil(w.isStepRunning("stay-off"))
+	w.mustApply(recovery.Abort{Execution: w.state.Drills.Running.Execution, By: "bob", Reason: "no"})
+	w.expectOutcome(drill.Aborted, "bob")
 
-	w = started(t, "spare")
-	w.play(w.at("stay-off"))
-	w.leaderless(time.Hour)
-	r := w.ends(drill.Failed, "execution timer")
-	must.Equal(t, w.s.Drills.UnacceptedFailures()[0].ID, r.ID)
-	w.must(drill.AddNote{Note: drill.Note{ReportID: r.ID, Kind: drill.NoteAccepted, Text: message.Text("known"), Who: anna}})
-	must.Equal(t, len(w.s.Drills.UnacceptedFailures()), 0)
+	w = newWorldWithDrill(t, "spare")
+	w.runUntil(w.isStepRunning("stay-off"))
+	w.advanceWithoutLeader(time.Hour)
+	r := w.expectOutcome(drill.Failed, "execution timer")
+	must.Equal(t, w.state.Drills.UnacceptedFailures()[0].ID, r.ID)
+	w.mustApply(drill.AddNote{
+		Note: drill.Note{ReportID: r.ID, Kind: drill.NoteAccepted, Text: message.Text("known"), Who: anna},
+	})
+	must.Equal(t, len(w.state.Drills.UnacceptedFailures()), 0)
 }
 
-// A pause leaves no spare off, no witness away, and no cluster at the other side.
+// TestPause checks that pausing a drill does not leave a replica powered off, a witness offline, or
+// a cluster switched over.
 func TestPause(t *testing.T) {
 	pause := func(w *world) recovery.PauseCommand {
-		return recovery.PauseCommand{Execution: w.s.Drills.Running.Execution, Who: anna}
+		return recovery.PauseCommand{Execution: w.state.Drills.Running.Execution, Who: anna}
 	}
-	w := started(t, "spare")
-	w.play(w.at("off"))
-	w.must(pause(w))
-	w.play(w.at("return"))
-	w.ends(drill.Failed, "execution timer")
+	w := newWorldWithDrill(t, "spare")
+	w.runUntil(w.isStepRunning("off"))
+	w.mustApply(pause(w))
+	w.runUntil(w.isStepRunning("return"))
+	w.expectOutcome(drill.Failed, "execution timer")
 
-	w = started(t, "own")
-	w.play(w.at("move"))
-	w.must(pause(w))
-	w.ends(drill.Failed, "execution timer")
-	must.Equal(t, fmt.Sprint(w.s.Cluster("db").Primary, w.s.Cluster("db").Epoch), "n4", "there and back")
+	w = newWorldWithDrill(t, "own")
+	w.runUntil(w.isStepRunning("move"))
+	w.mustApply(pause(w))
+	w.expectOutcome(drill.Failed, "execution timer")
+	must.Equal(t, fmt.Sprint(w.state.Cluster("db").Primary, w.state.Cluster("db").Epoch), "n4", "there and back")
 
-	w = started(t, "lose")
-	must.Equal(t, w.do(pause(w)).Rule, "pause.needed")
-	w.ends(drill.Passed)
+	w = newWorldWithDrill(t, "lose")
+	must.Equal(t, w.apply(pause(w)).Rule, "pause.needed")
+	w.expectOutcome(drill.Passed)
 }
 
-func TestNeverTheHolder(t *testing.T) {
-	planned := func() (*world, cluster.StartAction) {
-		w := started(t, "spare")
-		w.play(func() bool { return len(w.s.PendingActions()) > 0 })
-		return w, cluster.StartAction{Action: w.s.PendingActions()[0].ID}
+// TestFenceTestNeverPowersOffPrimary checks both orders of a race. A replica that becomes the
+// primary first is not powered off, and a replica whose power-off has started is not promoted.
+func TestFenceTestNeverPowersOffPrimary(t *testing.T) {
+	newPendingPowerOff := func() (*world, cluster.StartAction) {
+		w := newWorldWithDrill(t, "spare")
+		w.runUntil(func() bool { return len(w.state.PendingActions()) > 0 })
+		return w, cluster.StartAction{Action: w.state.PendingActions()[0].ID}
 	}
-	w, begin := planned()
-	w.handOver("s")
-	must.Equal(t, w.do(begin) != nil, true, "a device is told to power the new holder off")
-	must.Equal(t, w.s.Request(w.s.Action(begin.Action).Request).Rule, cluster.RuleSpare)
-	w.ends(drill.Failed)
+	w, begin := newPendingPowerOff()
+	w.switchOver("s")
+	must.Equal(t, w.apply(begin) != nil, true, "a device is told to power the new holder off")
+	must.Equal(t, w.state.Request(w.state.Action(begin.Action).Request).Rule, cluster.RuleSpare)
+	w.expectOutcome(drill.Failed)
 
-	w, begin = planned()
-	w.must(begin)
-	w.handOver("s")
-	must.Equal(t, w.s.Cluster("db").Primary, "", "who is being powered off is granted")
+	w, begin = newPendingPowerOff()
+	w.mustApply(begin)
+	w.switchOver("s")
+	must.Equal(t, w.state.Cluster("db").Primary, "", "who is being powered off is granted")
 }
 
+// TestFailures checks the outcome after a missed RTO, an unacknowledged alert, a witness that
+// returns early, and an unrelated change of the primary.
 func TestFailures(t *testing.T) {
-	w := started(t, "move")
+	w := newWorldWithDrill(t, "move")
 	w.outage = 6 * time.Second
-	w.ends(drill.Failed, "unavailable for 6s, which exceeds its RTO of 5s")
-	w.deaf = true
-	must.Equal(t, w.begin("page"), nil)
-	w.ends(drill.Failed, "has not been acknowledged")
+	w.expectOutcome(drill.Failed, "unavailable for 6s, which exceeds its RTO of 5s")
+	w.unresponsive = true
+	must.Equal(t, w.startDrill("page"), nil)
+	w.expectOutcome(drill.Failed, "has not been acknowledged")
 
-	w = started(t, "lose")
-	w.play(w.at("serve"))
-	w.away = w.now
-	w.ends(drill.Failed, "w1 came back before")
+	w = newWorldWithDrill(t, "lose")
+	w.runUntil(w.isStepRunning("serve"))
+	w.offlineUntil = w.now
+	w.expectOutcome(drill.Failed, "w1 came back before")
 
-	w = started(t, "backup")
-	w.deaf = true
-	w.turn(time.Second)
-	w.handOver("s")
-	w.ends(drill.Aborted, "during a real failure")
+	w = newWorldWithDrill(t, "backup")
+	w.unresponsive = true
+	w.runRound(time.Second)
+	w.switchOver("s")
+	w.expectOutcome(drill.Aborted, "during a real failure")
 }
 
+// TestRefusals checks the rules that refuse to start a drill.
 func TestRefusals(t *testing.T) {
 	w := newWorld(t, `drills: [{name: d, kind: witness-loss, witness: w1, blackout_windows: ["Fri 01:00-02:00"]}]`)
-	refused := func(rule, why string) {
+	expectRefusal := func(rule, why string) {
 		t.Helper()
-		err := w.begin("d")
+		err := w.startDrill("d")
 		must.Equal(t, err != nil && err.Rule == rule, true, err)
 		must.Contain(t, err.Msg, why)
 	}
 	w.down = "w3"
-	refused(drill.RuleUnhealthy, "2 of 3 witnesses")
+	expectRefusal(drill.RuleUnhealthy, "2 of 3 witnesses")
 	w.down = ""
 	for _, name := range voters[1:] {
-		w.must(host.Observe{Witness: name, Items: []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc", Down: true}}})
+		w.mustApply(host.Observe{
+			Witness: name,
+			Items:   []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc", Down: true}},
+		})
 	}
-	refused(drill.RuleSubject, "w1 offline, because no other witness can fence n")
-	w.turn(58 * time.Minute)
-	refused(drill.RuleBlocked, "would overlap a blackout window (Fri 01:00-02:00)")
+	expectRefusal(drill.RuleSubject, "w1 offline, because no other witness can fence n")
+	w.runRound(58 * time.Minute)
+	expectRefusal(drill.RuleBlocked, "would overlap a blackout window (Fri 01:00-02:00)")
 	w.skew = -50 * 365 * 24 * time.Hour
-	refused(drill.RuleBlocked, "It shows 1977")
+	expectRefusal(drill.RuleBlocked, "It shows 1977")
 }
 
+// TestNoWindowIsAnAlert checks that a drill without a usable window is recorded as missed.
 func TestNoWindowIsAnAlert(t *testing.T) {
-	for _, times := range []string{`windows: ["09:00-09:10"]`, `windows: ["Mon Europe/Atlantis"]`, `blackout_windows: ["2027-01-01 Europe/Atlantis"]`} {
+	for _, times := range []string{
+		`windows: ["09:00-09:10"]`,
+		`windows: ["Mon Europe/Atlantis"]`,
+		`blackout_windows: ["2027-01-01 Europe/Atlantis"]`,
+	} {
 		w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, interval: 7d, `+times+`}]`)
 		for range 10 {
-			w.turn(24 * time.Hour)
+			w.runRound(24 * time.Hour)
 		}
-		must.Equal(t, drill.TrendOf(w.s.Drills.Results("d")).Outcomes[drill.Missed], 2, times)
+		must.Equal(t, drill.TrendOf(w.state.Drills.Results("d")).Outcomes[drill.Missed], 2, times)
 	}
 }
 
 func TestTrend(t *testing.T) {
 	var all []*drill.Result
 	for i, verdict := range []string{drill.Passed, drill.Passed, drill.Missed, drill.Failed, drill.Passed} {
-		all = append(all, &drill.Result{Outcome: verdict, Metrics: recovery.Metrics{Measured: i != 2, RecoveryTime: time.Duration(i*i) * time.Second}})
+		all = append(all, &drill.Result{
+			Outcome: verdict,
+			Metrics: recovery.Metrics{Measured: i != 2, RecoveryTime: time.Duration(i*i) * time.Second},
+		})
 	}
 	got := drill.TrendOf(all)
 	must.Equal(t, got.Sparkline+" "+got.Median.String()+" "+got.Worst.String(), "▁▁.x█ 5s 16s")
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
-	memlog.ExpectValidationErrors(t, config(t, `drills:
+func TestValidateReturnsAllErrors(t *testing.T) {
+	memlog.ExpectValidationErrors(t, parseConfig(t, `drills:
   - {name: a, kind: fire, interval: monthly, windows: [Monday]}
   - {name: a, kind: fence-test, cluster: db, host: scratch, to: s, duration: 1h, timeout: 1m, announce_before: 1h}
   - {name: b, kind: switchover, cluster: nope, plan: nope, interval: 1h, announce_before: 2h}
   - {name: c, kind: witness-loss, duration: 1s}
   - {name: d, kind: restore, cluster: db}
   - {name: e, kind: alert, cluster: db, host: scratch}`),
-		"drills[0].kind", "drills[0].interval", "drills[0].windows[0]", "drills[1].name", "drills[1].to", "drills[1].timeout", "is never scheduled", "host of one of these members",
-		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].announce_before", "a `duration` between 10s", "scratch directory", "drills[5].host")
-	must.Equal(t, newWorld(t, "").do(drill.AddNote{Note: drill.Note{Kind: drill.NoteObjective}}).Code, entry.CodeInvalid)
+		"drills[0].kind", "drills[0].interval", "drills[0].windows[0]", "drills[1].name", "drills[1].to",
+		"drills[1].timeout", "is never scheduled", "host of one of these members",
+		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].announce_before",
+		"a `duration` between 10s", "scratch directory", "drills[5].host")
+	must.Equal(t, newWorld(t, "").apply(drill.AddNote{Note: drill.Note{Kind: drill.NoteObjective}}).Code,
+		entry.CodeInvalid)
 }
 
-func TestAMoveHasToBeOne(t *testing.T) {
-	const of = "drills: [{name: d, kind: switchover, plan: p}]\nplans: [{name: p, clusters: [db], steps: [{id: a, cluster: db, "
-	memlog.ExpectValidationErrors(t, config(t, of+"kind: failover}]}]"), "does not power off a primary")
-	must.Equal(t, newWorld(t, of+"kind: check}]}]").begin("d").Rule, drill.RuleSubject)
-	w := newWorld(t, of+"kind: switchover, to: n}]}]")
-	must.Equal(t, w.begin("d"), nil)
-	w.ends(drill.Failed, "did not change the primary of any cluster")
+// TestSwitchoverDrillMustChangePrimary checks that a switchover drill cannot pass with a plan that
+// contains a failover, has no switchover, or keeps the current primary.
+func TestSwitchoverDrillMustChangePrimary(t *testing.T) {
+	const configPrefix = "drills: [{name: d, kind: switchover, plan: p}]\n" +
+		"plans: [{name: p, clusters: [db], steps: [{id: a, cluster: db, "
+	memlog.ExpectValidationErrors(t, parseConfig(t, configPrefix+"kind: failover}]}]"), "does not power off a primary")
+	must.Equal(t, newWorld(t, configPrefix+"kind: check}]}]").startDrill("d").Rule, drill.RuleSubject)
+	w := newWorld(t, configPrefix+"kind: switchover, to: n}]}]")
+	must.Equal(t, w.startDrill("d"), nil)
+	w.expectOutcome(drill.Failed, "did not change the primary of any cluster")
 }
 
-func TestNoWayBackTooLate(t *testing.T) {
+// TestNoFailbackAfterTimeoutOrFailover checks that a switchover drill ends as aborted, and not as
+// rolled back, after a long time without a leader or after a real failover.
+func TestNoFailbackAfterTimeoutOrFailover(t *testing.T) {
 	for why, mishap := range map[string]func(*world){
-		"execution timer":    func(w *world) { w.leaderless(time.Hour) },
-		"has had a failover": func(w *world) { w.stop("s") },
+		"execution timer":    func(w *world) { w.advanceWithoutLeader(time.Hour) },
+		"has had a failover": func(w *world) { w.stopMember("s") },
 	} {
-		w := started(t, "move")
-		id := w.s.Drills.Running.Execution
-		w.play(func() bool { return w.s.Execution(id).Step("switchover-db").State == recovery.Done })
+		w := newWorldWithDrill(t, "move")
+		id := w.state.Drills.Running.Execution
+		w.runUntil(func() bool { return w.state.Execution(id).Step("switchover-db").State == recovery.Done })
 		mishap(w)
-		w.play(func() bool { return w.s.Drills.Running == nil })
-		must.Equal(t, w.s.Execution(id).State, recovery.Aborted, why)
-		must.Contain(t, w.s.Execution(id).Reason.String(), why)
+		w.runUntil(func() bool { return w.state.Drills.Running == nil })
+		must.Equal(t, w.state.Execution(id).State, recovery.Aborted, why)
+		must.Contain(t, w.state.Execution(id).Reason.String(), why)
 	}
 }
 
-func TestPeopleCrowdNothingOut(t *testing.T) {
+// TestSkipAndNoteLimits checks that users cannot fill the state with skips or notes, and that a
+// result can still be accepted when its report has the maximum number of notes.
+func TestSkipAndNoteLimits(t *testing.T) {
 	w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, interval: 7d}]`)
-	w.turn(time.Second)
+	w.runRound(time.Second)
 	skip := drill.Skip{Drill: "d", By: "anna", Reason: "busy"}
-	w.must(skip)
-	note := drill.AddNote{Note: drill.Note{ReportID: w.s.Index, Kind: drill.NoteObservation, Text: message.Text("so"), Who: anna}}
-	w.turn(time.Second)
-	must.Contain(t, w.do(skip).Msg, "already been skipped")
-	for range 100 {
-		w.must(note)
+	w.mustApply(skip)
+	note := drill.AddNote{
+		Note: drill.Note{ReportID: w.state.Index, Kind: drill.NoteObservation, Text: message.Text("so"), Who: anna},
 	}
-	must.Equal(t, w.do(note).Code, entry.CodeExhausted)
+	w.runRound(time.Second)
+	must.Contain(t, w.apply(skip).Msg, "already been skipped")
+	for range 100 {
+		w.mustApply(note)
+	}
+	must.Equal(t, w.apply(note).Code, entry.CodeExhausted)
 	note.Note.Kind = drill.NoteAccepted
-	w.must(note)
+	w.mustApply(note)
 }
 
-// Or no plan could start for half an hour, and the alerts of the cluster's checks would be held back.
-func TestADrillOfThePagerOccupiesNoCluster(t *testing.T) {
-	w := started(t, "page")
-	w.play(w.at(recovery.AlertAckStepID))
-	must.Equal(t, w.s.OpenExecutionFor("db") == nil, true)
+// TestAlertDrillDoesNotOccupyCluster checks that an alert drill does not count as an execution on
+// its cluster. Otherwise no plan could start for half an hour, and the alerts of the cluster's
+// checks would be suppressed.
+func TestAlertDrillDoesNotOccupyCluster(t *testing.T) {
+	w := newWorldWithDrill(t, "page")
+	w.runUntil(w.isStepRunning(recovery.AlertAckStepID))
+	must.Equal(t, w.state.OpenExecutionFor("db") == nil, true)
 }

@@ -2,6 +2,7 @@ package drill
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,7 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
-// View is what the leader decides from.
+// View holds everything from which the Raft leader decides about drills: the replicated state, the
+// leader's clocks, and the current health of the witnesses and of each cluster.
 type View struct {
 	recovery.View
 	DrillState *State
@@ -21,12 +23,14 @@ type View struct {
 	Health     func(cluster string) health.Health
 }
 
-// SchedulerActor is in whose name drills begin that nobody has asked for.
+// SchedulerActor is the author that is recorded for drills that start or abort automatically.
 const SchedulerActor = "the drill scheduler"
 
-// DueCommands returns what the leader proposes next. A command that comes too late is refused by the log.
+// DueCommands returns the commands that the leader should propose now to supervise the running
+// drill, to maintain the schedule, and to start at most one due drill. It changes no state. The
+// state machine rejects a command that is outdated by the time it is applied.
 func (v View) DueCommands() (out []entry.Command) {
-	if cmd := v.watch(); cmd != nil {
+	if cmd := v.superviseRunningDrill(); cmd != nil {
 		out = append(out, cmd)
 	}
 	var ready []*Spec
@@ -35,134 +39,202 @@ func (v View) DueCommands() (out []entry.Command) {
 		if spec.Interval == "" {
 			continue
 		}
-		if cmd, now := v.look(spec); cmd != nil {
+		if cmd, isReady := v.checkOccurrence(spec); cmd != nil {
 			out = append(out, cmd)
-		} else if now {
+		} else if isReady {
 			ready = append(ready, spec)
 		}
 	}
-	// Whose time ends first goes first; the others hear of it at the next look.
+	// The drill with the earliest deadline starts first. The next call reports the others as
+	// blocked.
 	slices.SortStableFunc(ready, func(a, b *Spec) int {
 		return cmp.Compare(v.DrillState.NextOccurrence(a.Name).Until, v.DrillState.NextOccurrence(b.Name).Until)
 	})
 	for _, spec := range ready {
-		t := v.DrillState.NextOccurrence(spec.Name)
-		begin, err := v.BuildStart(spec.Name, entry.Attribution{By: SchedulerActor, Reason: fmt.Sprintf("drill %s is scheduled every %s", spec.Name, spec.Interval)})
+		occurrence := v.DrillState.NextOccurrence(spec.Name)
+		start, err := v.BuildStart(spec.Name, entry.Attribution{
+			By:     SchedulerActor,
+			Reason: fmt.Sprintf("drill %s is scheduled every %s", spec.Name, spec.Interval),
+		})
 		switch {
 		case err == nil:
-			begin.Version, begin.Wall = t.Version, v.Wall.UnixMilli()
-			return append(out, begin)
+			start.Version, start.Wall = occurrence.Version, v.Wall.UnixMilli()
+			return append(out, start)
 		case err.Rule == rulePlan:
-			out = append(out, v.plan(spec, t, v.Wall.Add(spec.IntervalDuration()).UnixMilli(), Failed, err.Msg))
-		case t.BlockedReason == "":
-			out = append(out, Announce{Drill: spec.Name, Version: t.Version, BlockedReason: err.Msg})
+			// The dry run has done its job by finding a problem, so it fails instead of waiting.
+			nextDue := v.Wall.Add(spec.IntervalDuration()).UnixMilli()
+			out = append(out, v.buildSchedule(spec, occurrence, nextDue, Failed, err.Msg))
+		case occurrence.BlockedReason == "":
+			out = append(out, Announce{Drill: spec.Name, Version: occurrence.Version, BlockedReason: err.Msg})
 		}
 	}
 	return out
 }
 
-// look returns what the date of a drill needs, or whether its time has come.
-func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
-	t, now, period := v.DrillState.NextOccurrence(spec.Name), v.Wall.UnixMilli(), spec.IntervalDuration().Milliseconds()
-	if t == nil {
-		return v.plan(spec, &Occurrence{}, now, "", ""), false
+// checkOccurrence returns the command that a drill's next occurrence needs now, if any: a new
+// schedule, an announcement, or a report that the drill is blocked. If the drill should start now,
+// it returns no command and ready is true.
+func (v View) checkOccurrence(spec *Spec) (cmd entry.Command, ready bool) {
+	occurrence := v.DrillState.NextOccurrence(spec.Name)
+	now := v.Wall.UnixMilli()
+	interval := spec.IntervalDuration().Milliseconds()
+	if occurrence == nil {
+		return v.buildSchedule(spec, &Occurrence{}, now, "", ""), false
 	}
-	// A clock that was set back would put the drill off in silence. Clocks drift, too: by 500 ppm at most.
-	passed := v.Elapsed.Sub(t.Elapsed)
-	if jump := v.Wall.Sub(time.UnixMilli(t.Wall).Add(passed)); jump.Abs() > 10*time.Minute+passed/2000 {
-		next := v.plan(spec, t, t.Due+jump.Milliseconds(), "", "")
-		if next.ClockJump = jump; t.From != 0 && now > t.Until {
-			next.Outcome, next.Reason = Missed, "the Raft leader's clock jumped past the scheduled time"
+	// A wall clock that was set back would postpone the drill unnoticed, so a jump shifts the
+	// schedule. The tolerance allows for a clock drift of 500 ppm.
+	elapsed := v.Elapsed.Sub(occurrence.Elapsed)
+	if jump := v.Wall.Sub(time.UnixMilli(occurrence.Wall).Add(elapsed)); jump.Abs() > 10*time.Minute+elapsed/2000 {
+		next := v.buildSchedule(spec, occurrence, occurrence.Due+jump.Milliseconds(), "", "")
+		next.ClockJump = jump
+		if occurrence.From != 0 && now > occurrence.Until {
+			next.Outcome = Missed
+			next.Reason = "the Raft leader's clock jumped past the scheduled time"
 		}
 		return next, false
 	}
-	changed := t.ConfigVersion != v.DrillState.clusters.ConfigVersion
-	switch notice := spec.AnnounceLeadTime(); {
-	case t.From == 0 && (changed || now >= t.Due):
-		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
-	case t.From == 0:
-	case now > t.Until && t.BlockedReason != "":
-		return v.plan(spec, t, t.Due, Refused, t.BlockedReason), false
-	case now > t.Until:
-		return v.plan(spec, t, t.Due, Missed, "the witnesses had no Raft leader, so the drill could not be announced or started before "+stamp(t.Until)), false
-	case changed && now < t.From && !(t.AnnouncedAt != 0 && v.times(spec).fits(time.UnixMilli(t.From))):
-		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
-	case notice > 0 && t.AnnouncedAt == 0 && now >= t.From-notice.Milliseconds():
-		return Announce{Drill: spec.Name, Version: t.Version}, false
-	case now >= t.From && (notice == 0 || v.Elapsed.Sub(t.AnnouncedAt) >= notice):
-		if v.times(spec).fits(v.Wall) {
+	configChanged := occurrence.ConfigVersion != v.DrillState.clusters.ConfigVersion
+	switch leadTime := spec.AnnounceLeadTime(); {
+	case occurrence.From == 0 && (configChanged || now >= occurrence.Due):
+		return v.buildSchedule(spec, occurrence, min(occurrence.Due, now+2*interval), "", ""), false
+	case occurrence.From == 0:
+		// No start time has been chosen, and it is too early to search again.
+	case now > occurrence.Until && occurrence.BlockedReason != "":
+		return v.buildSchedule(spec, occurrence, occurrence.Due, Refused, occurrence.BlockedReason), false
+	case now > occurrence.Until:
+		return v.buildSchedule(spec, occurrence, occurrence.Due, Missed, "the witnesses had no Raft leader, "+
+			"so the drill could not be announced or started before "+formatWallTime(occurrence.Until)), false
+	case configChanged && now < occurrence.From && !v.canKeepAnnouncedTime(spec, occurrence):
+		return v.buildSchedule(spec, occurrence, min(occurrence.Due, now+2*interval), "", ""), false
+	case leadTime > 0 && occurrence.AnnouncedAt == 0 && now >= occurrence.From-leadTime.Milliseconds():
+		return Announce{Drill: spec.Name, Version: occurrence.Version}, false
+	case now >= occurrence.From && (leadTime == 0 || v.Elapsed.Sub(occurrence.AnnouncedAt) >= leadTime):
+		if v.availabilityOf(spec).canStartAt(v.Wall) {
 			return nil, true
 		}
-		if t.BlockedReason == "" {
-			return Announce{Drill: spec.Name, Version: t.Version, BlockedReason: "a configuration change has put the scheduled time outside the drill's allowed windows. " +
-				"Check the drill's `windows` and `blackout_windows`, and the change freezes"}, false
+		if occurrence.BlockedReason == "" {
+			return Announce{
+				Drill:   spec.Name,
+				Version: occurrence.Version,
+				BlockedReason: "a configuration change has put the scheduled time outside the drill's allowed " +
+					"windows. " +
+					"Check the drill's `windows` and `blackout_windows`, and the change freezes",
+			}, false
 		}
 	}
 	return nil, false
 }
 
-// plan returns the first date from due on. A drill that was not held keeps its due, and so takes the next window.
-func (v View) plan(spec *Spec, old *Occurrence, due int64, verdict, why string) Schedule {
+// canKeepAnnouncedTime reports whether an occurrence has been announced and its start time is still
+// allowed. A configuration change does not move such an occurrence.
+func (v View) canKeepAnnouncedTime(spec *Spec, occurrence *Occurrence) bool {
+	return occurrence.AnnouncedAt != 0 && v.availabilityOf(spec).canStartAt(time.UnixMilli(occurrence.From))
+}
+
+// buildSchedule returns the command that replaces the occurrence old with the first possible one at
+// or after due (Unix milliseconds), leaving time for the announcement. outcome and reason are
+// empty, or record why the drill did not run at old. Callers keep the due time of a missed or
+// refused drill, so that it takes the next window. If the drill is due and no window is free, the
+// run counts as missed and the search is repeated later.
+func (v View) buildSchedule(spec *Spec, old *Occurrence, due int64, outcome, reason string) Schedule {
 	now := v.Wall.UnixMilli()
-	t := Occurrence{Drill: spec.Name, Version: old.Version, Due: due, ConfigVersion: v.DrillState.clusters.ConfigVersion, Wall: now, Elapsed: v.Elapsed}
-	from, until := v.times(spec).first(time.UnixMilli(max(due, now+spec.AnnounceLeadTime().Milliseconds())))
+	next := Occurrence{
+		Drill:         spec.Name,
+		Version:       old.Version,
+		Due:           due,
+		ConfigVersion: v.DrillState.clusters.ConfigVersion,
+		Wall:          now,
+		Elapsed:       v.Elapsed,
+	}
+	earliest := max(due, now+spec.AnnounceLeadTime().Milliseconds())
+	from, until := v.availabilityOf(spec).firstStartRange(time.UnixMilli(earliest))
 	switch {
 	case !from.IsZero():
-		t.From, t.Until = from.UnixMilli(), min(until.UnixMilli(), from.Add(min(max(spec.IntervalDuration(), time.Minute), day)).UnixMilli())
+		// The drill must start within its interval, but has at least a minute and at most a day.
+		maxDelay := min(max(spec.IntervalDuration(), time.Minute), day)
+		next.From = from.UnixMilli()
+		next.Until = min(until.UnixMilli(), from.Add(maxDelay).UnixMilli())
 	case now >= due:
-		t.Due = now + max(spec.IntervalDuration(), day).Milliseconds()
-		verdict, why = cmp.Or(verdict, Missed), cmp.Or(why, fmt.Sprintf("no window in the next year has %s free for the drill. "+
-			"Change the drill's `windows` or `blackout_windows`, or shorten the change freezes", spec.reserved()))
-	}
-	return Schedule{Occurrence: t, Outcome: verdict, Reason: why}
-}
-
-// times are those of one drill.
-type times struct {
-	windows []calendar.Window // none = any time
-	closed  []calendar.Window
-	names   []string // of closed
-	takes   time.Duration
-}
-
-func (v View) times(spec *Spec) times {
-	c, d := times{takes: spec.reserved()}, v.DrillState.config.RecoveryConfig()
-	for _, text := range spec.Windows {
-		w, _ := calendar.Parse(text) // the configuration is valid; else it is not Known
-		c.windows = append(c.windows, w)
-	}
-	block := func(name string, texts []string) {
-		for _, text := range texts {
-			w, _ := calendar.Parse(text)
-			c.closed, c.names = append(c.closed, w), append(c.names, name+" ("+text+")")
+		next.Due = now + max(spec.IntervalDuration(), day).Milliseconds()
+		if outcome == "" {
+			outcome = Missed
+		}
+		if reason == "" {
+			reason = fmt.Sprintf("no window in the next year has %s free for the drill. "+
+				"Change the drill's `windows` or `blackout_windows`, or shorten the change freezes",
+				spec.reservedTime())
 		}
 	}
-	block("a blackout window", spec.BlackoutWindows)
-	own := spec.Clusters(d)
-	if cl := v.DrillState.config.Cluster(spec.Cluster); cl != nil && spec.Kind == KindFenceTest { // any of its hosts may be the spare by then
-		for _, m := range cl.Members {
+	return Schedule{Occurrence: next, Outcome: outcome, Reason: reason}
+}
+
+// availability describes when one drill may run.
+type availability struct {
+	windows []calendar.Window // windows are the allowed periods. If there are none, any time is allowed.
+	// blocked are the blackout windows and change freezes.
+	blocked      []calendar.Window
+	blockedNames []string // blockedNames describes each element of blocked for messages.
+	// reserved is how long the time must stay free after the start.
+	reserved time.Duration
+}
+
+// availabilityOf collects a drill's windows, its blackout windows, and the change freezes of all
+// clusters that the drill can affect.
+func (v View) availabilityOf(spec *Spec) availability {
+	result := availability{reserved: spec.reservedTime()}
+	specs := v.DrillState.config.RecoveryConfig()
+	for _, text := range spec.Windows {
+		// The configuration has been validated. An invalid window would have no known zone, and so
+		// would allow no time.
+		w, _ := calendar.Parse(text)
+		result.windows = append(result.windows, w)
+	}
+	addBlocked := func(name string, texts []string) {
+		for _, text := range texts {
+			w, _ := calendar.Parse(text)
+			result.blocked = append(result.blocked, w)
+			result.blockedNames = append(result.blockedNames, name+" ("+text+")")
+		}
+	}
+	addBlocked("a blackout window", spec.BlackoutWindows)
+	affected := spec.Clusters(specs)
+	clusterSpec := v.DrillState.config.Cluster(spec.Cluster)
+	if clusterSpec != nil && spec.Kind == KindFenceTest {
+		// Any host of the cluster may be a replica when the drill starts, and powering it off
+		// affects all clusters on that host.
+		for _, m := range clusterSpec.Members {
 			if spec.Host == "" || spec.Host == m.Host {
-				own = append(own, slices.Collect(v.DrillState.clusters.AffectedClusterNames("", m.Host))...)
+				affected = append(affected, slices.Collect(v.DrillState.clusters.AffectedClusterNames("", m.Host))...)
 			}
 		}
 	}
-	for _, f := range d.Freezes { // the loss of a witness is about all clusters
-		if len(f.Clusters) == 0 || len(own) == 0 || slices.ContainsFunc(own, func(name string) bool { return slices.Contains(f.Clusters, name) }) {
-			block("change freeze "+f.Name, f.During)
+	for _, freeze := range specs.Freezes {
+		// A freeze without clusters covers all of them. A drill without clusters, such as a witness
+		// loss, affects all of them.
+		isGlobal := len(freeze.Clusters) == 0 || len(affected) == 0
+		isFrozen := func(name string) bool { return slices.Contains(freeze.Clusters, name) }
+		if isGlobal || slices.ContainsFunc(affected, isFrozen) {
+			addBlocked("change freeze "+freeze.Name, freeze.During)
 		}
 	}
-	return c
+	return result
 }
 
-func (c times) free(t time.Time) bool {
-	return (len(c.windows) == 0 || slices.ContainsFunc(c.windows, func(w calendar.Window) bool { return w.HasKnownZone() && w.Contains(t) })) &&
-		!slices.ContainsFunc(c.closed, func(w calendar.Window) bool { return w.Contains(t) })
+// isFree reports whether t is in an allowed window and in no blocked period. A window with an
+// unknown time zone allows no time, and a blocked period with an unknown time zone blocks all time.
+func (c availability) isFree(t time.Time) bool {
+	allows := func(w calendar.Window) bool { return w.HasKnownZone() && w.Contains(t) }
+	if len(c.windows) > 0 && !slices.ContainsFunc(c.windows, allows) {
+		return false
+	}
+	return !slices.ContainsFunc(c.blocked, func(w calendar.Window) bool { return w.Contains(t) })
 }
 
-// while returns when free first differs from is, at the latest at limit.
-func (c times) while(is bool, t, limit time.Time) time.Time {
-	all := slices.Concat(c.windows, c.closed)
-	for t.Before(limit) && c.free(t) == is {
+// advanceWhile returns the first time from t on at which c.isFree differs from the parameter
+// isFree. The search stops at limit.
+func (c availability) advanceWhile(isFree bool, t, limit time.Time) time.Time {
+	all := slices.Concat(c.windows, c.blocked)
+	for t.Before(limit) && c.isFree(t) == isFree {
 		next := limit
 		for _, w := range all {
 			if edge := w.NextBoundary(t); edge.Before(next) {
@@ -174,30 +246,34 @@ func (c times) while(is bool, t, limit time.Time) time.Time {
 	return t
 }
 
-// fits says whether a drill that begins at t is in free time until its dead-man timer has put things back.
-func (c times) fits(t time.Time) bool {
-	end := t.Add(c.takes)
-	return c.while(true, t, end).Equal(end)
+// canStartAt reports whether all of the reserved time after t is free. The reserved time covers the
+// drill's timeout and the undoing of the drill.
+func (c availability) canStartAt(t time.Time) bool {
+	end := t.Add(c.reserved)
+	return c.advanceWhile(true, t, end).Equal(end)
 }
 
-// first returns the first stretch from t on in which the drill may begin, a minute at least; zero times if a year has none.
-func (c times) first(t time.Time) (from, until time.Time) {
+// firstStartRange returns the first range of possible start times from t on that is at least a
+// minute long. It returns zero times if there is none within about 13 months.
+func (c availability) firstStartRange(t time.Time) (from, until time.Time) {
 	for limit := t.Add(year + 31*day); t.Before(limit); {
-		from = c.while(false, t, limit)
-		t = c.while(true, from, from.Add(day+c.takes))
-		if until = t.Add(-c.takes); until.Sub(from) >= time.Minute {
+		from = c.advanceWhile(false, t, limit)
+		t = c.advanceWhile(true, from, from.Add(day+c.reserved))
+		if until = t.Add(-c.reserved); until.Sub(from) >= time.Minute {
 			return from, until
 		}
 	}
 	return time.Time{}, time.Time{}
 }
 
-// blocks names what is closed at some time of a drill that begins at t, or returns "".
-func (c times) blocks(t time.Time) string {
-	for i, w := range c.closed {
-		if !(times{closed: []calendar.Window{w}, takes: c.takes}).fits(t) {
-			return c.names[i]
+// checkNotBlocked returns an error whose text names a blackout window or change freeze that a drill
+// starting at t would overlap. It ignores the allowed windows.
+func (c availability) checkNotBlocked(t time.Time) error {
+	for i, w := range c.blocked {
+		single := availability{blocked: []calendar.Window{w}, reserved: c.reserved}
+		if !single.canStartAt(t) {
+			return errors.New(c.blockedNames[i])
 		}
 	}
-	return ""
+	return nil
 }

@@ -1,8 +1,10 @@
-// Package drill practises recovery on a calendar. A drill is an execution of package recovery in mode drill; this room says when
-// one is due, that one was missed, and keeps what came of each for years.
+// Package drill runs disaster recovery tests, on request or on a schedule. A drill is an execution
+// of package recovery in the mode "drill". This package decides when a drill is due, detects missed
+// drills, and keeps the results for years.
 //
-// Only the leader decides by a wall clock, in [View.DueCommands]; what it concludes is an entry. Start at [Spec] and [Diary]. Package away is
-// the shell of a witness that leaves; docs/guides/drills.md is the page.
+// Only the Raft leader makes decisions from a wall clock, in [View.DueCommands], and it writes them
+// to the log as commands. Start reading at [Spec] and [State]. Package outage takes a witness
+// offline for a drill. The user guide is docs/guides/drills.md.
 package drill
 
 import (
@@ -16,32 +18,46 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Spec declares a drill. Each kind refuses the settings of the others.
+// Spec is the configuration of a drill. A setting that does not apply to the drill's kind is a
+// validation error.
 type Spec struct {
 	Name string `json:"name" yaml:"name"`
 	Kind string `json:"kind" yaml:"kind"`
 
-	Cluster  string         `json:"cluster,omitempty" yaml:"cluster,omitempty"`
-	Plan     string         `json:"plan,omitempty" yaml:"plan,omitempty"`         // instead of a cluster
-	To       string         `json:"to,omitempty" yaml:"to,omitempty"`             // a site or a member; default the best standby
-	Host     string         `json:"host,omitempty" yaml:"host,omitempty"`         // the spare (default: each in turn), or where a backup is restored
-	Witness  string         `json:"witness,omitempty" yaml:"witness,omitempty"`   // that leaves; default each in turn
-	Duration entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"` // how long the spare is off, or the witness away
+	Cluster string `json:"cluster,omitempty" yaml:"cluster,omitempty"`
+	// Plan names a recovery plan, as an alternative to Cluster.
+	Plan string `json:"plan,omitempty" yaml:"plan,omitempty"`
+	// To is the site or member to switch over to. The default is the best replica.
+	To string `json:"to,omitempty" yaml:"to,omitempty"`
+	// Host is the replica host to fence, by default each in turn, or the host on which a backup is
+	// restored.
+	Host string `json:"host,omitempty" yaml:"host,omitempty"`
+	// Witness is the witness to take offline, by default each in turn.
+	Witness string `json:"witness,omitempty" yaml:"witness,omitempty"`
+	// Duration is how long the replica host stays off, or the witness offline.
+	Duration entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"`
 
-	Interval        string         `json:"interval,omitempty" yaml:"interval,omitempty"`                 // 30d, 12h; none = only by hand
-	Windows         []string       `json:"windows,omitempty" yaml:"windows,omitempty"`                   // in which the whole drill lies, see calendar.Parse; none = any time
-	BlackoutWindows []string       `json:"blackout_windows,omitempty" yaml:"blackout_windows,omitempty"` // which it never touches
-	AnnounceBefore  entry.Duration `json:"announce_before,omitempty" yaml:"announce_before,omitempty"`   // so long before, an event announces it
-	Timeout         entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`                   // the dead-man timer
+	// Interval is the time between runs, such as 30d or 12h. Without it, the drill runs only on
+	// request.
+	Interval string `json:"interval,omitempty" yaml:"interval,omitempty"`
+	// Windows are the periods within which a scheduled run must fit, in the format of
+	// calendar.Parse. If there are none, any time is allowed.
+	Windows []string `json:"windows,omitempty" yaml:"windows,omitempty"`
+	// BlackoutWindows are the periods that no run may overlap.
+	BlackoutWindows []string `json:"blackout_windows,omitempty" yaml:"blackout_windows,omitempty"`
+	// AnnounceBefore is how long before a scheduled run an event announces it.
+	AnnounceBefore entry.Duration `json:"announce_before,omitempty" yaml:"announce_before,omitempty"`
+	// Timeout is the time after which the drill is aborted and undone automatically.
+	Timeout entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`
 
-	// What only people know, for the report. It is fixed when the drill begins.
+	// The remaining fields are texts for the report. They are copied when the drill starts.
 	Scenario     string   `json:"scenario,omitempty" yaml:"scenario,omitempty"`
 	Objectives   []string `json:"objectives,omitempty" yaml:"objectives,omitempty"`
 	Assumptions  []string `json:"assumptions,omitempty" yaml:"assumptions,omitempty"`
 	ThirdParties []string `json:"third_parties,omitempty" yaml:"third_parties,omitempty"`
 }
 
-// The kinds of drill.
+// These are the values of [Spec.Kind].
 const (
 	KindDryRun      = "dry-run"
 	KindSwitchover  = "switchover"
@@ -51,27 +67,55 @@ const (
 	KindAlert       = "alert"
 )
 
-// Kind is what all drills of one kind share.
+// Kind holds the properties that all drills of one kind share.
 type Kind struct {
-	Name      string
-	Objective string        // what it has to show
-	within    time.Duration // the default, on top of For
-	disrupts  bool          // so it is announced by default
-	settings  []string
+	Name           string
+	Objective      string        // Objective describes what the drill must demonstrate.
+	defaultTimeout time.Duration // defaultTimeout is added to the drill's duration.
+	isDisruptive   bool          // Disruptive drills are announced by default.
+	// allowedSettings lists the YAML keys that this kind accepts.
+	allowedSettings []string
 }
 
-// Kinds are all of them.
+// Kinds lists all kinds of drills.
 var Kinds = []Kind{
-	{KindDryRun, "the plan's preconditions are met, and its clusters and endpoints pass their readiness checks (nothing is changed)", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
-	{KindSwitchover, "at least one cluster switches over, each switchover meets the RTO and RPO, and all clusters end with the health status protected", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
-	{KindFenceTest, "a replica host is fenced and then rejoins, the primary does not change, and the cluster ends with the health status protected", 15 * time.Minute, true, []string{"cluster", "host", "duration"}},
+	{
+		KindDryRun,
+		"the plan's preconditions are met, " +
+			"and its clusters and endpoints pass their readiness checks (nothing is changed)",
+		5 * time.Minute,
+		false,
+		[]string{"cluster", "plan", "to"},
+	},
+	{
+		KindSwitchover,
+		"at least one cluster switches over, each switchover meets the RTO and RPO, " +
+			"and all clusters end with the health status protected",
+		30 * time.Minute,
+		true,
+		[]string{"cluster", "plan", "to"},
+	},
+	{
+		KindFenceTest,
+		"a replica host is fenced and then rejoins, the primary does not change, " +
+			"and the cluster ends with the health status protected",
+		15 * time.Minute,
+		true,
+		[]string{"cluster", "host", "duration"},
+	},
 	{KindWitnessLoss, "the other witnesses keep their quorum while one witness is offline, no primary changes, " +
 		"and the witness rejoins automatically", 3 * time.Minute, true, []string{"witness", "duration"}},
-	{KindRestore, "the newest backup can be restored to a scratch directory and read", 2 * time.Hour, false, []string{"cluster", "host"}},
+	{
+		KindRestore,
+		"the newest backup can be restored to a scratch directory and read",
+		2 * time.Hour,
+		false,
+		[]string{"cluster", "host"},
+	},
 	{KindAlert, "an operator acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
 }
 
-// KindOf returns a kind; the zero Kind if there is none of that name.
+// KindOf returns the kind with the given name, or the zero Kind if there is none.
 func KindOf(name string) Kind {
 	if i := slices.IndexFunc(Kinds, func(k Kind) bool { return k.Name == name }); i >= 0 {
 		return Kinds[i]
@@ -84,57 +128,67 @@ const (
 	year = 366 * day
 )
 
-// IntervalDuration returns Every; 0 if there is none, or it cannot be read.
+// IntervalDuration parses Interval, which is a number of days such as "30d" or a Go duration. It
+// returns 0 if Interval is empty or invalid.
 func (s *Spec) IntervalDuration() time.Duration {
-	if days, err := strconv.ParseUint(strings.TrimSuffix(s.Interval, "d"), 10, 12); err == nil && strings.HasSuffix(s.Interval, "d") {
-		return time.Duration(days) * day
+	if number, isInDays := strings.CutSuffix(s.Interval, "d"); isInDays {
+		if days, err := strconv.ParseUint(number, 10, 12); err == nil {
+			return time.Duration(days) * day
+		}
 	}
 	d, _ := time.ParseDuration(s.Interval)
 	return d
 }
 
-// lasts returns For, or its default.
-func (s *Spec) lasts() time.Duration {
+// effectiveDuration returns how long the host stays off or the witness offline. A witness loss
+// lasts one minute by default.
+func (s *Spec) effectiveDuration() time.Duration {
 	if s.Kind == KindWitnessLoss {
 		return cmp.Or(time.Duration(s.Duration), time.Minute)
 	}
 	return time.Duration(s.Duration)
 }
 
-// EffectiveTimeout returns the dead-man timer.
+// EffectiveTimeout returns the time after which the drill is aborted and undone. It is Timeout if
+// set, and otherwise the default of the drill's kind plus its duration.
 func (s *Spec) EffectiveTimeout() time.Duration {
-	return cmp.Or(time.Duration(s.Timeout), KindOf(s.Kind).within+s.lasts())
+	return cmp.Or(time.Duration(s.Timeout), KindOf(s.Kind).defaultTimeout+s.effectiveDuration())
 }
 
-// reserved returns the time that has to be free: what the dead-man timer puts back may take as long again.
-func (s *Spec) reserved() time.Duration {
+// reservedTime returns how long the calendar must be free after the drill starts. For a switchover
+// or a fence test, this is twice the timeout, because undoing the drill after a timeout can take as
+// long as the drill itself.
+func (s *Spec) reservedTime() time.Duration {
 	if s.Kind == KindSwitchover || s.Kind == KindFenceTest {
 		return 2 * s.EffectiveTimeout()
 	}
 	return s.EffectiveTimeout()
 }
 
-// AnnounceLeadTime returns how long before its beginning the drill is announced; 0 = not at all.
+// AnnounceLeadTime returns how long before its start a scheduled drill is announced, or 0 if it is
+// not announced. For a disruptive kind, the default is a quarter of the interval, up to one day.
 func (s *Spec) AnnounceLeadTime() time.Duration {
-	if s.AnnounceBefore == 0 && KindOf(s.Kind).disrupts {
+	if s.AnnounceBefore == 0 && KindOf(s.Kind).isDisruptive {
 		return min(day, s.IntervalDuration()/4)
 	}
 	return time.Duration(s.AnnounceBefore)
 }
 
-// Clusters returns those that the drill is about; none for the loss of a witness.
-func (s *Spec) Clusters(d recovery.Specs) []string {
-	if p := d.Plan(s.Plan); p != nil {
+// Clusters returns the clusters that the drill tests: those of its plan, or its single cluster. A
+// witness loss has none.
+func (s *Spec) Clusters(specs recovery.Specs) []string {
+	if p := specs.Plan(s.Plan); p != nil {
 		return p.Clusters
 	}
 	return strings.Fields(s.Cluster)
 }
 
-// Config is what this room asks of the configuration.
+// Config is the part of the configuration that this package reads.
 type Config interface {
 	recovery.Config
 	Drill(name string) *Spec
 	HasReceivers() bool
 }
 
-func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04 UTC") }
+// formatWallTime formats Unix milliseconds as a UTC date and time for messages.
+func formatWallTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04 UTC") }
