@@ -17,34 +17,36 @@ import (
 type api struct {
 	dial    drain.Dial
 	address string
-	prefix  string // It selects a worker if the address is that of the master CLI.
+	prefix  string // prefix selects a worker if the address is that of the master CLI.
 }
 
 // server is one line of "show servers state".
 type server struct {
 	backend, name, address, port string
-	fqdn                         string // The host name in the configuration, or "".
+	fqdn                         string // fqdn is the host name in the configuration, or "".
 
-	running    bool // Its health checks pass.
-	drained    bool // A command has drained it.
-	maintained bool // A command, an agent or "disabled" has put it into maintenance.
-	usable     bool // It gets new sessions.
-	checked    bool
-	agent      bool
-	// floating means that a resolver decides which member the server is.
-	floating bool
+	running        bool // The server's health checks pass.
+	drained        bool // A command has drained the server.
+	inMaintenance  bool // A command, an agent or "disabled" has put the server into maintenance.
+	usable         bool // The server gets new sessions.
+	hasHealthCheck bool
+	hasAgentCheck  bool
+	// followsResolver means that a DNS resolver decides which member the server connects to.
+	followsResolver bool
 }
 
 func (s server) String() string { return s.backend + "/" + s.name }
 
-// scan sends a command over a new connection, and passes each line of the response to visit.
-func (a api) scan(ctx context.Context, command string, limit int64, visit func(line string)) error {
+// scanResponse sends a command over a new connection, and passes each line of the response to
+// visit. It reads at most limit bytes.
+func (a api) scanResponse(ctx context.Context, command string, limit int64, visit func(line string)) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	conn, err := drain.Connect(ctx, a.dial, a.address)
 	if err != nil {
 		return fmt.Errorf("cannot connect to the runtime API. "+
-			"HAProxy needs `stats socket ipv4@%s level admin`, and the witnesses must reach that address. Cause: %w", a.address, err)
+			"HAProxy needs `stats socket ipv4@%s level admin`, and the witnesses must reach that address. Cause: %w",
+			a.address, err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -52,7 +54,9 @@ func (a api) scan(ctx context.Context, command string, limit int64, visit func(l
 		return err
 	}
 	if half, ok := conn.(interface{ CloseWrite() error }); ok && (a.prefix != "" || command == listProcesses) {
-		_ = half.CloseWrite() // The master CLI keeps the connection open until then. A failure shows below.
+		// The master CLI keeps the connection open until the client has closed its side. If this
+		// call fails, the read below fails too.
+		_ = half.CloseWrite()
 	}
 	lines := bufio.NewScanner(io.LimitReader(conn, limit))
 	for lines.Scan() {
@@ -64,21 +68,23 @@ func (a api) scan(ctx context.Context, command string, limit int64, visit func(l
 	return nil
 }
 
+// query sends a command, and returns its response without surrounding white space.
 func (a api) query(ctx context.Context, command string) (string, error) {
 	var response strings.Builder
-	err := a.scan(ctx, command, 1<<20, func(line string) { response.WriteString(line + "\n") })
+	err := a.scanResponse(ctx, command, 1<<20, func(line string) { response.WriteString(line + "\n") })
 	return strings.TrimSpace(response.String()), err
 }
 
-// exec sends commands that respond only if they fail.
-func (a api) exec(ctx context.Context, commands ...string) error {
+// runCommands sends commands that respond only if they fail, and stops at the first failure.
+func (a api) runCommands(ctx context.Context, commands ...string) error {
 	for _, command := range commands {
 		response, err := a.query(ctx, command)
 		if err != nil {
 			return err
 		}
 		if response != "" {
-			return drain.PermanentError(fmt.Sprintf("the command %q failed. Check that the stats socket has `level admin`. Response: %.100q", command, response))
+			return drain.PermanentError(fmt.Sprintf("the command %q failed. "+
+				"Check that the stats socket has `level admin`. Response: %.100q", command, response))
 		}
 	}
 	return nil
@@ -86,9 +92,10 @@ func (a api) exec(ctx context.Context, commands ...string) error {
 
 const listProcesses = "show proc"
 
-// workers returns the current process, and those that a reload has replaced but that still have
-// sessions. Only the master CLI can reach the latter.
-func (a api) workers(ctx context.Context) (current api, old []api, err error) {
+// listWorkers returns the current HAProxy process, and the processes that a reload has replaced but
+// that still have sessions. Only the master CLI can reach the replaced ones. For an ordinary stats
+// socket, it returns the receiver and no old processes.
+func (a api) listWorkers(ctx context.Context) (current api, old []api, err error) {
 	response, err := a.query(ctx, listProcesses)
 	if err != nil || !strings.HasPrefix(response, "#<PID>") {
 		return a, nil, err
@@ -107,20 +114,24 @@ func (a api) workers(ctx context.Context) (current api, old []api, err error) {
 		}
 	}
 	if current.prefix == "" {
-		return a, nil, fmt.Errorf("the HAProxy master process has no running worker. Check the HAProxy log. Output of `show proc`: %.200q", response)
+		return a, nil, fmt.Errorf("the HAProxy master process has no running worker. Check the HAProxy log. "+
+			"Output of `show proc`: %.200q", response)
 	}
 	return current, old, nil
 }
 
-func (a api) servers(ctx context.Context, backends []string) (all []server, err error) {
+// listServers returns the servers of the given backends. It omits servers whose names are not safe
+// to use in a command, and returns a permanent error for a backend without servers.
+func (a api) listServers(ctx context.Context, backends []string) (all []server, err error) {
 	for _, backend := range backends {
 		response, err := a.query(ctx, "show servers state "+backend)
 		if err != nil {
 			return nil, err
 		}
-		rows := table(strings.TrimPrefix(response, "1\n"), " ")
+		rows := parseTable(strings.TrimPrefix(response, "1\n"), " ")
 		if len(rows) == 0 {
-			return nil, drain.PermanentError(fmt.Sprintf("no servers were found in backend %s. Correct the endpoint's `backend` setting. HAProxy's response: %.60q",
+			return nil, drain.PermanentError(fmt.Sprintf("no servers were found in backend %s. "+
+				"Correct the endpoint's `backend` setting. HAProxy's response: %.60q",
 				backend, response))
 		}
 		for _, row := range rows {
@@ -128,8 +139,8 @@ func (a api) servers(ctx context.Context, backends []string) (all []server, err 
 				continue
 			}
 			s := parseServer(backend, row)
-			if s.fqdn != "" && !s.floating {
-				if s.floating, err = a.hasResolver(ctx, s); err != nil {
+			if s.fqdn != "" && !s.followsResolver {
+				if s.followsResolver, err = a.hasResolver(ctx, s); err != nil {
 					return nil, err
 				}
 			}
@@ -139,6 +150,8 @@ func (a api) servers(ctx context.Context, backends []string) (all []server, err 
 	return all, nil
 }
 
+// parseServer converts a row of "show servers state" into a server. The constants are bits of the
+// columns for the administrative state and for the state of the checks.
 func parseServer(backend string, row map[string]string) server {
 	const forcedMaint, forcedDrain = 0x01, 0x08
 	const configuredMaint = 0x04 // This flag stays set after a command has ended the maintenance.
@@ -151,11 +164,11 @@ func parseServer(backend string, row map[string]string) server {
 	s := server{backend: backend, name: row["srv_name"], address: row["srv_addr"], port: row["srv_port"]}
 	s.running = number("srv_op_state") != 0
 	s.drained = admin&forcedDrain != 0
-	s.maintained = admin&forcedMaint != 0
+	s.inMaintenance = admin&forcedMaint != 0
 	s.usable = s.running && admin&^configuredMaint == 0
-	s.checked = number("srv_check_state")&enabled != 0
-	s.agent = number("srv_agent_state")&configured != 0
-	s.floating = row["srvrecord"] != "-"
+	s.hasHealthCheck = number("srv_check_state")&enabled != 0
+	s.hasAgentCheck = number("srv_agent_state")&configured != 0
+	s.followsResolver = row["srvrecord"] != "-"
 	if name := row["srv_fqdn"]; name != "-" && drain.IsSafeName(name) {
 		s.fqdn = name
 	}
@@ -169,10 +182,10 @@ func (a api) hasResolver(ctx context.Context, s server) (bool, error) {
 	return strings.Contains(response, "no need to change"), err
 }
 
-// statistic returns one column of "show stat" for a server.
-func (a api) statistic(ctx context.Context, s server, column string) (string, error) {
+// readStatistic returns one column of "show stat" for a server, or "" if the server is not listed.
+func (a api) readStatistic(ctx context.Context, s server, column string) (string, error) {
 	response, err := a.query(ctx, "show stat "+s.backend+" 4 -1")
-	for _, row := range table(response, ",") {
+	for _, row := range parseTable(response, ",") {
 		if row["svname"] == s.name {
 			return row[column], err
 		}
@@ -180,10 +193,10 @@ func (a api) statistic(ctx context.Context, s server, column string) (string, er
 	return "", err
 }
 
-// countSessions returns the number of open sessions on some servers.
+// countSessions returns the total number of open sessions on the given servers.
 func (a api) countSessions(ctx context.Context, servers []server) (n int, err error) {
 	for _, s := range servers {
-		text, err := a.statistic(ctx, s, "scur")
+		text, err := a.readStatistic(ctx, s, "scur")
 		if err != nil {
 			return 0, err
 		}
@@ -214,13 +227,13 @@ var (
 	serverConnecting = regexp.MustCompile(`^ +(scb|si\[1\])=.*\bstate=(REQ|QUE|TAR|ASS|CON|CER)\b`)
 )
 
-// sessions returns the sessions with the addresses to which they are connected. A session keeps its
-// address when a resolver changes that of its server.
-func (a api) sessions(ctx context.Context) (all []*session, err error) {
+// listSessions returns the sessions with the addresses to which they are connected. A session keeps
+// its address when a resolver changes the address of its server.
+func (a api) listSessions(ctx context.Context) (all []*session, err error) {
 	const readShutdown = 0x40000 // This is CO_FL_SOCK_RD_SH in HAProxy's connection-t.h.
 	s := &session{}
 	followsClientConnection := false
-	err = a.scan(ctx, "show sess all", 256<<20, func(line string) {
+	err = a.scanResponse(ctx, "show sess all", 256<<20, func(line string) {
 		if m := sessionStart.FindStringSubmatch(line); m != nil {
 			s = &session{id: m[1]}
 			all = append(all, s)
@@ -241,8 +254,9 @@ func (a api) sessions(ctx context.Context) (all []*session, err error) {
 	return all, err
 }
 
-// table parses the lines below a heading such as "# name name". New versions add columns.
-func table(text, separator string) (rows []map[string]string) {
+// parseTable parses the lines below a heading such as "# name name" into maps by column name. The
+// columns are looked up by name because new HAProxy versions add columns.
+func parseTable(text, separator string) (rows []map[string]string) {
 	heading, body, _ := strings.Cut(text, "\n")
 	heading, ok := strings.CutPrefix(heading, "# ")
 	if !ok {

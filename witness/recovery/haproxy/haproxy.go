@@ -1,8 +1,10 @@
 // Package haproxy drains the primary in HAProxy before a switchover, and routes clients to the new
-// primary as soon as it is writable. It uses the runtime API. See docs/guides/connection-draining.md.
+// primary as soon as it is writable. It uses the runtime API. See
+// docs/guides/connection-draining.md.
 //
-// The driver only anticipates what HAProxy's own checks would find a little later. It leaves no server
-// in a state that those checks would not end, so HAProxy still follows a failover without a plan.
+// The driver only anticipates what HAProxy's own checks would find a little later. It leaves no
+// server in a state that those checks would not end, so HAProxy still follows a failover without a
+// plan.
 package haproxy
 
 import (
@@ -20,40 +22,43 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
-// Driver runs the steps check and drain on one or more HAProxies that have the same backends.
+// Driver runs the recovery plan steps "check" and "drain" on one or more HAProxy instances that
+// have the same backends.
 type Driver struct {
-	dial      drain.Dial
-	addresses []string
-	backends  []string
-	wait      time.Duration
+	dial         drain.Dial
+	addresses    []string
+	backends     []string
+	drainTimeout time.Duration
 }
 
-// Open returns all errors in the settings at once, and connects to nothing.
+// Open returns a driver for an endpoint's settings. It reports all invalid settings in one error,
+// and does not connect to HAProxy.
 func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
-	d := &Driver{dial: dial, wait: time.Second}
+	d := &Driver{dial: dial, drainTimeout: time.Second}
 	var address, backend string
-	faults := &options.Errors{Driver: recovery.DriverHAProxy}
-	faults.Parse(settings, options.Fields{"address": &address, "backend": &backend, "drain_timeout": &d.wait})
-	d.addresses = drain.ParseAddresses(faults, address)
-	d.backends = drain.ParseNames(faults, "backend", backend)
-	return d, faults.Err()
+	errs := &options.Errors{Driver: recovery.DriverHAProxy}
+	errs.Parse(settings, options.Fields{"address": &address, "backend": &backend, "drain_timeout": &d.drainTimeout})
+	d.addresses = drain.ParseAddresses(errs, address)
+	d.backends = drain.ParseNames(errs, "backend", backend)
+	return d, errs.Err()
 }
 
-// RunStep implements [recovery.Driver].
-func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	run := (*job).end
+// RunStep implements [recovery.Driver]. It runs a check, or begins or ends a drain, on all HAProxy
+// instances in parallel. Errors other than drain.PermanentError are retried until ctx ends.
+func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery.Outcome {
+	run := (*job).endDrain
 	switch {
-	case w.Step.Kind == recovery.StepCheck:
-		run = (*job).check
-	case w.Step.Kind != recovery.StepDrain:
-		return recovery.Outcome{Text: "an HAProxy endpoint does not support steps of kind " + w.Step.Kind}
-	case w.Step.Action == recovery.DrainBegin:
-		run = (*job).begin
+	case input.Step.Kind == recovery.StepCheck:
+		run = (*job).checkConfiguration
+	case input.Step.Kind != recovery.StepDrain:
+		return recovery.Outcome{Text: "an HAProxy endpoint does not support steps of kind " + input.Step.Kind}
+	case input.Step.Action == recovery.DrainBegin:
+		run = (*job).beginDrain
 	}
-	step := drain.NewStep(w)
+	step := drain.NewStep(input)
 	return step.RunOnAll(ctx, "HAProxy", d.addresses, func(ctx context.Context, address string) (_ string, err error) {
 		j := &job{Driver: d, step: step}
-		if j.api, j.oldWorkers, err = (api{dial: d.dial, address: address}).workers(ctx); err != nil {
+		if j.api, j.oldWorkers, err = (api{dial: d.dial, address: address}).listWorkers(ctx); err != nil {
 			return "", err
 		}
 		return run(j, ctx)
@@ -68,22 +73,25 @@ type job struct {
 	oldWorkers []api
 }
 
-// servers lists the servers of a process. A name that a resolver looks up does not make a server
-// floating if it is the name of a member's own host.
-func (j *job) servers(ctx context.Context, a api) ([]server, error) {
-	servers, err := a.servers(ctx, j.backends)
+// listServers returns the servers of the configured backends in one HAProxy process. It clears
+// followsResolver for a server that stands for a fixed member although it has a resolver. That is
+// the case if its name is that of a member's own host, or if it has a health check and its backend
+// has a server for another member.
+func (j *job) listServers(ctx context.Context, a api) ([]server, error) {
+	servers, err := a.listServers(ctx, j.backends)
 	for i, s := range servers {
 		hasSibling := slices.ContainsFunc(servers, func(other server) bool {
 			return other.backend == s.backend && j.memberOf(other) != "" && j.memberOf(other) != j.memberOf(s)
 		})
-		if j.step.MemberAt(s.fqdn, s.port).Member != "" || s.checked && hasSibling {
-			servers[i].floating = false
+		if j.step.MemberAt(s.fqdn, s.port).Member != "" || s.hasHealthCheck && hasSibling {
+			servers[i].followsResolver = false
 		}
 	}
 	return servers, err
 }
 
-// memberOf returns the member that a server connects to, by its address or else by its name, or "".
+// memberOf returns the member to which a server connects, or "". It matches by address first, and
+// then by the server's name.
 func (j *job) memberOf(s server) string {
 	if m := j.step.MemberAt(s.address, s.port); m.Member != "" {
 		return m.Member
@@ -94,30 +102,35 @@ func (j *job) memberOf(s server) string {
 	return ""
 }
 
-// isOther reports whether a server connects to a member that is not the primary.
-func (j *job) isOther(s server) bool {
-	member, holder := j.memberOf(s), j.step.Primary.Member
-	return member != "" && holder != "" && member != holder
+// isNonPrimary reports whether a server connects to a member other than the primary. It returns
+// false if the member or the primary is unknown.
+func (j *job) isNonPrimary(s server) bool {
+	member, primary := j.memberOf(s), j.step.Primary.Member
+	return member != "" && primary != "" && member != primary
 }
 
-func (j *job) isHolder(s server) bool {
+// isPrimary reports whether a server connects to the current primary.
+func (j *job) isPrimary(s server) bool {
 	return j.step.Primary.Member != "" && j.memberOf(s) == j.step.Primary.Member
 }
 
-func filter(servers []server, keep func(server) bool) []server {
+// filterServers returns a new slice with the servers for which keep returns true.
+func filterServers(servers []server, keep func(server) bool) []server {
 	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool { return !keep(s) })
 }
 
-// check refuses a configuration in which clients would not follow the primary.
-func (j *job) check(ctx context.Context) (string, error) {
+// checkConfiguration runs the step "check". It returns an error if HAProxy does not accept
+// commands, or if its clients would not follow a change of the primary.
+func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	level, err := j.api.query(ctx, "show cli level")
 	if err != nil {
 		return "", err
 	}
 	if level != "admin" {
-		return "", drain.PermanentError(fmt.Sprintf("the stats socket has level %.20q and does not accept changes. Set `level admin` on the socket in haproxy.cfg", level))
+		return "", drain.PermanentError(fmt.Sprintf("the stats socket has level %.20q and does not accept changes. "+
+			"Set `level admin` on the socket in haproxy.cfg", level))
 	}
-	servers, err := j.servers(ctx, j.api)
+	servers, err := j.listServers(ctx, j.api)
 	if err != nil {
 		return "", err
 	}
@@ -127,7 +140,8 @@ func (j *job) check(ctx context.Context) (string, error) {
 		}
 	}
 	for _, backend := range j.backends {
-		if err := j.checkBackend(backend, filter(servers, func(s server) bool { return s.backend == backend })); err != nil {
+		backendServers := filterServers(servers, func(s server) bool { return s.backend == backend })
+		if err := j.checkBackend(backend, backendServers); err != nil {
 			return "", err
 		}
 	}
@@ -137,13 +151,14 @@ func (j *job) check(ctx context.Context) (string, error) {
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "sessions from before an HAProxy reload can stay on the former primary. HAProxy connects to " +
+const oldSessionsWarning = "sessions from before an HAProxy reload can stay on the former primary. " +
+	"HAProxy connects to " +
 	"connection poolers, which keep these sessions open. Configure a pgbouncer endpoint for the poolers, " +
 	"or set this endpoint's `address` to HAProxy's master CLI. " +
 	"See docs/guides/connection-draining.md"
 
-// mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process on
-// a member. PostgreSQL ends its own sessions when it is demoted, but a pooler keeps its clients.
+// mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process
+// on a member. PostgreSQL ends its own sessions when it is demoted, but a pooler keeps its clients.
 func (j *job) mayMissOldSessions(servers []server, member string) bool {
 	if isMasterCLI := j.api.prefix != ""; isMasterCLI || !j.step.IsPatroni {
 		return false
@@ -157,16 +172,19 @@ func (j *job) mayMissOldSessions(servers []server, member string) bool {
 	})
 }
 
-// checkReachable returns an error if HAProxy's health check cannot connect to a member. HAProxy would
-// mark the server down again soon after `health up`. This applies only to Patroni, because other
-// services may close their port on a standby.
+// checkReachable returns an error if HAProxy's health check cannot connect to a member. HAProxy
+// would mark the server down again soon after `health up`. This applies only to Patroni, because
+// other services may close their port on a standby.
 func (j *job) checkReachable(ctx context.Context, servers []server, member string) error {
 	if !j.step.IsPatroni || member == "" {
 		return nil
 	}
 	connectionErrors := []string{"SOCKERR", "L4TOUT", "L4CON", "L6TOUT", "L6RSP"} // See management.txt, section 9.1.
-	for _, s := range filter(servers, func(s server) bool { return s.checked && !s.floating && j.memberOf(s) == member }) {
-		status, err := j.api.statistic(ctx, s, "check_status")
+	isCheckedServerOfMember := func(s server) bool {
+		return s.hasHealthCheck && !s.followsResolver && j.memberOf(s) == member
+	}
+	for _, s := range filterServers(servers, isCheckedServerOfMember) {
+		status, err := j.api.readStatistic(ctx, s, "check_status")
 		if err != nil {
 			return err
 		}
@@ -178,34 +196,42 @@ func (j *job) checkReachable(ctx context.Context, servers []server, member strin
 	return nil
 }
 
+// checkServer returns an error if the server of a member would not receive clients exactly while
+// that member is the primary. Servers that an agent check or a resolver controls are not examined.
 func (j *job) checkServer(s server) error {
 	member := j.memberOf(s)
 	switch {
-	case member == "" || s.agent || s.floating:
-	case !s.checked && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
-		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s, because HAProxy resolves %s only at startup. "+
+	case member == "" || s.hasAgentCheck || s.followsResolver:
+	case !s.hasHealthCheck && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
+		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s, "+
+			"because HAProxy resolves %s only at startup. "+
 			"Add `resolvers` to that server line in haproxy.cfg. See docs/guides/client-routing.md", s, member, s.fqdn))
-	case !s.checked:
+	case !s.hasHealthCheck:
 		return drain.PermanentError(fmt.Sprintf("HAProxy cannot tell whether server %s is the primary. "+
 			"Add a health check that passes only on the primary. See docs/guides/client-routing.md", s))
-	case s.maintained && member == j.step.Target.Member:
-		return drain.PermanentError(fmt.Sprintf("server %s is in maintenance mode and would receive no clients. Run `set server %[1]s state ready` on HAProxy's stats socket", s))
-	case s.usable && j.isOther(s) && !j.step.IsUnplanned():
+	case s.inMaintenance && member == j.step.Target.Member:
+		return drain.PermanentError(fmt.Sprintf("server %s is in maintenance mode and would receive no clients. "+
+			"Run `set server %[1]s state ready` on HAProxy's stats socket", s))
+	case s.usable && j.isNonPrimary(s) && !j.step.IsUnplanned():
 		// This is retried, because all servers count as up between a reload and their first check.
-		return fmt.Errorf("server %s is up although %s is not the primary. Its health check must pass only on the primary, "+
+		return fmt.Errorf("server %s is up although %s is not the primary. "+
+			"Its health check must pass only on the primary, "+
 			"for example with `option httpchk GET /primary`", s, member)
 	}
 	return nil
 }
 
+// checkBackend returns an error if a backend has no server for the target of the switchover or for
+// the current primary. A backend with a server that follows a resolver needs neither.
 func (j *job) checkBackend(backend string, servers []server) error {
-	if slices.ContainsFunc(servers, func(s server) bool { return s.floating }) {
+	if slices.ContainsFunc(servers, func(s server) bool { return s.followsResolver }) {
 		return nil
 	}
 	// Without a server for the primary, the driver could not end the sessions on it.
 	for _, m := range []recovery.MemberLocation{j.step.Target, j.step.Primary} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
-			return drain.PermanentError(fmt.Sprintf("no server in backend %s has the address %s or the name %s. A drain requires one backend with a server for "+
+			return drain.PermanentError(fmt.Sprintf("no server in backend %s has the address %s or the name %s. "+
+				"A drain requires one backend with a server for "+
 				"each member (see docs/guides/connection-draining.md). "+
 				"If the server exists under another address, add that address to host %s in the Quorate configuration",
 				backend, m.Address, m.Member, m.Host))
@@ -214,35 +240,38 @@ func (j *job) checkBackend(backend string, servers []server) error {
 	return nil
 }
 
-// begin stops new sessions to the primary, and gives the open ones a moment to end. It does not
-// require that they end, because connection pools keep theirs.
-func (j *job) begin(ctx context.Context) (string, error) {
-	isDrainable := func(s server) bool { return j.isHolder(s) && !s.maintained } // "drain" would end a maintenance.
-	servers, err := j.servers(ctx, j.api)
-	if servers = filter(servers, isDrainable); err != nil || len(servers) == 0 {
+// beginDrain stops new sessions to the primary, and gives the open ones a moment to end. It does
+// not require that they end, because connection pools keep their sessions.
+func (j *job) beginDrain(ctx context.Context) (string, error) {
+	isDrainable := func(s server) bool { return j.isPrimary(s) && !s.inMaintenance } // "drain" would end a maintenance.
+	servers, err := j.listServers(ctx, j.api)
+	servers = filterServers(servers, isDrainable)
+	if err != nil || len(servers) == 0 {
 		return "has no server to drain", err
 	}
 	for _, s := range servers {
-		if err := j.api.exec(ctx, "set server "+s.String()+" state drain"); err != nil {
+		if err := j.api.runCommands(ctx, "set server "+s.String()+" state drain"); err != nil {
 			return "", err
 		}
 	}
-	after, err := j.servers(ctx, j.api)
+	after, err := j.listServers(ctx, j.api)
 	if err != nil {
 		return "", err
 	}
-	// An agent ends a drain with its next response.
-	if open := filter(after, func(s server) bool { return j.isHolder(s) && s.usable && !s.agent }); len(open) > 0 {
+	// A server with an agent check is exempt, because the agent's next response ends the drain.
+	acceptsSessions := func(s server) bool { return j.isPrimary(s) && s.usable && !s.hasAgentCheck }
+	if open := filterServers(after, acceptsSessions); len(open) > 0 {
 		return "", fmt.Errorf("server %s still receives new sessions after `set server %[1]s state drain`", open[0])
 	}
 	return j.waitForSessions(ctx, servers)
 }
 
-// waitForSessions waits only while sessions keep ending. New clients are rejected in the meantime,
-// so waiting for the idle sessions of a connection pool would prolong their outage for nothing.
+// waitForSessions waits for the sessions on drained servers to end, but only while their number
+// keeps changing. New clients are rejected in the meantime, so waiting for the idle sessions of a
+// connection pool would prolong their outage for nothing.
 func (j *job) waitForSessions(ctx context.Context, servers []server) (string, error) {
 	const idle = 4 * drain.PollInterval
-	deadline := time.Now().Add(j.step.DrainTimeout(j.wait))
+	deadline := time.Now().Add(j.step.DrainTimeout(j.drainTimeout))
 	last, changed := -1, time.Now()
 	for {
 		open, err := j.api.countSessions(ctx, servers)
@@ -261,47 +290,56 @@ func (j *job) waitForSessions(ctx context.Context, servers []server) (string, er
 	}
 }
 
-// end returns an error until only the primary has clients. Agents and resolvers need time for that.
-func (j *job) end(ctx context.Context) (string, error) {
-	servers, err := j.servers(ctx, j.api)
+// endDrain ends the drain, routes clients to the current primary, and closes the sessions on other
+// members. It returns an error until only the primary has clients. The caller retries, because
+// agent checks and resolvers need time to follow.
+func (j *job) endDrain(ctx context.Context) (string, error) {
+	servers, err := j.listServers(ctx, j.api)
 	if err != nil {
 		return "", err
 	}
-	if err := j.api.exec(ctx, j.routingCommands(servers)...); err != nil {
+	if err := j.api.runCommands(ctx, j.routingCommands(servers)...); err != nil {
 		return "", err
 	}
-	if servers, err = j.servers(ctx, j.api); err != nil {
+	if servers, err = j.listServers(ctx, j.api); err != nil {
 		return "", err
 	}
-	if drained := filter(servers, j.isDrainedMember); len(drained) > 0 {
+	if drained := filterServers(servers, j.isDrainedMember); len(drained) > 0 {
 		return "", fmt.Errorf("server %s is still draining after `set server %[1]s state ready`", drained[0])
 	}
-	holder := j.step.Primary.Member
-	if holder == "" {
+	primary := j.step.Primary.Member
+	if primary == "" {
 		return "is no longer draining any server", nil
 	}
-	if wrong := filter(servers, func(s server) bool { return s.usable && j.isOther(s) }); len(wrong) > 0 {
-		return "", fmt.Errorf("server %s still receives clients although the primary is %s. Check the server's health check or resolver",
-			wrong[0], holder)
+	if wrong := filterServers(servers, func(s server) bool { return s.usable && j.isNonPrimary(s) }); len(wrong) > 0 {
+		return "", fmt.Errorf("server %s still receives clients although the primary is %s. "+
+			"Check the server's health check or resolver",
+			wrong[0], primary)
 	}
 	for _, backend := range j.backends {
-		if !slices.ContainsFunc(servers, func(s server) bool { return s.backend == backend && s.usable && j.isHolder(s) }) {
-			return "", fmt.Errorf("no server in backend %s sends clients to %s. Run `show servers state` on HAProxy's stats socket to see why", backend, holder)
+		servesPrimary := func(s server) bool { return s.backend == backend && s.usable && j.isPrimary(s) }
+		if !slices.ContainsFunc(servers, servesPrimary) {
+			return "", fmt.Errorf("no server in backend %s sends clients to %s. "+
+				"Run `show servers state` on HAProxy's stats socket to see why", backend, primary)
 		}
 	}
 	j.step.RecordEffect()
 	if err := j.endOtherSessions(ctx, servers); err != nil {
 		return "", err
 	}
-	text := "sends clients to " + holder
+	text := "sends clients to " + primary
 	if j.mayMissOldSessions(servers, j.step.PreviousPrimary) {
 		j.step.MarkUnconfirmed()
 		text += ". However, " + oldSessionsWarning
 	}
-	return text, j.checkReachable(ctx, servers, holder)
+	return text, j.checkReachable(ctx, servers, primary)
 }
 
-func (j *job) isDrainedMember(s server) bool { return s.drained && (j.memberOf(s) != "" || s.floating) }
+// isDrainedMember reports whether a server is drained and leads to a member of the cluster. The
+// driver leaves the drain of any other server alone.
+func (j *job) isDrainedMember(s server) bool {
+	return s.drained && (j.memberOf(s) != "" || s.followsResolver)
+}
 
 // routingCommands returns the commands that end a drain. The other servers go down first, before
 // their drain ends and before the primary comes up.
@@ -309,32 +347,35 @@ func (j *job) routingCommands(servers []server) []string {
 	var first, then []string
 	for _, s := range servers {
 		set := "set server " + s.String()
-		if j.isOther(s) {
-			if s.checked && s.running && !s.floating {
+		if j.isNonPrimary(s) {
+			if s.hasHealthCheck && s.running && !s.followsResolver {
 				first = append(first, set+" health down")
 			}
 			first = append(first, "shutdown sessions server "+s.String())
 		}
-		// An agent uses maintenance to say "not the primary". Without an agent, an operator has set it.
-		isMaintainedByAgent := s.maintained && s.agent
-		if j.isDrainedMember(s) || j.isHolder(s) && isMaintainedByAgent {
+		// An agent uses maintenance to say "not the primary". Without an agent, an operator has set
+		// it.
+		isMaintainedByAgent := s.inMaintenance && s.hasAgentCheck
+		if j.isDrainedMember(s) || j.isPrimary(s) && isMaintainedByAgent {
 			then = append(then, set+" state ready")
 		}
-		if j.isHolder(s) && s.checked && !s.running {
+		if j.isPrimary(s) && s.hasHealthCheck && !s.running {
 			then = append(then, set+" health up")
 		}
 	}
 	return append(first, then...)
 }
 
-// endOtherSessions returns an error until no worker has a session on another member than the primary.
+// endOtherSessions shuts down the sessions on members other than the primary that the routing
+// commands do not reach: those of replaced workers, and those of servers that follow a resolver. It
+// returns an error while any session on such a member is still in use.
 func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
-	open, err := j.countClients(ctx, filter(servers, j.isOther))
+	open, err := j.countClients(ctx, filterServers(servers, j.isNonPrimary))
 	if err != nil {
 		return err
 	}
 	workers := j.oldWorkers
-	if slices.ContainsFunc(servers, func(s server) bool { return s.floating }) {
+	if slices.ContainsFunc(servers, func(s server) bool { return s.followsResolver }) {
 		workers = append(slices.Clone(workers), j.api)
 	}
 	for _, worker := range workers {
@@ -345,18 +386,19 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 		open += n
 	}
 	if open > 0 {
-		return fmt.Errorf("members other than the primary still have %s. Run `show sess` on HAProxy's stats socket to list the sessions", textutil.FormatCount(open, "session"))
+		return fmt.Errorf("members other than the primary still have %s. "+
+			"Run `show sess` on HAProxy's stats socket to list the sessions", textutil.FormatCount(open, "session"))
 	}
 	return nil
 }
 
-// countClients returns the number of sessions on some servers that are in use.
+// countClients returns the number of sessions on the given servers that a client can still use.
 func (j *job) countClients(ctx context.Context, servers []server) (int, error) {
 	open, err := j.api.countSessions(ctx, servers)
 	if err != nil || open == 0 {
 		return open, err
 	}
-	sessions, err := j.api.sessions(ctx)
+	sessions, err := j.api.listSessions(ctx)
 	for _, s := range sessions {
 		isItsServer := func(candidate server) bool { return candidate.String() == s.server.String() }
 		if !s.isInUse() && slices.ContainsFunc(servers, isItsServer) {
@@ -366,12 +408,13 @@ func (j *job) countClients(ctx context.Context, servers []server) (int, error) {
 	return max(open, 0), err
 }
 
-// shutDownByAddress asks a worker to end its sessions on other members, and counts those in use.
+// shutDownByAddress asks a worker to end its sessions on members other than the primary, and
+// returns how many of them were in use.
 func (j *job) shutDownByAddress(ctx context.Context, worker api) (inUse int, err error) {
-	sessions, err := worker.sessions(ctx)
+	sessions, err := worker.listSessions(ctx)
 	var commands []string
 	for _, s := range sessions {
-		if slices.Contains(j.backends, s.server.backend) && j.isOther(s.server) {
+		if slices.Contains(j.backends, s.server.backend) && j.isNonPrimary(s.server) {
 			commands = append(commands, "shutdown session "+s.id)
 			if s.isInUse() {
 				inUse++
