@@ -1,5 +1,6 @@
-// Package mariadb is the endpoint driver mariadb. It measures the RTO and RPO of a MariaDB cluster
-// by committing real writes. docs/guides/measuring.md has the SQL that creates its account and table.
+// Package mariadb is the endpoint driver "mariadb". It measures the recovery time (RTO) and data
+// loss (RPO) of a MariaDB cluster by committing real writes. docs/guides/measuring.md has the SQL
+// that creates its account and table.
 package mariadb
 
 import (
@@ -18,9 +19,11 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// Open returns all errors in the settings at once, and connects to nothing.
+// Open returns a test client that increments a counter in the endpoint's database. It reports all
+// invalid settings in one error, and does not connect to the database.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.SettingKeys...)...)
+	clientSettings, err := synthetic.ParseSettings(settings,
+		append([]string{"user", "password", "database"}, clienttls.SettingKeys...)...)
 	policy, tlsErr := clienttls.Parse(settings)
 
 	config := mysql.NewConfig()
@@ -31,31 +34,33 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	config.AllowFallbackToPlaintext = !policy.Required
 	config.InterpolateParams = true
 	config.Logger = &mysql.NopLogger{}
-	// An abandoned commit keeps its row lock while it waits for a replica or for disk space. Without
-	// a short timeout, later attempts would queue behind it until no connection is left.
+	// An abandoned commit keeps its row lock while it waits for a replica or for disk space.
+	// Without a short timeout, later attempts would queue behind it until no connection is left.
 	config.Params = map[string]string{"autocommit": "1", "innodb_lock_wait_timeout": "1", "lock_wait_timeout": "1"}
 
 	db := synthetic.Database{Port: 3306, Description: "updates a marker row"}
 	db.Open = func(ctx context.Context, raw net.Conn) (synthetic.Session, error) {
-		session, err := login(ctx, config, raw)
+		session, err := openSession(ctx, config, raw)
 		if err != nil {
 			_ = raw.Close()
-			return nil, explain(err)
+			return nil, annotateSetupError(err)
 		}
 		return session, nil
 	}
-	return synthetic.NewCounter(env, spec.Cluster, s, db), errors.Join(err, tlsErr)
+	return synthetic.NewCounter(env, spec.Cluster, clientSettings, db), errors.Join(err, tlsErr)
 }
 
-// session is one connection. Its pool never opens a second one.
+// session implements [synthetic.Session] on a single connection. Its pool never opens a second one.
 type session struct {
 	pool    *sql.DB
 	conn    *sql.Conn
 	limited *limitedConn
 }
 
-func login(ctx context.Context, config *mysql.Config, raw net.Conn) (*session, error) {
-	s := &session{limited: &limitedConn{Conn: raw, left: maxResponse}}
+// openSession logs in over the connection raw, and checks that the account cannot write to a
+// replica.
+func openSession(ctx context.Context, config *mysql.Config, raw net.Conn) (*session, error) {
+	s := &session{limited: &limitedConn{Conn: raw, remaining: maxResponse}}
 	config = config.Clone()
 	config.DialFunc = func(context.Context, string, string) (net.Conn, error) { return s.limited, nil }
 	connector, err := mysql.NewConnector(config)
@@ -97,7 +102,8 @@ func (s *session) checkGrants(ctx context.Context) error {
 		}
 		// Only the privilege is quoted, because the grant also contains the password hash.
 		if match := ignoresReadOnly.FindStringSubmatch(grant); match != nil {
-			return fmt.Errorf("%w. Quorate's account has the privilege %s, so it could write to a replica despite read_only",
+			return fmt.Errorf("%w. Quorate's account has the privilege %s, "+
+				"so it could write to a replica despite read_only",
 				synthetic.ErrSetup, match[1])
 		}
 	}
@@ -108,14 +114,16 @@ const readSQL = `SELECT COALESCE((SELECT n FROM marker WHERE witness = ?), 0), @
   (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'SLAVE_RUNNING'),
   (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_STATUS')`
 
+// Read returns the counter of the named witness. It returns an error if the server is read-only or
+// replicates from another server, because only a primary may be written to.
 func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, error) {
-	s.limited.left = maxResponse
+	s.limited.remaining = maxResponse
 	var reading synthetic.Reading
 	var readOnly string
 	var replicating, semiSync sql.NullString
 	row := s.conn.QueryRowContext(ctx, readSQL, name)
 	if err := row.Scan(&reading.Value, &reading.Server, &readOnly, &replicating, &semiSync); err != nil {
-		return reading, explain(err)
+		return reading, annotateSetupError(err)
 	}
 	if readOnly != "0" && readOnly != "OFF" {
 		return reading, errors.New("the server is not a primary: read_only is on")
@@ -131,7 +139,7 @@ func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, err
 const incrementSQL = `INSERT INTO marker (witness, n) VALUES (?, LAST_INSERT_ID(1))
   ON DUPLICATE KEY UPDATE n = LAST_INSERT_ID(n + 1)`
 
-// The numbers of the server's errors.
+// These are MariaDB's error numbers.
 const (
 	errDatabaseDenied  = 1044
 	errAccessDenied    = 1045
@@ -143,7 +151,9 @@ const (
 	errReadOnly        = 1290
 )
 
-// Increment needs no extra step for a synchronous write, because the server itself waits.
+// Increment adds 1 to the counter of the named witness, and returns the new value. The result is
+// Failed if the server has certainly rejected the write, and InDoubt after any other error. A
+// synchronous write needs no extra step, because the server itself waits for a replica.
 func (s *session) Increment(ctx context.Context, name string, _ bool) (int64, synthetic.Result, error) {
 	response, err := s.conn.ExecContext(ctx, incrementSQL, name)
 	if err == nil {
@@ -152,22 +162,24 @@ func (s *session) Increment(ctx context.Context, name string, _ bool) (int64, sy
 	}
 	switch errorNumber(err) {
 	case errTableDenied, errColumnDenied, errUnknownTable, errLockTimeout, errReadOnly:
-		return 0, synthetic.Failed, explain(err)
+		return 0, synthetic.Failed, annotateSetupError(err)
 	}
 	// Other errors, such as a killed connection, can occur after the commit.
 	return 0, synthetic.InDoubt, err
 }
 
-// errorNumber returns 0 for an error that did not come from the server.
+// errorNumber returns MariaDB's number for an error, or 0 if the error did not come from the
+// server.
 func errorNumber(err error) uint16 {
-	if refusal, ok := errors.AsType[*mysql.MySQLError](err); ok {
-		return refusal.Number
+	if serverErr, ok := errors.AsType[*mysql.MySQLError](err); ok {
+		return serverErr.Number
 	}
 	return 0
 }
 
-// explain adds the next step to the errors of a server that was not prepared.
-func explain(err error) error {
+// annotateSetupError wraps err in synthetic.ErrSetup if the account, the database, the table or a
+// privilege is missing. It returns other errors unchanged.
+func annotateSetupError(err error) error {
 	switch errorNumber(err) {
 	case errDatabaseDenied, errAccessDenied, errUnknownDatabase, errTableDenied, errColumnDenied, errUnknownTable:
 		return fmt.Errorf("%w. Cause: %w", synthetic.ErrSetup, err)
@@ -181,14 +193,14 @@ const maxResponse = 1 << 20
 // limitedConn keeps a faulty server from filling the memory of a witness.
 type limitedConn struct {
 	net.Conn
-	left int
+	remaining int
 }
 
 func (c *limitedConn) Read(p []byte) (int, error) {
-	if c.left <= 0 {
+	if c.remaining <= 0 {
 		return 0, errors.New("the server's response is too long")
 	}
 	n, err := c.Conn.Read(p)
-	c.left -= n
+	c.remaining -= n
 	return n, err
 }
