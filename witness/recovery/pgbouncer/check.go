@@ -12,30 +12,31 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
-// check refuses a layout in which a switchover would leave clients on the former primary. It also
-// announces how many clients will have to reconnect.
-func (j *job) check(ctx context.Context) (string, error) {
-	if err := j.search(ctx, 0, 0); err != nil {
+// checkConfiguration runs the step "check". It returns an error if a switchover would leave clients
+// on the former primary. Otherwise it returns a text that says how many clients will have to
+// reconnect.
+func (j *job) checkConfiguration(ctx context.Context) (string, error) {
+	if err := j.discoverProcesses(ctx, 0, 0); err != nil {
 		return "", err
 	}
 	var localClients, sessionClients int
-	pauses := false
+	hasPausable := false
 	for _, p := range j.processes {
 		databases, err := j.checkProcess(ctx, p)
 		if err != nil {
 			return "", err
 		}
-		pools, err := j.show(ctx, p, "POOLS", "database")
+		pools, err := j.showRows(ctx, p, "POOLS", "database")
 		if err != nil {
 			return "", err
 		}
 		for _, db := range databases {
 			isLocal := j.isLocal(p, db)
-			pauses = pauses || !isLocal
+			hasPausable = hasPausable || !isLocal
 			for _, pool := range pools {
-				switch clients := pool.number("cl_active") + pool.number("cl_waiting"); {
+				switch clients := pool.intColumn("cl_active") + pool.intColumn("cl_waiting"); {
 				case pool["database"] != db["name"]:
-				case isLocal && j.owner(p).Member == j.step.Primary.Member:
+				case isLocal && j.ownerOf(p).Member == j.step.Primary.Member:
 					localClients += clients
 				case !isLocal && pool["pool_mode"] == "session":
 					sessionClients += clients
@@ -44,29 +45,33 @@ func (j *job) check(ctx context.Context) (string, error) {
 		}
 	}
 	text := "is ready to pause clients"
-	if !pauses {
-		text = "serves only " + j.owner(j.processes[0]).Member + " and will not be paused"
+	if !hasPausable {
+		text = "serves only " + j.ownerOf(j.processes[0]).Member + " and will not be paused"
 	}
 	if n := len(j.processes); n > 1 {
 		text += fmt.Sprintf(" (%d processes)", n)
 	}
 	if localClients > 0 {
-		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler", textutil.FormatCount(localClients, "client"))
+		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler",
+			textutil.FormatCount(localClients, "client"))
 	}
 	if sessionClients > 0 {
-		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect", textutil.FormatCount(sessionClients, "client"))
+		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect",
+			textutil.FormatCount(sessionClients, "client"))
 	}
 	return text, nil
 }
 
-// checkProcess returns the configured databases as a process lists them.
+// checkProcess returns an error unless the account may pause a process, and all configured
+// databases of that process would follow a switchover. It returns their rows of SHOW DATABASES.
 func (j *job) checkProcess(ctx context.Context, p *process) ([]row, error) {
-	admins, err := p.setting(ctx, "admin_users")
+	admins, err := p.readSetting(ctx, "admin_users")
 	if err != nil {
 		return nil, err
 	}
 	if !slices.Contains(strings.Fields(strings.ReplaceAll(admins, ",", " ")), j.config.User) {
-		return nil, drain.PermanentError("user " + j.config.User + " is not allowed to pause PgBouncer. Add the user to admin_users in pgbouncer.ini")
+		return nil, drain.PermanentError("user " + j.config.User + " is not allowed to pause PgBouncer. " +
+			"Add the user to admin_users in pgbouncer.ini")
 	}
 	databases, err := j.requireDatabases(ctx, p)
 	if err != nil {
@@ -80,9 +85,10 @@ func (j *job) checkProcess(ctx context.Context, p *process) ([]row, error) {
 	return databases, nil
 }
 
-// requireDatabases returns all configured databases as a process lists them, or an error.
+// requireDatabases returns the rows of SHOW DATABASES for all configured databases of a process. It
+// returns an error if the process does not have one of them.
 func (j *job) requireDatabases(ctx context.Context, p *process) ([]row, error) {
-	databases, err := j.show(ctx, p, "DATABASES", "name")
+	databases, err := j.showRows(ctx, p, "DATABASES", "name")
 	for _, name := range j.databases {
 		isListed := slices.ContainsFunc(databases, func(db row) bool { return db["name"] == name })
 		if err == nil && !isListed {
@@ -101,7 +107,7 @@ func (j *job) registerDatabase(ctx context.Context, p *process, name string) ([]
 		if err == nil {
 			c.Close()
 		}
-		databases, listErr := j.show(ctx, p, "DATABASES", "name")
+		databases, listErr := j.showRows(ctx, p, "DATABASES", "name")
 		if listErr != nil || slices.ContainsFunc(databases, func(db row) bool { return db["name"] == name }) {
 			return databases, listErr
 		}
@@ -109,34 +115,45 @@ func (j *job) registerDatabase(ctx context.Context, p *process, name string) ([]
 			break
 		}
 	}
-	return nil, drain.PermanentError("PgBouncer has no database " + name + ". Add it to [databases] in pgbouncer.ini, or correct the endpoint's `database` setting")
+	return nil, drain.PermanentError("PgBouncer has no database " + name +
+		". Add it to [databases] in pgbouncer.ini, or correct the endpoint's `database` setting")
 }
 
+// checkDatabase returns a permanent error if a database is disabled, if it is local and paused, or
+// if its host setting would keep clients from following a switchover. A local database is one that
+// always connects to the PostgreSQL on the pooler's own host.
 func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	name := db["name"]
 	if db["disabled"] == "1" {
-		return drain.PermanentError(fmt.Sprintf("database %s is disabled and accepts no new clients. Run `ENABLE %[1]s` in the PgBouncer console", name))
+		return drain.PermanentError(fmt.Sprintf("database %s is disabled and accepts no new clients. "+
+			"Run `ENABLE %[1]s` in the PgBouncer console", name))
 	}
 	if j.isLocal(p, db) {
 		if db["paused"] == "1" {
-			return drain.PermanentError(fmt.Sprintf("database %s is paused. Run `RESUME %[1]s` in the PgBouncer console", name))
+			return drain.PermanentError(fmt.Sprintf("database %s is paused. "+
+				"Run `RESUME %[1]s` in the PgBouncer console", name))
 		}
 		return nil
 	}
 	if j.isBehindFloatingAddress(ctx, p, db) {
-		return drain.PermanentError(fmt.Sprintf("database %s uses the pooler's local PostgreSQL, but %s is not the address of "+
-			"a member. If it is a virtual IP that moves, Quorate could pause one pooler and resume another. "+
-			"Set the endpoint's `address` to the members' own addresses", name, p.remoteHost))
+		return drain.PermanentError(fmt.Sprintf(
+			"database %s uses the pooler's local PostgreSQL, but %s is not the address of "+
+				"a member. If it is a virtual IP that moves, Quorate could pause one pooler and resume another. "+
+				"Set the endpoint's `address` to the members' own addresses", name, p.remoteHost,
+		))
 	}
 	hosts := hostsOf(db)
 	for _, host := range hosts {
 		member := j.serverAt(host, db["port"])
 		switch {
 		case member != "" && len(hosts) > 1:
-			return drain.PermanentError(fmt.Sprintf("database %s lists several hosts, including %s, and would send writes to a replica. "+
-				"In pgbouncer.ini, set the database's host to the primary's DNS name or to a load balancer", name, member))
+			return drain.PermanentError(fmt.Sprintf("database %s lists several hosts, including %s, "+
+				"and would send writes to a replica. "+
+				"In pgbouncer.ini, set the database's host to the primary's DNS name or to a load balancer",
+				name, member))
 		case member != "" && !j.reload:
-			return drain.PermanentError(fmt.Sprintf("database %s connects directly to %s, and would not follow a switchover. In pgbouncer.ini, set its host to the primary's "+
+			return drain.PermanentError(fmt.Sprintf("database %s connects directly to %s, "+
+				"and would not follow a switchover. In pgbouncer.ini, set its host to the primary's "+
 				"DNS name or to a load balancer. Alternatively, rewrite pgbouncer.ini in a hook step, "+
 				"and enable the endpoint's `reload` setting", name, member))
 		}
@@ -147,7 +164,7 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 // isBehindFloatingAddress reports whether the endpoint reaches the pooler of a member through an
 // address that moves with the primary. PAUSE and RESUME would then go to different poolers.
 func (j *job) isBehindFloatingAddress(ctx context.Context, p *process, db row) bool {
-	if j.owner(p).Member != "" {
+	if j.ownerOf(p).Member != "" {
 		return false
 	}
 	mayBeLocal := isSocket(db["host"]) || isLoopback(db["host"]) && db["port"] == portOf(j.step.Primary)
@@ -155,7 +172,7 @@ func (j *job) isBehindFloatingAddress(ctx context.Context, p *process, db row) b
 		return false
 	}
 	// The socket or the port may also belong to a load balancer on an application's host.
-	server, err := j.probe(ctx, db["name"])
+	server, err := j.probeDatabase(ctx, db["name"])
 	if errors.Is(err, errCannotProbe) {
 		return isSocket(db["host"])
 	}

@@ -17,7 +17,7 @@ import (
 // responseTimeout limits the wait for a response that PgBouncer sends at once.
 const responseTimeout = 3 * time.Second
 
-// account logs in to PgBouncer.
+// account holds what is needed to log in to PgBouncer.
 type account struct {
 	dial   drain.Dial
 	config pgclient.Config
@@ -26,15 +26,16 @@ type account struct {
 // console is a session on the admin console of one PgBouncer process.
 type console struct {
 	*pgclient.Conn
-	application string // The application_name, which is unique to the session.
+	application string // application is the application_name, which is unique to the session.
 	localPort   string
-	remoteHost  string // The IP address of the pooler.
+	remoteHost  string // remoteHost is the IP address of the pooler.
 }
 
 // row is one line of a SHOW command, by column name. New versions add columns in the middle.
 type row map[string]string
 
-func (r row) number(column string) int {
+// intColumn returns the value of a numeric column.
+func (r row) intColumn(column string) int {
 	n, _ := strconv.Atoi(r[column]) // A missing column counts as 0.
 	return n
 }
@@ -45,7 +46,8 @@ func (a *account) connect(ctx context.Context, address, database string) (*conso
 	defer cancel()
 	raw, err := drain.Connect(ctx, a.dial, address)
 	if err != nil {
-		return nil, fmt.Errorf("cannot connect to PgBouncer. The witnesses must be able to reach its listen_addr. Cause: %w", err)
+		return nil, fmt.Errorf("cannot connect to PgBouncer. The witnesses must be able to reach its listen_addr. "+
+			"Cause: %w", err)
 	}
 	c := &console{application: "quorate-" + rand.Text()[:10]}
 	_, c.localPort, _ = net.SplitHostPort(raw.LocalAddr().String())
@@ -64,17 +66,20 @@ func (a *account) connect(ctx context.Context, address, database string) (*conso
 	return c, nil
 }
 
+// connectConsole logs in to the admin console. It returns a permanent error if the account is
+// rejected, because a retry would not help.
 func (a *account) connectConsole(ctx context.Context, address string) (*console, error) {
 	c, err := a.connect(ctx, address, "pgbouncer")
 	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
-		return nil, drain.PermanentError(fmt.Sprintf("user %s cannot log in to the PgBouncer console. Check admin_users and auth_file in pgbouncer.ini. Cause: %s",
+		return nil, drain.PermanentError(fmt.Sprintf("user %s cannot log in to the PgBouncer console. "+
+			"Check admin_users and auth_file in pgbouncer.ini. Cause: %s",
 			a.config.User, rejection.Message))
 	}
 	return c, err
 }
 
-// isLoginRejected tells a wrong account from a server that is down. PgBouncer sends both with the
-// SQLSTATE 08P01.
+// isLoginRejected reports whether an error means that the account is wrong, as opposed to a server
+// that is down. PgBouncer sends both with the SQLSTATE 08P01, so the message has to be examined.
 func isLoginRejected(e *pgclient.Error) bool {
 	for _, text := range []string{
 		"authentication failed", "does not exist", "pg_hba.conf", "permission denied", "not allowed",
@@ -87,10 +92,10 @@ func isLoginRejected(e *pgclient.Error) bool {
 	return strings.HasPrefix(e.Code, "28")
 }
 
-// run sends a command and returns the rows for which keep returns true. Lists of clients can be long.
-// The end of the context does not interrupt it, because that would close a session that may be needed
-// to end a pause.
-func (c *console) run(ctx context.Context, command string, keep func(row) bool) (rows []row, err error) {
+// queryRows sends a command and returns the rows for which keep returns true, or all rows if keep
+// is nil. The filter saves memory, because lists of clients can be long. Canceling ctx does not
+// interrupt the command, because that would close a session that may be needed to end a pause.
+func (c *console) queryRows(ctx context.Context, command string, keep func(row) bool) (rows []row, err error) {
 	const maxRows = 20_000
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
 	defer cancel()
@@ -113,16 +118,16 @@ func (c *console) run(ctx context.Context, command string, keep func(row) bool) 
 	return rows, nil
 }
 
-// exec sends a command that returns no rows. The console rejects a command with the SQLSTATE 08P01,
-// which ends the session, so only commands that are expected to succeed may be sent.
-func (c *console) exec(ctx context.Context, format string, args ...any) error {
-	_, err := c.run(ctx, fmt.Sprintf(format, args...), nil)
+// execCommand sends a command that returns no rows. The console rejects a command with the SQLSTATE
+// 08P01, which ends the session, so only commands that are expected to succeed may be sent.
+func (c *console) execCommand(ctx context.Context, format string, args ...any) error {
+	_, err := c.queryRows(ctx, fmt.Sprintf(format, args...), nil)
 	return err
 }
 
-// setting returns a value of SHOW CONFIG.
-func (c *console) setting(ctx context.Context, key string) (string, error) {
-	rows, err := c.run(ctx, "SHOW CONFIG", func(r row) bool { return r["key"] == key })
+// readSetting returns a value of SHOW CONFIG, or "" if the key is not listed.
+func (c *console) readSetting(ctx context.Context, key string) (string, error) {
+	rows, err := c.queryRows(ctx, "SHOW CONFIG", func(r row) bool { return r["key"] == key })
 	if len(rows) == 0 {
 		return "", err
 	}

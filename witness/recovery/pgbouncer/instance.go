@@ -12,47 +12,53 @@ import (
 )
 
 const (
-	// missProbability is the accepted chance that a search overlooks a process.
+	// missProbability is the accepted chance that discoverProcesses overlooks a process.
 	missProbability = 1e-4
-	// searchValidity is how long a step relies on the result of a search.
-	searchValidity = time.Minute
-	maxBatch       = 16
-	maxLogins      = 2000
+	// discoveryValidity is how long a step relies on the result of discoverProcesses.
+	discoveryValidity = time.Minute
+	// maxBatch limits the number of logins that run in parallel.
+	maxBatch = 16
+	// maxLogins limits the number of logins in one discovery.
+	maxLogins = 2000
 )
 
 // instance is the PgBouncer at one address. Several processes may share the address, through
 // so_reuseport or socket activation. The kernel then assigns each new connection to one of them at
 // random, and every process has its own pools and its own pause.
 //
-// The instance keeps a session on each process. That also guarantees that a pause can be ended: with
-// auth_query, a new login may need the very database that is paused.
+// The instance keeps a session on each process. That also guarantees that a pause can be ended:
+// with auth_query, a new login may need the very database that is paused.
 type instance struct {
 	*account
 	address string
 
-	lock      chan struct{} // It guards the fields below.
-	processes []*process
-	searched  time.Time // When the list of processes was last known to be complete.
+	// lock is a mutex that guards the fields below. It is a channel so that waiting can be
+	// canceled.
+	lock         chan struct{}
+	processes    []*process
+	discoveredAt time.Time // discoveredAt is when the list of processes was last known to be complete.
 }
 
 // process is one PgBouncer process.
 type process struct {
 	*console
-	spares []*console // Further sessions, for commands that block.
+	spares []*console // spares are additional sessions for commands that block.
 }
 
-// with calls f while no other goroutine uses the instance. Sessions that have ended are dropped first.
-func (in *instance) with(ctx context.Context, f func() error) error {
+// withLock calls f while no other goroutine uses the instance. Before the call, it tests the
+// session on each process and forgets the processes whose session has ended. After the call, it
+// closes the spare sessions.
+func (in *instance) withLock(ctx context.Context, f func() error) error {
 	select {
 	case in.lock <- struct{}{}:
 		defer func() { <-in.lock }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	_ = in.eachProcess(func(p *process) error { return p.exec(ctx, "SHOW VERSION") })
+	_ = in.forEachProcess(func(p *process) error { return p.execCommand(ctx, "SHOW VERSION") })
 	in.processes = slices.DeleteFunc(in.processes, func(p *process) bool {
 		if p.IsClosed() {
-			in.searched = time.Time{}
+			in.discoveredAt = time.Time{}
 		}
 		return p.IsClosed()
 	})
@@ -60,8 +66,8 @@ func (in *instance) with(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// eachProcess calls f for all known processes in parallel, and returns the first error.
-func (in *instance) eachProcess(f func(*process) error) error {
+// forEachProcess calls f for all known processes in parallel, and returns the first error.
+func (in *instance) forEachProcess(f func(*process) error) error {
 	errs := make([]error, len(in.processes))
 	var group panics.Group
 	for i, p := range in.processes {
@@ -80,6 +86,7 @@ func (in *instance) closeSpares() {
 	}
 }
 
+// close ends the sessions on all processes, and forgets the processes.
 func (in *instance) close() {
 	in.lock <- struct{}{}
 	defer func() { <-in.lock }()
@@ -87,20 +94,22 @@ func (in *instance) close() {
 		p.Close()
 	}
 	in.processes = nil
-	in.searched = time.Time{}
+	in.discoveredAt = time.Time{}
 }
 
-// loginsToConfirm returns after how many logins without a new process n processes are taken to be
-// all. Each login would have missed one more process with the probability n/(n+1).
+// loginsToConfirm returns how many consecutive logins must find no new process before n known
+// processes are assumed to be all. If there were one more process, each login would miss it with
+// the probability n/(n+1).
 func loginsToConfirm(n int) int {
 	return int(math.Ceil(math.Log(missProbability) / math.Log(float64(n)/float64(n+1))))
 }
 
-// search logs in until it has a session on every process, and that many spare sessions on each. It
-// relies on an earlier search if that is younger than maxAge.
-func (in *instance) search(ctx context.Context, maxAge time.Duration, spares int) error {
+// discoverProcesses logs in repeatedly until it has a session on every process, and the given
+// number of spare sessions on each. It relies on an earlier discovery if that is younger than
+// maxAge. A process that is overlooked would not be paused.
+func (in *instance) discoverProcesses(ctx context.Context, maxAge time.Duration, spares int) error {
 	lacksSpares := func(p *process) bool { return len(p.spares) < spares }
-	isComplete := !in.searched.IsZero() && time.Since(in.searched) < maxAge
+	isComplete := !in.discoveredAt.IsZero() && time.Since(in.discoveredAt) < maxAge
 	confirmations := 0
 	for logins := 0; !isComplete || slices.ContainsFunc(in.processes, lacksSpares); {
 		known := len(in.processes)
@@ -110,8 +119,10 @@ func (in *instance) search(ctx context.Context, maxAge time.Duration, spares int
 		} else if known > 0 {
 			size = min(loginsToConfirm(known)-confirmations, maxBatch)
 		}
-		if logins += size; logins > maxLogins {
-			return drain.PermanentError("cannot count the PgBouncer processes at this address. Quorate must find and pause every process. " +
+		logins += size
+		if logins > maxLogins {
+			return drain.PermanentError("cannot count the PgBouncer processes at this address. " +
+				"Quorate must find and pause every process. " +
 				"Set the endpoint's `address` to PgBouncer itself, not to a load balancer")
 		}
 		if err := in.addSessions(ctx, size, spares); err != nil {
@@ -121,16 +132,18 @@ func (in *instance) search(ctx context.Context, maxAge time.Duration, spares int
 		if len(in.processes) > known {
 			isComplete = false
 			confirmations = 0
-			in.searched = time.Time{}
+			in.discoveredAt = time.Time{}
 		} else if !isComplete && confirmations >= loginsToConfirm(known) {
 			isComplete = true
-			in.searched = time.Now()
+			in.discoveredAt = time.Now()
 		}
 	}
 	return nil
 }
 
-// addSessions opens sessions in parallel, and assigns each to the process that lists it as a client.
+// addSessions opens count console sessions in parallel, and assigns each to the process that lists
+// it in SHOW CLIENTS. A session that no known process lists has reached a new process, which is
+// added. Each process keeps up to spares additional sessions, and the rest are closed.
 func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 	sessions, errs := make([]*console, count), make([]error, count)
 	var group panics.Group
@@ -151,7 +164,7 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 			sessions = sessions[1:]
 		}
 		p := in.processes[i]
-		clients, err := p.run(ctx, "SHOW CLIENTS", func(r row) bool { return r["database"] == "pgbouncer" })
+		clients, err := p.queryRows(ctx, "SHOW CLIENTS", func(r row) bool { return r["database"] == "pgbouncer" })
 		if err == nil && !slices.ContainsFunc(clients, p.isListed) {
 			err = errUnlisted
 		}

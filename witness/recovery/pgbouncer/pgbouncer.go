@@ -1,5 +1,5 @@
-// Package pgbouncer makes the clients of PgBouncer wait during a switchover instead of seeing errors.
-// It uses PAUSE and RESUME on the admin console. See docs/guides/connection-draining.md.
+// Package pgbouncer makes the clients of PgBouncer wait during a switchover instead of seeing
+// errors. It uses PAUSE and RESUME on the admin console. See docs/guides/connection-draining.md.
 package pgbouncer
 
 import (
@@ -21,50 +21,69 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
-// Driver runs the steps check and drain on one or more PgBouncers that have the same databases.
+// Driver runs the recovery plan steps "check" and "drain" on one or more PgBouncer instances that
+// have the same databases.
 type Driver struct {
 	addresses, databases []string
-	instances            map[string]*instance // By address.
-	wait, dnsWait        time.Duration
-	cut, reload          bool
+	instances            map[string]*instance // The key is the address.
+	// drainTimeout is how long a pause waits for open transactions.
+	drainTimeout time.Duration
+	// dnsWait is the minimum wait for PgBouncer to forget a cached address of the former primary.
+	dnsWait time.Duration
+	// terminateOnTimeout lets the switchover proceed if transactions outlast drainTimeout.
+	terminateOnTimeout bool
+	// reload makes PgBouncer read its configuration again before it is resumed.
+	reload bool
 }
 
-// Open returns all errors in the settings at once, and connects to nothing.
+// Open returns a driver for an endpoint's settings. It reports all invalid settings in one error,
+// and does not connect to PgBouncer.
 func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
-	d := &Driver{instances: map[string]*instance{}, wait: 5 * time.Second, dnsWait: (host.DefaultTTL + 1) * time.Second}
-	a := &account{dial: dial}
-	a.config.User = "quorate"
+	d := &Driver{
+		instances:    map[string]*instance{},
+		drainTimeout: 5 * time.Second,
+		dnsWait:      (host.DefaultTTL + 1) * time.Second,
+	}
+	login := &account{dial: dial}
+	login.config.User = "quorate"
 	var address, database string
-	busy := "abort"
+	onDrainTimeout := "abort"
 	fields := options.Fields{
-		"address": &address, "database": &database, "user": &a.config.User, "password": &a.config.Password,
-		"drain_timeout": &d.wait, "dns_wait": &d.dnsWait, "on_drain_timeout": &busy, "reload": &d.reload,
+		"address":          &address,
+		"database":         &database,
+		"user":             &login.config.User,
+		"password":         &login.config.Password,
+		"drain_timeout":    &d.drainTimeout,
+		"dns_wait":         &d.dnsWait,
+		"on_drain_timeout": &onDrainTimeout,
+		"reload":           &d.reload,
 	}
 	for _, key := range clienttls.SettingKeys {
 		fields[key] = new(string)
 	}
-	faults := &options.Errors{Driver: recovery.DriverPgBouncer}
-	faults.Parse(settings, fields)
-	d.addresses = drain.ParseAddresses(faults, address)
-	d.databases = drain.ParseNames(faults, "database", database)
-	if d.cut = busy == "terminate"; !d.cut && busy != "abort" {
-		faults.Add("on_drain_timeout: must be abort or terminate")
+	errs := &options.Errors{Driver: recovery.DriverPgBouncer}
+	errs.Parse(settings, fields)
+	d.addresses = drain.ParseAddresses(errs, address)
+	d.databases = drain.ParseNames(errs, "database", database)
+	d.terminateOnTimeout = onDrainTimeout == "terminate"
+	if !d.terminateOnTimeout && onDrainTimeout != "abort" {
+		errs.Add("on_drain_timeout: must be abort or terminate")
 	}
-	if strings.Contains(a.config.User+a.config.Password, "\x00") {
-		faults.Add("user and password must not contain a zero byte")
+	if strings.Contains(login.config.User+login.config.Password, "\x00") {
+		errs.Add("user and password must not contain a zero byte")
 	}
 	var err error
-	if a.config.TLS, err = clienttls.Parse(settings); err != nil {
-		faults.Add("%w", err)
+	if login.config.TLS, err = clienttls.Parse(settings); err != nil {
+		errs.Add("%w", err)
 	}
 	for _, address := range d.addresses {
-		d.instances[address] = &instance{account: a, address: address, lock: make(chan struct{}, 1)}
+		d.instances[address] = &instance{account: login, address: address, lock: make(chan struct{}, 1)}
 	}
-	return d, faults.Err()
+	return d, errs.Err()
 }
 
-// Run keeps a session on every process until the context ends. Every witness does that, because any
-// of them may have to end a pause.
+// Run keeps a console session on every PgBouncer process until ctx ends. Every witness does this,
+// because any of them may have to end a pause.
 func (d *Driver) Run(ctx context.Context) {
 	const keepalive, retryDelay = 5 * time.Second, 30 * time.Second
 	var group panics.Jobs
@@ -74,7 +93,7 @@ func (d *Driver) Run(ctx context.Context) {
 			for interval := time.Duration(0); retry.Sleep(ctx, interval); {
 				interval = keepalive
 				// The next check reports any error.
-				if in.with(ctx, func() error { return in.search(ctx, math.MaxInt64, 0) }) != nil {
+				if in.withLock(ctx, func() error { return in.discoverProcesses(ctx, math.MaxInt64, 0) }) != nil {
 					interval = retryDelay
 				}
 			}
@@ -83,26 +102,29 @@ func (d *Driver) Run(ctx context.Context) {
 	group.Wait()
 }
 
-// RunStep implements [recovery.Driver].
-func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	run := (*job).end
+// RunStep implements [recovery.Driver]. It runs a check, or begins or ends a drain, on all
+// PgBouncer instances in parallel. Errors other than drain.PermanentError are retried until ctx
+// ends.
+func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery.Outcome {
+	run := (*job).endDrain
 	switch {
-	case w.Step.Kind == recovery.StepCheck:
-		run = (*job).check
-	case w.Step.Kind != recovery.StepDrain:
-		return recovery.Outcome{Text: "a PgBouncer endpoint does not support steps of kind " + w.Step.Kind}
-	case w.Step.Action == recovery.DrainBegin:
-		run = (*job).begin
+	case input.Step.Kind == recovery.StepCheck:
+		run = (*job).checkConfiguration
+	case input.Step.Kind != recovery.StepDrain:
+		return recovery.Outcome{Text: "a PgBouncer endpoint does not support steps of kind " + input.Step.Kind}
+	case input.Step.Action == recovery.DrainBegin:
+		run = (*job).beginDrain
 	}
-	step := drain.NewStep(w)
-	return step.RunOnAll(ctx, "PgBouncer", d.addresses, func(ctx context.Context, address string) (text string, err error) {
-		j := &job{Driver: d, instance: d.instances[address], step: step}
-		err = j.with(ctx, func() error {
-			text, err = run(j, ctx)
-			return err
+	step := drain.NewStep(input)
+	return step.RunOnAll(ctx, "PgBouncer", d.addresses,
+		func(ctx context.Context, address string) (text string, err error) {
+			j := &job{Driver: d, instance: d.instances[address], step: step}
+			err = j.withLock(ctx, func() error {
+				text, err = run(j, ctx)
+				return err
+			})
+			return text, err
 		})
-		return text, err
-	})
 }
 
 // job is one attempt to run a step on one instance.
@@ -112,16 +134,18 @@ type job struct {
 	step *drain.Step
 }
 
-// show returns the rows of a SHOW command in which a column names one of the configured databases.
-func (j *job) show(ctx context.Context, p *process, list, column string) ([]row, error) {
-	return p.run(ctx, "SHOW "+list, func(r row) bool { return slices.Contains(j.databases, r[column]) })
+// showRows runs "SHOW list" on a process, and returns the rows in which column names one of the
+// configured databases.
+func (j *job) showRows(ctx context.Context, p *process, list, column string) ([]row, error) {
+	return p.queryRows(ctx, "SHOW "+list, func(r row) bool { return slices.Contains(j.databases, r[column]) })
 }
 
-// owner returns the member on whose host a process runs, or the zero value.
-func (j *job) owner(p *process) recovery.MemberLocation {
+// ownerOf returns the member on whose host a process runs, or the zero value.
+func (j *job) ownerOf(p *process) recovery.MemberLocation {
 	return j.step.MemberAt(p.remoteHost, "")
 }
 
+// portOf returns the port of a member's PostgreSQL, which is 5432 by default.
 func portOf(m recovery.MemberLocation) string { return strconv.Itoa(int(cmp.Or(m.Port, 5432))) }
 
 // serverAt returns the member whose PostgreSQL listens at a host and port, or "". Another port on a
@@ -133,15 +157,16 @@ func (j *job) serverAt(host, port string) string {
 	return ""
 }
 
+// isSocket reports whether a database's host setting selects a Unix socket.
 func isSocket(host string) bool { return host == "" || host[0] == '/' || host[0] == '@' }
 
 func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // isLocal reports whether a database connects to the PostgreSQL on the pooler's own host. Such a
-// database never follows the primary. Clients have to reconnect to another pooler instead, so a pause
-// would only delay them.
+// database never follows the primary. Clients have to reconnect to another pooler instead, so a
+// pause would only delay them.
 func (j *job) isLocal(p *process, db row) bool {
-	owner := j.owner(p)
+	owner := j.ownerOf(p)
 	if owner.Member == "" {
 		return false
 	}
