@@ -25,8 +25,8 @@ type Config struct {
 	Application string
 
 	TLS clienttls.Policy
-	// HostNames optionally returns the names of the server at an IP address. A certificate for one of
-	// them identifies the server, as does a certificate for the address.
+	// HostNames optionally returns the names of the server at an IP address. A certificate for one
+	// of them identifies the server, as does a certificate for the address.
 	HostNames func(address string) []string
 }
 
@@ -35,11 +35,13 @@ func Open(ctx context.Context, raw net.Conn, config Config) (*Conn, error) {
 	c := &Conn{raw: raw}
 	if err := c.login(ctx, config); err != nil {
 		_ = raw.Close()
-		return nil, explain(ctx, err, raw)
+		return nil, translateError(ctx, err, raw)
 	}
 	return c, nil
 }
 
+// login negotiates TLS and authenticates over c.raw. If TLS has not verified the server's identity,
+// a password is used only with SCRAM, so that an impostor cannot learn it.
 func (c *Conn) login(ctx context.Context, config Config) error {
 	stream, isIdentified, err := startTLS(ctx, c.raw, config)
 	if err != nil {
@@ -64,7 +66,8 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 	pg.OnNotice = c.recordNotice
 	pg.DialFunc = dialOnce(stream)
 	if !isIdentified && config.Password != "" {
-		pg.RequireAuth = "scram-sha-256" // The other methods reveal the password, or prove nothing of the server.
+		// The other methods reveal the password, or do not authenticate the server.
+		pg.RequireAuth = "scram-sha-256"
 	}
 	c.pg, err = pgconn.ConnectConfig(ctx, pg)
 	if err != nil && strings.Contains(err.Error(), "require_auth check failed") {
@@ -72,13 +75,15 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 			"and the server did not request SCRAM authentication. " +
 			"Use scram-sha-256 on the server, or set `ca` so that its certificate can be verified")
 	}
-	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok { // Its text names the unused address.
-		return fmt.Errorf("the database login failed: %w", innermost(connectErr))
+	// The text of a ConnectError names the placeholder address, so only its cause is kept.
+	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok {
+		return fmt.Errorf("the database login failed: %w", innermostError(connectErr))
 	}
 	return err
 }
 
-func innermost(err error) error {
+// innermostError unwraps err completely. Of joined errors, it follows the first.
+func innermostError(err error) error {
 	for {
 		next := errors.Unwrap(err)
 		if joined, ok := err.(interface{ Unwrap() []error }); ok {
@@ -91,8 +96,9 @@ func innermost(err error) error {
 	}
 }
 
-// dialOnce refuses a second connection. pgconn would use it to cancel a query after a timeout, and a
-// cancelled wait for a synchronous standby makes the commit visible although no standby has it.
+// dialOnce returns a dial function that yields conn once and then fails. pgconn would use a second
+// connection to cancel a query after a timeout, and a canceled wait for a synchronous standby makes
+// the commit visible although no standby has it.
 func dialOnce(conn net.Conn) pgconn.DialFunc {
 	var used atomic.Bool
 	return func(context.Context, string, string) (net.Conn, error) {
@@ -103,7 +109,10 @@ func dialOnce(conn net.Conn) pgconn.DialFunc {
 	}
 }
 
-// startTLS negotiates TLS. pgconn would need a second connection to fall back to plaintext.
+// startTLS negotiates TLS according to the configuration, and returns the stream for the login,
+// which may be plaintext. isIdentified reports whether the certificate has verified the server's
+// identity. This is not left to pgconn, which would need a second connection to fall back to
+// plaintext.
 func startTLS(ctx context.Context, raw net.Conn, config Config) (stream net.Conn, isIdentified bool, err error) {
 	if config.TLS.Config == nil {
 		return raw, false, nil
@@ -120,7 +129,8 @@ func startTLS(ctx context.Context, raw net.Conn, config Config) (stream net.Conn
 	}
 	switch {
 	case reply[0] == 'N' && config.TLS.Required:
-		return nil, false, errors.New("the server does not offer TLS, which the endpoint requires. Set `ssl = on` on the server")
+		return nil, false, errors.New("the server does not offer TLS, which the endpoint requires. " +
+			"Set `ssl = on` on the server")
 	case reply[0] == 'N':
 		return raw, false, nil
 	case reply[0] != 'S':

@@ -1,6 +1,6 @@
-// Package pgclient runs simple queries on PostgreSQL and PgBouncer with pgconn. It adds what a witness
-// needs: it works on a connection that the caller has opened, limits the size of a response, and never
-// reveals a password to a server that has not been identified.
+// Package pgclient runs simple queries on PostgreSQL and PgBouncer with pgconn. It adds what a
+// witness needs: it works on a connection that the caller has opened, limits the size of a
+// response, and never reveals a password to a server that has not been identified.
 package pgclient
 
 import (
@@ -30,25 +30,28 @@ type Conn struct {
 
 // Error is an error or a warning of the server.
 type Error struct {
-	Severity string // Such as ERROR, FATAL or WARNING.
-	Code     string // The SQLSTATE.
+	Severity string // Severity is a level such as ERROR, FATAL or WARNING.
+	Code     string // Code is the SQLSTATE.
 	Message  string
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%s (SQLSTATE %s)", e.Message, e.Code) }
 
+// newError converts an error of pgconn. It truncates the texts and makes them valid UTF-8, because
+// they come from the server.
 func newError(e *pgconn.PgError) *Error {
 	clean := func(text string) string { return textutil.TruncateDetail(textutil.ToValidUTF8([]byte(text))) }
 	// Poolers send only the localized severity.
 	return &Error{clean(cmp.Or(e.SeverityUnlocalized, e.Severity)), clean(e.Code), clean(e.Message)}
 }
 
-// endsSession is true for fatal errors, and for class 08, with which a pooler reports a lost server.
+// endsSession reports whether the error is fatal or of SQLSTATE class 08, with which a pooler
+// reports a lost server.
 func (e *Error) endsSession() bool { return e.Severity != "ERROR" || strings.HasPrefix(e.Code, "08") }
 
-// Result is what the statements of a query returned. NULL is "".
+// Result holds the rows and warnings that the statements of a query returned. NULL is "".
 type Result struct {
-	Columns  []string // The columns of the last statement that has any.
+	Columns  []string // Columns are those of the last statement that has any.
 	Rows     [][]string
 	Warnings []*Error
 }
@@ -79,7 +82,8 @@ func (c *Conn) Query(ctx context.Context, sql string) (Result, error) {
 		for _, value := range row {
 			size += len(value) + 4 // Empty values take memory too.
 		}
-		if size++; size > maxResponse {
+		size++
+		if size > maxResponse {
 			return errors.New("the response is too long")
 		}
 		result.Columns = columns
@@ -100,13 +104,15 @@ func (c *Conn) Scan(ctx context.Context, sql string, visit func(columns, row []s
 			return err
 		}
 	}
-	err := explain(ctx, results.Close(), c.raw)
+	err := translateError(ctx, results.Close(), c.raw)
 	if rejection, ok := errors.AsType[*Error](err); err != nil && (!ok || rejection.endsSession()) {
 		c.Close()
 	}
 	return err
 }
 
+// scanRows passes each row of one statement's result to visit, and returns the first error of
+// visit.
 func scanRows(rows *pgconn.ResultReader, visit func(columns, row []string) error) error {
 	var columns []string
 	for _, field := range rows.FieldDescriptions() {
@@ -125,6 +131,7 @@ func scanRows(rows *pgconn.ResultReader, visit func(columns, row []string) error
 	return nil
 }
 
+// recordNotice keeps a limited number of the server's warnings for the result of the current query.
 func (c *Conn) recordNotice(_ *pgconn.PgConn, n *pgconn.Notice) {
 	const maxWarnings = 16
 	if e := newError((*pgconn.PgError)(n)); e.Severity == "WARNING" && len(c.warnings) < maxWarnings {
@@ -132,8 +139,9 @@ func (c *Conn) recordNotice(_ *pgconn.PgConn, n *pgconn.Notice) {
 	}
 }
 
-// explain replaces an error of pgconn with the server's own, or with a description of a timeout.
-func explain(ctx context.Context, err error, raw net.Conn) error {
+// translateError replaces an error of pgconn with the server's own, or with a description of a
+// timeout.
+func translateError(ctx context.Context, err error, raw net.Conn) error {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return newError(e)
 	}

@@ -12,22 +12,25 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// The tests with real servers are in test/recovery/postgresdriver. These servers do not know the password.
+// TestPasswordIsNotRevealedToAnImpostor uses fake servers that do not know the password. The tests
+// with real servers are in test/recovery/postgresdriver.
 func TestPasswordIsNotRevealedToAnImpostor(t *testing.T) {
 	t.Setenv("PGREQUIREAUTH", "none,password,md5") // The variables of libpq must have no effect.
 	t.Setenv("PGSSLMODE", "verify-full")
 	t.Setenv("PGCONNECT_TIMEOUT", "never")
 	for _, request := range []pgproto3.BackendMessage{
-		&pgproto3.AuthenticationOk{}, &pgproto3.AuthenticationCleartextPassword{}, &pgproto3.AuthenticationMD5Password{},
+		&pgproto3.AuthenticationOk{},
+		&pgproto3.AuthenticationCleartextPassword{},
+		&pgproto3.AuthenticationMD5Password{},
 	} {
-		near, far := net.Pipe()
+		client, server := net.Pipe()
 		received := make(chan []byte)
-		go func() { _, _ = far.Write(must.Get(request.Encode(nil))(t)) }()
+		go func() { _, _ = server.Write(must.Get(request.Encode(nil))(t)) }()
 		go func() {
-			all, _ := io.ReadAll(far)
+			all, _ := io.ReadAll(server)
 			received <- all
 		}()
-		_, err := Open(t.Context(), near, Config{User: "u", Password: "sesame"})
+		_, err := Open(t.Context(), client, Config{User: "u", Password: "sesame"})
 		if err == nil || !strings.Contains(err.Error(), "did not request SCRAM") {
 			t.Fatalf("%T: %v", request, err)
 		}
