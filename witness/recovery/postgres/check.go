@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
@@ -13,10 +12,11 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// The rules of a check; docs/guides/measuring.md lists the most important ones.
+// These are the IDs of the rules that the step "check" reports on. docs/guides/measuring.md lists
+// the most important ones.
 const (
 	rulePrimary   = "primary.answers"
-	ruleFit       = "standby.eligible"
+	ruleEligible  = "standby.eligible"
 	ruleReceiving = "standby.receiving"
 	ruleDelayed   = "standby.delayed"
 	ruleReadOnly  = "standby.read-only"
@@ -26,150 +26,235 @@ const (
 )
 
 const (
-	archiveAsks = 5               // so often a promotion runs restore_command in vain (PostgreSQL 15: four or five times)
-	archiveSlow = 2 * time.Second // one answer of an archive that is out of reach takes at least so long
+	// archiveRequestsPerPromotion is how often a promotion runs restore_command for files that do
+	// not exist. PostgreSQL 15 does so four or five times.
+	archiveRequestsPerPromotion = 5
+	// slowArchiveThreshold is the least time that one request to an unreachable archive takes.
+	slowArchiveThreshold = 2 * time.Second
 )
 
-// check says what a move to the target would lose, and what would make it slow.
-func (j *job) check(ctx context.Context) {
+// runCheck runs the step "check" before a switchover or failover. It records findings on whether
+// the target can be promoted, how much data its promotion would lose, and what would delay it. A
+// finding with the verdict health.No fails the step, and health.Wait is a warning.
+func (j *job) runCheck(ctx context.Context) {
 	planned := j.Mode != recovery.ModeFailover
-	no := textutil.Either(planned, health.No, health.Wait) // of what only costs time: with a primary that is lost, waiting costs more
+	// failVerdict is the verdict for problems that only cost time. They block a planned switchover.
+	// In a failover they are warnings, because waiting without a primary costs more.
+	failVerdict := health.Wait
 	if planned {
+		failVerdict = health.No
 		j.findings = append(j.findings, j.client.WaitReady(ctx, j.StepInput))
 	}
-	v := j.await(ctx, 3*j.client.Timeout, func(v *survey) bool {
-		s := v.member(j.Target.Member)
-		return (v.alive || !planned) && (s == nil || s.Err == nil)
+	members := j.surveyUntil(ctx, 3*j.client.Timeout, func(latest *survey) bool {
+		if planned && !latest.primaryAlive {
+			return false
+		}
+		target := latest.otherMember(j.Target.Member)
+		return target == nil || target.Err == nil
 	})
 	switch {
-	case v.primary == nil:
-		j.say(rulePrimary, textutil.Either(planned || j.move.Target.RPO != nil, health.No, health.Wait), "cannot estimate the data loss, because witness %s has not reached the current primary. "+
-			"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Cause: %v",
-			j.client.Node.Name(), j.client.Cluster, cmp.Or(v.trouble, errNoPrimary))
+	case members.primary == nil:
+		verdict := health.Wait
+		if planned || j.change.Target.RPO != nil {
+			verdict = health.No
+		}
+		j.addSummaryFinding(rulePrimary, verdict,
+			"cannot estimate the data loss, because witness %s has not reached the current primary. "+
+				"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Cause: %v",
+			j.client.Node.Name(), j.client.Cluster, cmp.Or(members.primaryErr, errNoPrimary))
 		return
-	case !v.alive:
-		j.find(rulePrimary, no, "%s is not responding as primary. It was last seen %[3]s ago, and any later writes are unknown. Cause: %[2]v", v.primary.Member, cmp.Or(v.trouble, errNoPrimary), synthetic.FormatSeconds(v.at-v.primary.At))
+	case !members.primaryAlive:
+		j.addFinding(rulePrimary, failVerdict, "%s is not responding as primary. "+
+			"It was last seen %[3]s ago, and any later writes are unknown. Cause: %[2]v", members.primary.Member,
+			cmp.Or(members.primaryErr, errNoPrimary), synthetic.FormatSeconds(members.at-members.primary.At))
 	}
-	s := v.member(cmp.Or(j.Target.Member, v.best()))
-	if s == nil {
-		j.said = append(j.said, "there is no replica to promote")
+
+	targetName := j.Target.Member
+	if targetName == "" {
+		targetName = members.bestCandidate()
+	}
+	target := members.otherMember(targetName)
+	if target == nil {
+		j.summary = append(j.summary, "there is no replica to promote")
 		return
 	}
-	b := v.standby(s)
-	if b.IneligibleReason == "" && s.Err != nil {
-		b.IneligibleReason = textutil.TruncateDetail("its PostgreSQL server is not responding: " + s.Err.Error())
+	lag := members.standbyLag(target)
+	if lag.IneligibleReason == "" && target.Err != nil {
+		lag.IneligibleReason = textutil.TruncateDetail("its PostgreSQL server is not responding: " + target.Err.Error())
 	}
-	if j.expected = &b; b.IneligibleReason != "" {
-		j.say(ruleFit, health.No, "cannot promote %s, because %s. Fix this member, or choose another member", s.Member, b.IneligibleReason)
+	j.targetLag = &lag // Through this pointer, the outcome also gets the update below.
+	if lag.IneligibleReason != "" {
+		j.addSummaryFinding(ruleEligible, health.No,
+			"cannot promote %s, because %s. Fix this member, or choose another member",
+			target.Member, lag.IneligibleReason)
 		return
 	}
-	j.find(ruleFit, health.Yes, "%s has the same timeline history as %s", s.Member, v.primary.Member)
-	if v.alive {
-		later := j.receiving(ctx, v, s, no)
-		if now := later.member(s.Member); now != nil && later.primary != nil && later.standby(now).IneligibleReason == "" {
-			b = later.standby(now)
+	j.addFinding(ruleEligible, health.Yes, "%s has the same timeline history as %s",
+		target.Member, members.primary.Member)
+
+	if members.primaryAlive {
+		later := j.checkReceivingWAL(ctx, members, target, failVerdict)
+		if laterTarget := later.otherMember(target.Member); laterTarget != nil && later.primary != nil {
+			if laterLag := later.standbyLag(laterTarget); laterLag.IneligibleReason == "" {
+				lag = laterLag
+			}
 		}
 	}
-	j.expect(b, planned)
-	if s.Paused || s.Delay > 0 {
-		j.find(ruleDelayed, no, "%s %s. A promotion would first replay the remaining %d bytes of WAL, including any unwanted changes. "+
-			"To stop at an earlier point, start the replica with `recovery_target_time` and `recovery_target_action = promote`", s.Member,
-			textutil.Either(s.Paused, "has paused WAL replay", "delays WAL replay by "+textutil.FormatAge(time.Duration(s.Delay)*time.Millisecond)+" (recovery_min_apply_delay)"), s.Position-min(s.Replayed, s.Position))
+	j.checkExpectedLoss(lag, planned)
+	j.checkStandbySettings(ctx, members.primary, target, failVerdict)
+	if members.primaryAlive {
+		// The step "verify" compares the tables with these statistics after the promotion.
+		j.tableStats = j.readAllTableStats(ctx, members.primary.Member, failVerdict)
 	}
-	if s.ReadOnly {
-		j.find(ruleReadOnly, no, "%s would reject writes after its promotion, because default_transaction_read_only "+
-			"is on. Turn it off on that member", s.Member)
+}
+
+// checkStandbySettings records a finding with failVerdict for each condition of the standby that
+// would delay or impair its promotion: paused or delayed WAL replay, read-only transactions,
+// unsynchronized logical replication slots, and a slow WAL archive.
+func (j *job) checkStandbySettings(ctx context.Context, primary, standby *server, failVerdict string) {
+	if standby.Paused || standby.Delay > 0 {
+		cause := "has paused WAL replay"
+		if !standby.Paused {
+			delay := time.Duration(standby.Delay) * time.Millisecond
+			cause = "delays WAL replay by " + textutil.FormatAge(delay) + " (recovery_min_apply_delay)"
+		}
+		unreplayed := standby.Position - min(standby.Replayed, standby.Position)
+		j.addFinding(ruleDelayed, failVerdict,
+			"%s %s. A promotion would first replay the remaining %d bytes of WAL, including any unwanted changes. "+
+				"To stop at an earlier point, "+
+				"start the replica with `recovery_target_time` and `recovery_target_action = promote`",
+			standby.Member, cause, unreplayed)
 	}
-	if risks := slotsAtRisk(v.primary, s); len(risks) > 0 {
-		j.find(ruleSlots, no, "logical replication failover slots are not ready on %s: %s", s.Member, textutil.JoinFirst(risks, 5))
+	if standby.ReadOnly {
+		j.addFinding(ruleReadOnly, failVerdict,
+			"%s would reject writes after its promotion, because default_transaction_read_only "+
+				"is on. Turn it off on that member", standby.Member)
 	}
-	if s.Restores {
-		j.archive(ctx, s.Member, no)
+	if risks := slotsAtRisk(primary, standby); len(risks) > 0 {
+		j.addFinding(ruleSlots, failVerdict, "logical replication failover slots are not ready on %s: %s",
+			standby.Member, textutil.JoinFirst(risks, 5))
 	}
-	if v.alive {
-		j.digests = j.digestAll(ctx, v.primary.Member, no)
+	if standby.Restores {
+		j.checkArchiveDelay(ctx, standby.Member, failVerdict)
 	}
 }
 
 var errNoPrimary = errors.New("the cluster has no primary that accepts writes")
 
-// await surveys until that is as wanted, or a time has passed.
-func (j *job) await(ctx context.Context, within time.Duration, good func(*survey) bool) *survey {
-	v := j.sessions.survey(ctx)
-	for until := j.client.Now() + within; !good(v) && j.client.Now() < until && synthetic.SleepFastInterval(ctx); {
-		if next := j.sessions.survey(ctx); ctx.Err() == nil { // one that was cut short blames everybody
+// surveyUntil queries all members repeatedly until isDone returns true, the timeout passes or ctx
+// ends. It returns the last survey.
+func (j *job) surveyUntil(ctx context.Context, timeout time.Duration, isDone func(*survey) bool) *survey {
+	v := j.sessions.surveyMembers(ctx)
+	for until := j.client.Now() + timeout; !isDone(v) && j.client.Now() < until && synthetic.SleepFastInterval(ctx); {
+		// A survey that ctx interrupted would show all members as failed, so it is discarded.
+		if next := j.sessions.surveyMembers(ctx); ctx.Err() == nil {
 			v = next
 		}
 	}
 	return v
 }
 
-// receiving wants to see a standby get on. Its row at the primary says "streaming" for a minute after it has frozen. It returns the last survey.
-func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *survey {
-	want := v.primary.Position
-	moved := func(v *survey) bool {
-		now := v.member(s.Member)
-		return now != nil && now.Err == nil && now.Position > s.Position
+// checkReceivingWAL records whether a standby is receiving WAL, and returns the last survey. It
+// waits for the standby's position to advance, because pg_stat_replication still shows "streaming"
+// for a minute after a standby has frozen. If the test client cannot write, there may be no new
+// WAL, so it is enough that the standby is connected and has caught up.
+func (j *job) checkReceivingWAL(ctx context.Context, earlier *survey, standby *server, failVerdict string) *survey {
+	primaryPosition := earlier.primary.Position
+	hasAdvanced := func(latest *survey) bool {
+		now := latest.otherMember(standby.Member)
+		return now != nil && now.Err == nil && now.Position > standby.Position
 	}
-	within := textutil.Either(no == health.No, 3*j.client.Timeout, j.client.Timeout/2) // a warning is not worth much of an outage
-	later := j.await(ctx, within, moved)
+	timeout := j.client.Timeout / 2 // A mere warning must not prolong an outage by much.
+	if failVerdict == health.No {
+		timeout = 3 * j.client.Timeout
+	}
+	later := j.surveyUntil(ctx, timeout, hasAdvanced)
+	connection := earlier.primary.senderFor(standby.Member)
+	isCaughtUp := standby.Position >= primaryPosition && connection != nil
 	switch {
-	case moved(later), s.Position >= want && v.primary.sender(s.Member) != nil && !j.writes():
-		j.find(ruleReceiving, health.Yes, "%s is receiving WAL", s.Member)
-	case v.primary.sender(s.Member) == nil:
-		j.find(ruleReceiving, no, "%s is not connected to %s, and its WAL position is stuck at %s. Check its log and the network between the two members", s.Member, v.primary.Member, lsn(s.Position))
+	case hasAdvanced(later), isCaughtUp && !j.isClientWriting():
+		j.addFinding(ruleReceiving, health.Yes, "%s is receiving WAL", standby.Member)
+	case connection == nil:
+		j.addFinding(ruleReceiving, failVerdict, "%s is not connected to %s, and its WAL position is stuck at %s. "+
+			"Check its log and the network between the two members",
+			standby.Member, earlier.primary.Member, formatLSN(standby.Position))
 	default:
-		j.find(ruleReceiving, no, "%s has been stuck at WAL position %s for %s, although %s reports it as %s. The replica may be frozen or disconnected", s.Member, lsn(s.Position), textutil.FormatAge(within), v.primary.Member, v.primary.sender(s.Member).State)
+		position := formatLSN(standby.Position)
+		j.addFinding(ruleReceiving, failVerdict, "%s has been stuck at WAL position %s for %s, "+
+			"although %s reports it as %s. The replica may be frozen or disconnected",
+			standby.Member, position, textutil.FormatAge(timeout), earlier.primary.Member, connection.State)
 	}
 	return later
 }
 
-// writes says whether the synthetic client gets through, so that there is WAL to receive.
-func (j *job) writes() bool {
-	_, trouble := j.client.Attempts()
-	return trouble == nil
+// isClientWriting reports whether the last test write succeeded, which means that there is new WAL
+// for the standbys to receive.
+func (j *job) isClientWriting() bool {
+	_, lastErr := j.client.Attempts()
+	return lastErr == nil
 }
 
-// expect holds the loss that a promotion would bring now against the objective.
-func (j *job) expect(b recovery.StandbyLag, planned bool) {
-	text, rpo := []string{b.Member + " is " + textutil.FormatCount(b.LagBytes, "byte") + " behind"}, j.move.Target.RPO
-	if b.Measured {
-		text[0] += " (at most " + synthetic.FormatSeconds(b.Lag) + " of writes)"
+// checkExpectedLoss compares the data that a promotion would lose now with the cluster's RPO (the
+// maximum acceptable loss), and records the finding. The check fails if the loss could exceed the
+// RPO, which includes a lag whose duration is unknown.
+func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
+	rpo := j.change.Target.RPO
+	lagText := lag.Member + " is " + textutil.FormatCount(lag.LagBytes, "byte") + " behind"
+	if lag.Measured {
+		lagText += " (at most " + synthetic.FormatSeconds(lag.Lag) + " of writes)"
 	}
-	text = append(text, textutil.Either(b.Sync, "It is synchronous, so no acknowledged commit would be lost",
-		textutil.Either(planned, "It is asynchronous, but a switchover loses data only if the primary fails before the switchover completes", "It is not known to be synchronous, so any missing writes would be lost")))
-	summary := strings.Join(text, ". ")
+	var riskText string
 	switch {
-	case rpo == nil || b.Sync:
-		j.say(ruleExpected, health.Yes, "%s", summary)
+	case lag.Sync:
+		riskText = "It is synchronous, so no acknowledged commit would be lost"
+	case planned:
+		riskText = "It is asynchronous, but a switchover loses data only if the primary fails before the switchover " +
+			"completes"
+	default:
+		riskText = "It is not known to be synchronous, so any missing writes would be lost"
+	}
+	summary := lagText + ". " + riskText
+	switch {
+	case rpo == nil || lag.Sync:
+		j.addSummaryFinding(ruleExpected, health.Yes, "%s", summary)
 	case *rpo == 0 && planned: // The switchover itself loses nothing.
-		j.say(ruleExpected, health.Wait, "%s. The RPO is 0s, which requires synchronous replication", summary)
-	case *rpo == 0, b.Lag > *rpo, !b.Measured && b.LagBytes > 0:
-		j.say(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could exceed it. Wait for the replica to catch up, choose another member, "+
+		j.addSummaryFinding(ruleExpected, health.Wait, "%s. The RPO is 0s, which requires synchronous replication",
+			summary)
+	case *rpo == 0, lag.Lag > *rpo, !lag.Measured && lag.LagBytes > 0:
+		j.addSummaryFinding(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could exceed it. "+
+			"Wait for the replica to catch up, choose another member, "+
 			"or accept the loss with `--override %s`", summary, *rpo, ruleExpected)
 	default:
-		j.say(ruleExpected, health.Yes, "%s", summary)
+		j.addSummaryFinding(ruleExpected, health.Yes, "%s", summary)
 	}
 }
 
-// archive lets a standby ask its archive for a file that is not there, as its promotion will.
-func (j *job) archive(ctx context.Context, member, no string) {
-	limit, cancel := context.WithTimeout(ctx, archiveSlow+2*j.client.Timeout)
+// checkArchiveDelay makes a standby request a nonexistent file from its WAL archive, as its
+// promotion will do several times. It records failVerdict if the archive responds so slowly that
+// the promotion would be delayed.
+func (j *job) checkArchiveDelay(ctx context.Context, member, failVerdict string) {
+	queryCtx, cancel := context.WithTimeout(ctx, slowArchiveThreshold+2*j.client.Timeout)
 	defer cancel()
 	began := j.client.Now()
-	text, err := j.sessions.ask(limit, member, "SELECT quorate.archive_wait()")
-	took := time.Duration(number(text)) * time.Millisecond
-	if err != nil && limit.Err() == nil {
-		j.find(ruleArchive, health.Wait, "cannot test the restore_command of %s: %v", member, err)
+	text, err := j.sessions.queryValue(queryCtx, member, "SELECT quorate.archive_wait()")
+	took := time.Duration(parseNumber(text)) * time.Millisecond
+	if err != nil && queryCtx.Err() == nil {
+		j.addFinding(ruleArchive, health.Wait, "cannot test the restore_command of %s: %v", member, err)
 		return
-	} else if err != nil {
+	}
+	qualifier := ""
+	if err != nil {
+		// The query has timed out, so the elapsed time is a lower bound.
 		took = j.client.Now() - began
+		qualifier = "over "
 	}
-	if took < archiveSlow {
-		j.find(ruleArchive, health.Yes, "the WAL archive of %s responded in %s", member, synthetic.FormatSeconds(took))
+	if took < slowArchiveThreshold {
+		j.addFinding(ruleArchive, health.Yes, "the WAL archive of %s responded in %s",
+			member, synthetic.FormatSeconds(took))
 		return
 	}
-	j.find(ruleArchive, no, "the restore_command of %s takes %s%s, which would delay its promotion by about %s. "+
-		"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
-		member, textutil.Either(err != nil, "over ", ""), synthetic.FormatSeconds(took), textutil.FormatAge(archiveAsks*took))
+	j.addFinding(ruleArchive, failVerdict,
+		"the restore_command of %s takes %s%s, which would delay its promotion by about %s. "+
+			"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
+		member, qualifier, synthetic.FormatSeconds(took), textutil.FormatAge(archiveRequestsPerPromotion*took))
 }

@@ -1,7 +1,9 @@
-// Package postgres is the driver postgres of endpoints: what a move of a PostgreSQL cluster would lose, what it has lost, and
-// whether the data is whole after it.
+// Package postgres is the endpoint driver "postgres". It estimates how much data a switchover or
+// failover of a PostgreSQL cluster would lose, measures how much it has lost, and verifies the data
+// afterwards.
 //
-// Start at [Open]. marker.go writes for the synthetic client, look.go asks the members, standby.go and history.go judge what
-// they say without a clock or a socket, and check.go and verify.go are the two steps. docs/guides/measuring.md is the page, and has
-// the SQL of the schema quorate that all of this relies on.
+// Start reading at [Open]. marker.go makes the test writes, and survey.go queries the members.
+// standby.go and history.go evaluate the responses without a clock or I/O. check.go and verify.go
+// implement the two plan steps. docs/guides/measuring.md is the user guide, and has the SQL for the
+// schema "quorate" that the driver needs.
 package postgres

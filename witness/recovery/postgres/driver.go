@@ -17,51 +17,66 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// Driver is one witness's end of an endpoint.
+// Driver runs the test client and the plan steps for one PostgreSQL endpoint on one witness.
 type Driver struct {
 	client *synthetic.Client
 	tables []string
 	// login is used for the members, and clientLogin for the address that applications use.
 	login, clientLogin pgclient.Config
 
-	mu        sync.Mutex
-	last      *survey            // of Run
-	primaries map[uint64]*server // each as it was last seen, by epoch
+	mu         sync.Mutex
+	lastSurvey *survey // lastSurvey is the latest survey that Run has made.
+	// primaries holds the last status of the primary of each recent epoch. The epoch increases with
+	// every promotion.
+	primaries map[uint64]*server
 }
 
-// Open returns all faults of the settings at once, and touches nothing.
+// Open returns a driver for an endpoint. It reports all invalid settings in one error, and does not
+// connect to the database.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*Driver, error) {
-	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database", "client_database", "tables"}, clienttls.SettingKeys...)...)
-	faults := []error{err}
-	d := &Driver{primaries: map[uint64]*server{}, tables: strings.Fields(strings.ReplaceAll(settings["tables"], ",", " "))}
-	d.login = pgclient.Config{User: cmp.Or(settings["user"], "quorate"), Password: settings["password"], Database: settings["database"]}
-	if d.login.Database == "" {
-		faults = append(faults, errors.New("database: is required. Set it to the database that contains the quorate schema (see docs/guides/measuring.md)"))
+	clientSettings, err := synthetic.ParseSettings(settings,
+		append([]string{"user", "password", "database", "client_database", "tables"}, clienttls.SettingKeys...)...)
+	errs := []error{err}
+	d := &Driver{
+		primaries: map[uint64]*server{},
+		tables:    strings.Fields(strings.ReplaceAll(settings["tables"], ",", " ")),
 	}
-	if settings["client_database"] != "" && s.Address == "" {
-		faults = append(faults, errors.New("client_database: requires `address`. It is the database name to use at that address, for example in a pooler"))
+	d.login = pgclient.Config{
+		User:     cmp.Or(settings["user"], "quorate"),
+		Password: settings["password"],
+		Database: settings["database"],
+	}
+	if d.login.Database == "" {
+		errs = append(errs, errors.New("database: is required. "+
+			"Set it to the database that contains the quorate schema (see docs/guides/measuring.md)"))
+	}
+	if settings["client_database"] != "" && clientSettings.Address == "" {
+		errs = append(errs, errors.New("client_database: requires `address`. "+
+			"It is the database name to use at that address, for example in a pooler"))
 	}
 	if strings.Contains(d.login.User+d.login.Password+d.login.Database+settings["client_database"], "\x00") {
-		faults = append(faults, errors.New("user, password and database must not contain a zero byte"))
+		errs = append(errs, errors.New("user, password and database must not contain a zero byte"))
 	}
 	if len(d.tables) > maxTables {
-		faults = append(faults, fmt.Errorf("tables: lists %d tables, but the limit is %d. Each table is read in full at every switchover or failover", len(d.tables), maxTables))
+		errs = append(errs, fmt.Errorf("tables: lists %d tables, but the limit is %d. "+
+			"Each table is read in full at every switchover or failover", len(d.tables), maxTables))
 	}
 	for _, name := range d.tables {
 		if !strings.Contains(name, ".") {
-			faults = append(faults, fmt.Errorf("tables: %q must include the schema, such as public.%[1]s", name))
+			errs = append(errs, fmt.Errorf("tables: %q must include the schema, such as public.%[1]s", name))
 		}
 	}
 	d.login.TLS, err = clienttls.Parse(settings)
-	faults = append(faults, err)
+	errs = append(errs, err)
 	d.login.HostNames = d.hostNames
 	d.clientLogin = d.login
 	d.clientLogin.Database = cmp.Or(settings["client_database"], d.login.Database)
-	if host, _, err := net.SplitHostPort(s.Address); err == nil {
+	if host, _, err := net.SplitHostPort(clientSettings.Address); err == nil {
 		d.clientLogin.HostNames = func(address string) []string { return append(d.hostNames(address), host) }
 	}
-	d.client = synthetic.New(env, spec.Cluster, s, &marker{driver: d, known: unknown}, "updates a marker row")
-	return d, errors.Join(faults...)
+	d.client = synthetic.New(env, spec.Cluster, clientSettings, &markerWriter{driver: d, lastValue: unknownValue},
+		"updates a marker row")
+	return d, errors.Join(errs...)
 }
 
 // hostNames returns the name of the configured host that has an IP address.
@@ -72,49 +87,60 @@ func (d *Driver) hostNames(address string) []string {
 	return nil
 }
 
-// Run is the synthetic client, and looks at all members once an interval, until ctx ends.
+// Run makes test writes, and queries the status of all members at the configured interval, until
+// ctx ends.
 func (d *Driver) Run(ctx context.Context) {
 	var group panics.Jobs
 	group.Loop(ctx, func() { d.client.Run(ctx) })
-	group.Loop(ctx, func() { d.watch(ctx) })
+	group.Loop(ctx, func() { d.pollMembers(ctx) })
 	group.Wait()
 }
 
-// RunStep does a step of kind check or verify. It changes nothing in the database.
-func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	j := &job{Driver: d, StepInput: w, move: synthetic.LastPrimaryChange(d.client.Node.State(), w, d.client.Cluster), sessions: d.sessions()}
-	defer j.sessions.close()
-	if w.Step.Kind == recovery.StepCheck {
-		j.check(ctx)
-	} else {
-		j.verify(ctx)
+// RunStep runs a plan step of the kind "check" or "verify". It changes nothing in the database.
+func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery.Outcome {
+	j := &job{
+		Driver:    d,
+		StepInput: input,
+		change:    synthetic.LastPrimaryChange(d.client.Node.State(), input, d.client.Cluster),
+		sessions:  d.newSessions(),
 	}
-	out := synthetic.EvaluateFindings(j.move.Execution, strings.Join(j.said, "; "), j.findings)
-	// Objectives come after the verdict: one that was missed is a result.
-	out.Findings, out.TargetLag, out.Tables, out.Measurement = append(out.Findings, j.objectives...), j.expected, j.digests, j.measured
+	defer j.sessions.close()
+	if input.Step.Kind == recovery.StepCheck {
+		j.runCheck(ctx)
+	} else {
+		j.runVerify(ctx)
+	}
+	out := synthetic.EvaluateFindings(j.change.Execution, strings.Join(j.summary, "; "), j.findings)
+	// The findings about the RTO and RPO are added after the evaluation. A missed objective is a
+	// result to report, and does not fail the step.
+	out.Findings = append(out.Findings, j.objectives...)
+	out.TargetLag = j.targetLag
+	out.Tables = j.tableStats
+	out.Measurement = j.measurement
 	return out
 }
 
-// job is one step that is being done.
+// job holds the input and the accumulated results of one running step.
 type job struct {
 	*Driver
 	recovery.StepInput
-	move     synthetic.PrimaryChange
+	change   synthetic.PrimaryChange
 	sessions *sessions
 
-	said                 []string // the parts of its sentence
+	summary              []string // summary holds the parts of the step's outcome text.
 	findings, objectives []health.Finding
-	expected             *recovery.StandbyLag
-	digests              []recovery.TableStats
-	measured             *recovery.Measurement
+	targetLag            *recovery.StandbyLag
+	tableStats           []recovery.TableStats
+	measurement          *recovery.Measurement
 }
 
-func (j *job) find(rule, verdict, format string, args ...any) {
+// addFinding records the verdict of one rule, with a formatted explanation.
+func (j *job) addFinding(rule, verdict, format string, args ...any) {
 	j.findings = append(j.findings, health.Finding{Rule: rule, Verdict: verdict, Text: fmt.Sprintf(format, args...)})
 }
 
-// say is find for what belongs into the sentence, too.
-func (j *job) say(rule, verdict, format string, args ...any) {
-	j.find(rule, verdict, format, args...)
-	j.said = append(j.said, j.findings[len(j.findings)-1].Text)
+// addSummaryFinding records a finding, and also adds its explanation to the step's outcome text.
+func (j *job) addSummaryFinding(rule, verdict, format string, args ...any) {
+	j.addFinding(rule, verdict, format, args...)
+	j.summary = append(j.summary, j.findings[len(j.findings)-1].Text)
 }

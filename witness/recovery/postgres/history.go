@@ -6,16 +6,18 @@ import (
 	"strings"
 )
 
-// end is a line of a history file: a timeline, and the position at which the next one went on from it.
-type end struct {
+// timelineEnd is one line of a PostgreSQL timeline history file: a timeline, and the WAL position
+// at which the next timeline branched off. Every promotion starts a new timeline.
+type timelineEnd struct {
 	Timeline uint32
 	Position uint64
 }
 
-// history reads a file as PostgreSQL's timeline.c describes it: "1<tab>0/3000158<tab>reason".
-func history(text string) (out []end) {
+// parseHistory parses a timeline history file. PostgreSQL's timeline.c describes the format of its
+// lines: "1<tab>0/3000158<tab>reason". Other lines are skipped.
+func parseHistory(text string) (out []timelineEnd) {
 	for line := range strings.Lines(text) {
-		var e end
+		var e timelineEnd
 		var high, low uint64
 		if _, err := fmt.Sscanf(line, "%d %X/%X", &e.Timeline, &high, &low); err == nil {
 			e.Position = high<<32 | low
@@ -25,53 +27,83 @@ func history(text string) (out []end) {
 	return out
 }
 
-// lsn writes a position as PostgreSQL does.
-func lsn(position uint64) string { return fmt.Sprintf("%X/%X", position>>32, uint32(position)) }
+// formatLSN formats a WAL position (log sequence number) as PostgreSQL does.
+func formatLSN(position uint64) string { return fmt.Sprintf("%X/%X", position>>32, uint32(position)) }
 
-// path is the timelines that a server has been on, each with the position up to which. It goes on on the last one.
-func (s *server) path() []end { return append(history(s.History), end{s.Timeline, s.Position}) }
-
-// parted returns the last position that a server has in common with the primary, and the timeline of it; ok is false if all that it
-// has is the primary's too. It goes by where timelines end, since two promotions that never heard of each other take one number.
-func parted(s, primary *server) (at end, ok bool) {
-	own, right := s.path(), primary.path()
-	right[len(right)-1].Position = ^uint64(0) // it has written on since it was asked
-	for i, e := range own {
-		if i >= len(right) || e.Timeline != right[i].Timeline {
-			return own[max(i-1, 0)], true
-		}
-		if last := i == len(own)-1; e.Position > right[i].Position || !last && e.Position < right[i].Position {
-			return end{e.Timeline, min(e.Position, right[i].Position)}, true
-		}
-	}
-	return end{}, false
+// timelinePath returns the timelines that a server has been on, oldest first, each with the
+// position at which the server left it. The last element is the current timeline and position.
+func (s *server) timelinePath() []timelineEnd {
+	return append(parseHistory(s.History), timelineEnd{s.Timeline, s.Position})
 }
 
-// fork says what a standby has that the primary has not, or "". It goes by what is replayed: the torn record that a dead
-// primary has sent last lies behind the fork on every standby.
-func fork(s, primary *server) string {
+// findDivergence returns the last timeline and position that a server has in common with the
+// primary. ok is false if the server has no WAL that the primary lacks. It compares the positions
+// at which timelines end, because two independent promotions can choose the same timeline number.
+func findDivergence(s, primary *server) (at timelineEnd, ok bool) {
+	serverPath, primaryPath := s.timelinePath(), primary.timelinePath()
+	// The primary may have written more since it was queried.
+	primaryPath[len(primaryPath)-1].Position = ^uint64(0)
+	for i, e := range serverPath {
+		if i >= len(primaryPath) || e.Timeline != primaryPath[i].Timeline {
+			return serverPath[max(i-1, 0)], true
+		}
+		isCurrent := i == len(serverPath)-1
+		wentFurther := e.Position > primaryPath[i].Position
+		branchedEarlier := !isCurrent && e.Position < primaryPath[i].Position
+		if wentFurther || branchedEarlier {
+			return timelineEnd{e.Timeline, min(e.Position, primaryPath[i].Position)}, true
+		}
+	}
+	return timelineEnd{}, false
+}
+
+// checkNotDiverged returns an error if a server belongs to another PostgreSQL cluster than the
+// primary, or has WAL that the primary lacks. For a standby, only replayed WAL counts. The
+// incomplete record that a failed primary sent last lies beyond the branch point on every standby,
+// but is never replayed.
+func checkNotDiverged(s, primary *server) error {
 	if s.System != primary.System {
-		return fmt.Sprintf("it belongs to a different PostgreSQL cluster (its system identifier is %s, but %s has %s)", s.System, primary.Member, primary.System)
+		return fmt.Errorf("it belongs to a different PostgreSQL cluster (its system identifier is %s, but %s has %s)",
+			s.System, primary.Member, primary.System)
 	}
 	replayed := *s
 	if s.Standby {
 		replayed.Position = s.Replayed
 	}
-	at, ok := parted(&replayed, primary)
-	// Until a marker has come, a standby that has followed still names the timeline before. No primary streams that one past its end.
-	if row := primary.sender(s.Member); !ok || s.Standby && s.Timeline == at.Timeline && row != nil && row.State != "startup" && row.Flushed > at.Position {
-		return ""
+	at, hasDiverged := findDivergence(&replayed, primary)
+	if !hasDiverged || hasJustFollowed(s, primary, at) {
+		return nil
 	}
-	return fmt.Sprintf("it diverged from %s at %s on timeline %d. It has %d bytes of WAL that %[1]s lacks. "+
+	extraBytes := max(replayed.Position, at.Position) - at.Position
+	return fmt.Errorf("it diverged from %s at %s on timeline %d. It has %d bytes of WAL that %[1]s lacks. "+
 		"Its WAL ends at %[5]s on its current timeline %[6]d",
-		primary.Member, lsn(at.Position), at.Timeline, max(replayed.Position, at.Position)-at.Position, lsn(replayed.Position), s.Timeline)
+		primary.Member, formatLSN(at.Position), at.Timeline, extraBytes, formatLSN(replayed.Position), s.Timeline)
 }
 
-// continues returns where a new primary went on from the timeline of an old one; ok is false if it has another past.
-func continues(now, old *server) (at uint64, ok bool) {
-	was, is := history(old.History), history(now.History)
-	if now.System != old.System || len(is) <= len(was) || !slices.Equal(is[:len(was)], was) || is[len(was)].Timeline != old.Timeline {
+// hasJustFollowed reports whether a standby only appears to have diverged at branch. A standby that
+// has followed the primary to a new timeline still reports the previous one until it has replayed
+// a test write. No primary streams a timeline beyond its end, so a standby that has received WAL
+// from the primary beyond the branch point is on the new timeline.
+func hasJustFollowed(s, primary *server, branch timelineEnd) bool {
+	if !s.Standby || s.Timeline != branch.Timeline {
+		return false
+	}
+	connection := primary.senderFor(s.Member)
+	return connection != nil && connection.State != "startup" && connection.Flushed > branch.Position
+}
+
+// findPromotionPoint returns the WAL position at which the history of the current primary left the
+// timeline of the old primary. ok is false if the current primary does not descend from that
+// timeline.
+func findPromotionPoint(current, old *server) (at uint64, ok bool) {
+	oldHistory := parseHistory(old.History)
+	currentHistory := parseHistory(current.History)
+	n := len(oldHistory)
+	if current.System != old.System || len(currentHistory) <= n {
 		return 0, false
 	}
-	return is[len(was)].Position, true
+	if !slices.Equal(currentHistory[:n], oldHistory) || currentHistory[n].Timeline != old.Timeline {
+		return 0, false
+	}
+	return currentHistory[n].Position, true
 }

@@ -9,72 +9,113 @@ import (
 )
 
 const (
-	second = "1\t0/100\tno recovery target specified\n"
-	third  = second + "\n2\t1/0\tno recovery target specified\n"
+	timeline2History = "1\t0/100\tno recovery target specified\n"
+	timeline3History = timeline2History + "\n2\t1/0\tno recovery target specified\n"
 )
 
+// TestFork checks which standbys count as diverged from a primary on timeline 3.
 func TestFork(t *testing.T) {
-	primary := &server{Member: "pg1", Timeline: 3, History: third, Position: 1<<32 + 0x50, Senders: []sender{{Name: "pg2", State: "streaming", Flushed: 1<<32 + 8}}}
+	primary := &server{
+		Member:   "pg1",
+		Timeline: 3,
+		History:  timeline3History,
+		Position: 1<<32 + 0x50,
+		Senders:  []sender{{Name: "pg2", State: "streaming", Flushed: 1<<32 + 8}},
+	}
 	for _, c := range []struct {
 		standby server
 		want    string
 	}{
-		{server{Timeline: 3, History: third, Replayed: 2 << 32}, ""}, // it was asked later
-		{server{Timeline: 1, Replayed: 0x100, Position: 0x120}, ""},  // with a torn record
-		{server{Timeline: 2, History: second, Replayed: 0x200}, ""},
-		{server{Member: "pg2", Timeline: 2, History: second, Replayed: 1<<32 + 8}, ""}, // it has only just followed
+		// It was queried after the primary.
+		{server{Timeline: 3, History: timeline3History, Replayed: 2 << 32}, ""},
+		{server{Timeline: 1, Replayed: 0x100, Position: 0x120}, ""}, // It has an incomplete last record.
+		{server{Timeline: 2, History: timeline2History, Replayed: 0x200}, ""},
+		// It has only just followed the primary.
+		{server{Member: "pg2", Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8}, ""},
 		{server{Timeline: 1, Replayed: 0x110}, "at 0/100 on timeline 1. It has 16 bytes"},
-		{server{Timeline: 2, History: second, Replayed: 1<<32 + 8}, "at 1/0 on timeline 2. It has 8 bytes"},
+		{server{Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8}, "at 1/0 on timeline 2. It has 8 bytes"},
 		{server{Timeline: 2, History: "1\t0/F0\tx\n", Replayed: 0xF8}, "at 0/F0 on timeline 1. It has 8 bytes"},
-		{server{Timeline: 3, History: second, Replayed: 0x101}, "at 0/100 on timeline 1. It has 1 bytes"},
-		{server{Timeline: 4, History: third + "3\t1/10\tx\n", Replayed: 1<<32 + 0x20}, "at 1/10 on timeline 3. It has 16 bytes"},
-		{server{System: "7", Timeline: 3, History: third}, "a different PostgreSQL cluster"},
+		{server{Timeline: 3, History: timeline2History, Replayed: 0x101}, "at 0/100 on timeline 1. It has 1 bytes"},
+		{
+			server{Timeline: 4, History: timeline3History + "3\t1/10\tx\n", Replayed: 1<<32 + 0x20},
+			"at 1/10 on timeline 3. It has 16 bytes",
+		},
+		{server{System: "7", Timeline: 3, History: timeline3History}, "a different PostgreSQL cluster"},
 	} {
 		c.standby.Standby = true
-		if got := fork(&c.standby, primary); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		got := ""
+		if err := checkNotDiverged(&c.standby, primary); err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: %q, want %q", c.standby, got, c.want)
 		}
 	}
 }
 
+// TestContinues checks which histories descend from timeline 2, and at which position.
 func TestContinues(t *testing.T) {
-	old := &server{Timeline: 2, History: second}
-	for text, want := range map[string]uint64{third: 1 << 32, third + "3\t2/0\tx\n": 1 << 32, second: 0, "1\t0/F0\tx\n2\t1/0\tx\n": 0} {
-		if at, ok := continues(&server{History: text}, old); at != want || ok != (want > 0) {
+	old := &server{Timeline: 2, History: timeline2History}
+	for text, want := range map[string]uint64{
+		timeline3History:                 1 << 32,
+		timeline3History + "3\t2/0\tx\n": 1 << 32,
+		timeline2History:                 0,
+		"1\t0/F0\tx\n2\t1/0\tx\n":        0,
+	} {
+		if at, ok := findPromotionPoint(&server{History: text}, old); at != want || ok != (want > 0) {
 			t.Errorf("%q: %d", text, at)
 		}
 	}
 }
 
 func TestOneOfAQuorumIsNotSynchronous(t *testing.T) {
-	v := survey{alive: true, primary: &server{Timeline: 1, Senders: []sender{{Name: "pg2", Sync: "quorum"}, {Name: "pg3", Sync: "quorum"}}}}
+	v := survey{
+		primaryAlive: true,
+		primary: &server{
+			Timeline: 1,
+			Senders:  []sender{{Name: "pg2", Sync: "quorum"}, {Name: "pg3", Sync: "quorum"}},
+		},
+	}
 	s := &server{Member: "pg2", Standby: true, Timeline: 1}
 	v.attempts = []synthetic.Attempt{{Result: synthetic.Confirmed, Sync: true}}
-	two := v.standby(s).Sync
+	two := v.standbyLag(s).Sync
 	v.primary.Senders[1].Sync = "async"
-	if one := v.standby(s).Sync; two || !one {
+	if one := v.standbyLag(s).Sync; two || !one {
 		t.Errorf("of two: %v, alone: %v", two, one)
 	}
 }
 
+// TestSyncStateAloneProvesNothing checks that a standby of an unreachable primary counts as
+// synchronous only if commits waited, the standby has the last one, and the primary's status is
+// recent.
 func TestSyncStateAloneProvesNothing(t *testing.T) {
 	for name, spoil := range map[string]func(*survey){
 		"":                     func(*survey) {},
 		"commits do not wait":  func(v *survey) { v.attempts[0].Sync = false },
 		"it lacks a commit":    func(v *survey) { v.attempts[0].Position = 200 },
-		"the sight is too old": func(v *survey) { v.at = syncAge },
+		"the sight is too old": func(v *survey) { v.at = maxSyncStateAge },
 	} {
 		v := survey{primary: &server{Timeline: 1, Senders: []sender{{Name: "pg2", Sync: "sync"}}}}
 		v.attempts = []synthetic.Attempt{{Result: synthetic.Confirmed, Sync: true, Timeline: 1, Position: 90}}
 		spoil(&v)
-		if b := v.standby(&server{Member: "pg2", Standby: true, Timeline: 1, Position: 100}); b.Sync != (name == "") {
+		if b := v.standbyLag(&server{
+			Member:   "pg2",
+			Standby:  true,
+			Timeline: 1,
+			Position: 100,
+		}); b.Sync != (name == "") {
 			t.Errorf("%q: %+v", name, b)
 		}
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
-	_, err := Open(synthetic.Env{}, &recovery.EndpointSpec{}, map[string]string{"password": "geheimnis\x00", "tls": "yes", "tables": "orders", "host": "x"})
+func TestOpenReturnsAllErrors(t *testing.T) {
+	_, err := Open(synthetic.Env{}, &recovery.EndpointSpec{}, map[string]string{
+		"password": "geheimnis\x00",
+		"tls":      "yes",
+		"tables":   "orders",
+		"host":     "x",
+	})
 	if err == nil || strings.Count(err.Error(), "\n") != 4 || strings.Contains(err.Error(), "geheimnis") {
 		t.Error(err)
 	}

@@ -11,13 +11,14 @@ import (
 	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
 
-// A proxy keeps silent on the connections that it took in the first 600 ms.
+// TestSilentProxyDelaysNoLogin checks that a login soon succeeds through a proxy that never
+// responds on the connections that it accepted in the first 600 ms.
 func TestSilentProxyDelaysNoLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		conn, err := login(ctx, func(context.Context) (net.Conn, error) {
+		conn, err := connectAndLogin(ctx, func(context.Context) (net.Conn, error) {
 			near, far := net.Pipe()
 			go func() { _, _ = io.Copy(io.Discard, far) }()
 			if time.Since(began) > 600*time.Millisecond {
@@ -25,7 +26,8 @@ func TestSilentProxyDelaysNoLogin(t *testing.T) {
 			}
 			return near, nil
 		}, pgclient.Config{}, true)
-		if err != nil || conn.IsClosed() || time.Since(began) != 750*time.Millisecond { // The third connection after the first one.
+		// The fourth connection succeeds.
+		if err != nil || conn.IsClosed() || time.Since(began) != 750*time.Millisecond {
 			t.Fatal(err, time.Since(began))
 		}
 		conn.Close()

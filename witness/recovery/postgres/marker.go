@@ -12,23 +12,33 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// marker writes the row of this witness.
-type marker struct {
-	driver *Driver
-	conn   *pgclient.Conn
-	known  int64 // the number that it last saw in the row
+// markerWriter implements [synthetic.Writer]. It increments the counter in this witness's row of
+// the test table quorate.marker. A counter that is lower after a promotion shows lost writes.
+type markerWriter struct {
+	driver    *Driver
+	conn      *pgclient.Conn
+	lastValue int64 // lastValue is the last counter value that was seen, or unknownValue.
 }
 
-const unknown = -1
+// unknownValue means that the counter has not been read yet. It matches no stored value.
+const unknownValue = -1
 
-// timelineSQL is the timeline on which a primary writes. The control file has it only after the next checkpoint.
+// timelineSQL returns the timeline on which a primary writes. The control file shows that timeline
+// only after the next checkpoint.
 const timelineSQL = `('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::bigint`
 
-// markSQL counts the row on by one, but only from a number that the client has seen: the proof of a loss is not overwritten by a
-// write whose answer never comes. One that was given up may wait for a standby for ever, with the row's lock; without lock_timeout
-// its successors would pile up behind it until no connection is left.
+// markSQL increments the counter, but only if it has the value that the client last saw. A write
+// whose response never arrives therefore cannot overwrite the evidence of lost writes.
+//
+// An abandoned write can hold the row lock while it waits forever for a standby. Without
+// lock_timeout, later writes would queue behind it until no connection is left.
+//
+// The result has the old counter, the timeline, the transaction ID and WAL position of the write
+// (NULL if nothing was written), the position at which the server was promoted, and whether commits
+// wait for a standby.
 const markSQL = `SET LOCAL lock_timeout = 500;
-WITH old AS (SELECT coalesce((SELECT n FROM quorate.marker WHERE witness = %[1]s), 0) AS n, ` + timelineSQL + ` AS timeline),
+WITH old AS (SELECT coalesce((SELECT n FROM quorate.marker WHERE witness = %[1]s), 0) AS n, ` + timelineSQL +
+	` AS timeline),
 new AS (INSERT INTO quorate.marker AS m SELECT %[1]s, n + 1, timeline, clock_timestamp() FROM old WHERE n = %[2]d
   ON CONFLICT (witness) DO UPDATE SET n = excluded.n, timeline = excluded.timeline, at = excluded.at WHERE m.n = %[2]d
   RETURNING pg_current_xact_id() AS xid, pg_current_wal_insert_lsn() - '0/0' AS position)
@@ -36,45 +46,60 @@ SELECT n, timeline, xid, position, pg_last_wal_replay_lsn() - '0/0',
   (current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local'))::int
 FROM old LEFT JOIN new ON true`
 
-func (m *marker) Close() {
+func (m *markerWriter) Close() {
 	if m.conn != nil {
 		m.conn.Close()
 		m.conn = nil
 	}
 }
 
-func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.Conn, error), a *synthetic.Attempt) error {
+// Write makes one test write, and records its result in attempt. If the counter differs from the
+// expected value, as it does on the first write or after data loss, Write adopts the stored value
+// and tries again. It returns an error unless the write is confirmed.
+func (m *markerWriter) Write(
+	ctx context.Context, connect func(context.Context) (net.Conn, error), attempt *synthetic.Attempt,
+) error {
 	if m.conn == nil || m.conn.IsClosed() {
+		isProxied := m.driver.client.Address != ""
 		var err error
-		if m.conn, err = login(ctx, connect, m.driver.clientLogin, m.driver.client.Address != ""); err != nil {
+		if m.conn, err = connectAndLogin(ctx, connect, m.driver.clientLogin, isProxied); err != nil {
 			return err
 		}
 	}
 	for range 3 {
-		answer, err := m.conn.Query(ctx, fmt.Sprintf(markSQL, pgclient.Quote(m.driver.client.Node.Name()), m.known))
+		result, err := m.conn.Query(ctx, fmt.Sprintf(markSQL, pgclient.Quote(m.driver.client.Node.Name()), m.lastValue))
 		if err != nil {
-			if m.conn.IsClosed() && m.known != unknown {
-				a.Result, a.WrittenValue = synthetic.InDoubt, m.known+1
+			if m.conn.IsClosed() && m.lastValue != unknownValue {
+				// The response was lost, so the write may or may not have been committed.
+				attempt.Result = synthetic.InDoubt
+				attempt.WrittenValue = m.lastValue + 1
 			}
-			return explained(err)
+			return annotateSetupError(err)
 		}
-		if len(answer.Rows) != 1 || len(answer.Rows[0]) != 6 {
+		if len(result.Rows) != 1 || len(result.Rows[0]) != 6 {
 			return errors.New("the server returned an unexpected query result")
 		}
-		row := answer.Rows[0]
-		if m.known = int64(number(row[0])); a.Timeline == 0 {
-			a.FoundValue = m.known
+		row := result.Rows[0]
+		m.lastValue = int64(parseNumber(row[0]))
+		if attempt.Timeline == 0 { // This is the first response in this attempt.
+			attempt.FoundValue = m.lastValue
 		}
-		a.Timeline, a.XID, a.Position, a.ForkPosition, a.Sync = uint32(number(row[1])), number(row[2]), number(row[3]), number(row[4]), row[5] == "1"
-		if a.XID == 0 {
+		attempt.Timeline = uint32(parseNumber(row[1]))
+		attempt.XID = parseNumber(row[2])
+		attempt.Position = parseNumber(row[3])
+		attempt.ForkPosition = parseNumber(row[4])
+		attempt.Sync = row[5] == "1"
+		if attempt.XID == 0 { // Nothing was written, because the counter had another value.
 			continue
 		}
-		m.known++
-		a.WrittenValue, a.Result = m.known, synthetic.Confirmed
-		// "canceling wait for synchronous replication": it has this code in every language.
-		if i := slices.IndexFunc(answer.Warnings, func(e *pgclient.Error) bool { return e.Code == "01000" }); i >= 0 && a.Sync {
-			a.Result = synthetic.Unreplicated
-			return answer.Warnings[i]
+		m.lastValue++
+		attempt.WrittenValue = m.lastValue
+		attempt.Result = synthetic.Confirmed
+		// The warning "canceling wait for synchronous replication" has this code in every language.
+		isCanceledWait := func(e *pgclient.Error) bool { return e.Code == "01000" }
+		if i := slices.IndexFunc(result.Warnings, isCanceledWait); i >= 0 && attempt.Sync {
+			attempt.Result = synthetic.Unreplicated
+			return result.Warnings[i]
 		}
 		return nil
 	}
@@ -82,22 +107,25 @@ func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.C
 		"Two endpoints may be sharing this database. Use a separate database for each endpoint")
 }
 
-// number reads a column; NULL is 0.
-func number(text string) uint64 {
+// parseNumber parses the value of a numeric column. It returns 0 for NULL.
+func parseNumber(text string) uint64 {
 	n, _ := strconv.ParseUint(text, 10, 64)
 	return n
 }
 
-// explained adds what to do to the refusals that come from a database which was not prepared.
-func explained(err error) error {
-	if missing(err) {
-		return fmt.Errorf("the database is not prepared for Quorate. Run the setup SQL in docs/guides/measuring.md. Cause: %w", err)
+// annotateSetupError adds a reference to the setup instructions if err shows that the database has
+// not been prepared for Quorate. It returns other errors unchanged.
+func annotateSetupError(err error) error {
+	if isMissingObject(err) {
+		return fmt.Errorf("the database is not prepared for Quorate. Run the setup SQL in docs/guides/measuring.md. "+
+			"Cause: %w", err)
 	}
 	return err
 }
 
-// missing says whether a schema, a table, a function or a right is not there.
-func missing(err error) bool {
+// isMissingObject reports whether err is PostgreSQL's error for a missing schema, table, function
+// or privilege.
+func isMissingObject(err error) bool {
 	var e *pgclient.Error
 	return errors.As(err, &e) && slices.Contains([]string{"3F000", "42P01", "42883", "42501"}, e.Code)
 }

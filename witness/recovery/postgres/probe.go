@@ -11,36 +11,41 @@ import (
 	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
 
-// probeSQL has lock_timeout for the reason that markSQL has it. Its timeline is 0, which no standby is judged by.
+// probeSQL writes a value to a row of the test table. lock_timeout keeps later writes from queuing
+// behind one that waits forever for a standby. The row gets timeline 0, so that it does not affect
+// how the timeline of a standby is determined.
 const probeSQL = `SET LOCAL lock_timeout = 500;
 INSERT INTO quorate.marker VALUES (%s, %s, 0, clock_timestamp()) ON CONFLICT (witness) DO UPDATE SET n = excluded.n, at = excluded.at`
 
-// WriteAndRead logs in as a new client would, commits a number to a row of the marker table, and reads it in another transaction.
-// The row must not be that of a witness. It returns through which name or address it went, also with an error.
-func (d *Driver) WriteAndRead(ctx context.Context, row string) (through string, err error) {
-	through = d.client.DescribeTarget()
+// WriteAndRead logs in as a new client would, commits a random number to the named row of the test
+// table, and reads it back in another transaction. The row must not be that of a witness. It
+// returns a description of the name or address to which it connected, even if there is an error.
+func (d *Driver) WriteAndRead(ctx context.Context, row string) (target string, err error) {
+	target = d.client.DescribeTarget()
 	raw, err := d.client.DialPrimary(ctx)
 	if err != nil {
-		return through, err
+		return target, err
 	}
 	conn, err := pgclient.Open(ctx, raw, d.clientLogin)
 	if err != nil {
-		return through, err
+		return target, err
 	}
 	defer conn.Close()
-	n := strconv.FormatInt(rand.Int64(), 10)
-	if _, err := conn.Query(ctx, fmt.Sprintf(probeSQL, pgclient.Quote(row), n)); err != nil {
-		return through, fmt.Errorf("the test write failed: %w", explained(err))
+	value := strconv.FormatInt(rand.Int64(), 10)
+	if _, err := conn.Query(ctx, fmt.Sprintf(probeSQL, pgclient.Quote(row), value)); err != nil {
+		return target, fmt.Errorf("the test write failed: %w", annotateSetupError(err))
 	}
-	answer, err := conn.Query(ctx, "SELECT n FROM quorate.marker WHERE witness = "+pgclient.Quote(row))
-	if err == nil && (len(answer.Rows) != 1 || !slices.Equal(answer.Rows[0], []string{n})) {
-		err = errors.New("the committed test value could not be read back. Check whether a proxy sends reads to a replica")
+	result, err := conn.Query(ctx, "SELECT n FROM quorate.marker WHERE witness = "+pgclient.Quote(row))
+	if err == nil && (len(result.Rows) != 1 || !slices.Equal(result.Rows[0], []string{value})) {
+		err = errors.New("the committed test value could not be read back. " +
+			"Check whether a proxy sends reads to a replica")
 	}
-	return through, err
+	return target, err
 }
 
-// IsSetupError says whether an error is the server's word that the role, its password, the database, the table or a right is wrong.
+// IsSetupError reports whether the server has rejected the role or its password, or has reported a
+// missing database, schema, table, function or privilege.
 func IsSetupError(err error) bool {
 	e, ok := errors.AsType[*pgclient.Error](err)
-	return missing(err) || ok && slices.Contains([]string{"28000", "28P01", "3D000"}, e.Code)
+	return isMissingObject(err) || ok && slices.Contains([]string{"28000", "28P01", "3D000"}, e.Code)
 }

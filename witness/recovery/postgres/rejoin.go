@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/quorate/quorate/internal/textutil"
@@ -9,63 +10,100 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// rejoin waits until each other member has the primary's history, and was seen to replay what the primary wrote after this step
-// began. Two promotions at one position have even the same history; then only the second proof fails.
-func (j *job) rejoin(ctx context.Context, v *survey) {
-	primary, epoch := v.primary, v.epoch
-	first := map[string]*server{} // the first answer of each
-	forks, open := map[string]string{}, map[string]string{}
-	for once := true; once || ctx.Err() == nil; once, v = false, j.sessions.survey(ctx) {
-		if v.alive && v.epoch != epoch {
-			primary, epoch = v.primary, v.epoch
+// verifyRejoin waits until every other member has rejoined as a standby or ctx ends, and records
+// the findings. A member has rejoined if it has the primary's timeline history, and has been seen
+// to replay WAL that the primary wrote after this check began. The history alone is not enough,
+// because two promotions at the same position produce the same history.
+func (j *job) verifyRejoin(ctx context.Context, members *survey) {
+	primary, epoch := members.primary, members.epoch
+	baseline := map[string]*server{}  // Each member's progress is measured against this status.
+	divergences := map[string]error{} // These members were seen diverged at some point.
+	pending := map[string]error{}     // These members have not rejoined yet.
+	for {
+		if members.primaryAlive && members.epoch != epoch {
+			primary, epoch = members.primary, members.epoch
 		}
-		clear(open)
-		for _, s := range v.others {
-			why := unjoined(s, primary)
-			if s.Err == nil && v.alive && fork(s, v.primary) != "" {
-				forks[s.Member] = fork(s, v.primary)
+		clear(pending)
+		for _, s := range members.others {
+			if s.Err == nil && members.primaryAlive {
+				if err := checkNotDiverged(s, members.primary); err != nil {
+					divergences[s.Member] = err
+				}
 			}
-			if was := first[s.Member]; why == "" && (was == nil || s.Replayed == was.Replayed && (s.Delay == 0 || s.Position == was.Position)) {
-				first[s.Member], why = s, "its WAL replay is stuck at "+lsn(s.Replayed)
-			}
-			if why != "" {
-				open[s.Member] = why
+			if err := checkRejoined(s, primary); err != nil {
+				pending[s.Member] = err
+			} else if !hasProgressed(baseline[s.Member], s) {
+				baseline[s.Member] = s
+				pending[s.Member] = errors.New("its WAL replay is stuck at " + formatLSN(s.Replayed))
 			}
 		}
-		if len(open) == 0 {
+		if len(pending) == 0 {
 			break
 		}
-		for range 3 { // this may last for an hour
+		for range 3 { // The wait can last for an hour, so the members are polled less often.
 			synthetic.SleepFastInterval(ctx)
 		}
-	}
-	for _, name := range textutil.SortedKeys(forks) {
-		if open[name] == "" {
-			j.say(ruleDiverged, health.Wait, "%s has rejoined, and its diverged data was discarded. Earlier, %s", name, forks[name])
+		members = j.sessions.surveyMembers(ctx)
+		if ctx.Err() != nil {
+			break
 		}
 	}
-	for _, name := range textutil.SortedKeys(open) {
-		j.say(ruleRejoin, health.No, "%s has not rejoined: %s. %s", name, open[name], textutil.Either(forks[name] != "",
-			fmt.Sprintf("Save any data that exists only on this member, "+
-				"then run `patronictl -c /etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name), "Start the member, or check its Patroni log"))
+	j.addRejoinFindings(primary, divergences, pending)
+}
+
+// hasProgressed reports whether a standby has replayed WAL between two queries. For a standby that
+// delays its replay on purpose, receiving WAL is enough. earlier is nil for the first query.
+func hasProgressed(earlier, current *server) bool {
+	if earlier == nil {
+		return false
 	}
-	if len(open) == 0 {
-		j.say(ruleRejoin, health.Yes, "every replica has the same timeline history as %s, and has replayed its WAL beyond %s", primary.Member, lsn(primary.Position))
+	hasReceivedWAL := current.Position != earlier.Position
+	return current.Replayed != earlier.Replayed || current.Delay != 0 && hasReceivedWAL
+}
+
+// addRejoinFindings records a warning for each member that had diverged but has rejoined, a failure
+// for each member that is still pending, and a success if none is. Both maps are keyed by member.
+func (j *job) addRejoinFindings(primary *server, divergences, pending map[string]error) {
+	for _, name := range textutil.SortedKeys(divergences) {
+		if pending[name] == nil {
+			j.addSummaryFinding(ruleDiverged, health.Wait,
+				"%s has rejoined, and its diverged data was discarded. Earlier, %s", name, divergences[name])
+		}
+	}
+	for _, name := range textutil.SortedKeys(pending) {
+		advice := "Start the member, or check its Patroni log"
+		if divergences[name] != nil {
+			advice = fmt.Sprintf("Save any data that exists only on this member, "+
+				"then run `patronictl -c /etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name)
+		}
+		j.addSummaryFinding(ruleRejoin, health.No, "%s has not rejoined: %s. %s", name, pending[name], advice)
+	}
+	if len(pending) == 0 {
+		j.addSummaryFinding(ruleRejoin, health.Yes,
+			"every replica has the same timeline history as %s, and has replayed its WAL beyond %s",
+			primary.Member, formatLSN(primary.Position))
 	}
 }
 
-// unjoined says why a member's rejoin is not proven, or "". primary is an earlier sight.
-func unjoined(s, primary *server) string {
-	switch {
-	case s.Err != nil:
-		return "it is not responding (" + s.Err.Error() + ")"
-	case fork(s, primary) != "":
-		return fork(s, primary)
-	case !s.Standby:
-		return "it is running as a primary"
-	case s.Delay > 0 && s.Position > primary.Position: // its replay is late on purpose
-	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:
-		return fmt.Sprintf("it has replayed WAL up to %s on timeline %d. It has not replayed the changes that %s wrote after %s", lsn(s.Replayed), s.Timeline, primary.Member, lsn(primary.Position))
+// checkRejoined returns an error unless a member is a standby that has not diverged and has
+// replayed a test write that is newer than primary, which is an earlier status of the primary. A
+// standby with a replay delay only needs to have received newer WAL.
+func checkRejoined(s, primary *server) error {
+	if s.Err != nil {
+		return errors.New("it is not responding (" + s.Err.Error() + ")")
 	}
-	return ""
+	if err := checkNotDiverged(s, primary); err != nil {
+		return err
+	}
+	switch {
+	case !s.Standby:
+		return errors.New("it is running as a primary")
+	case s.Delay > 0 && s.Position > primary.Position:
+		return nil // The standby delays its replay on purpose.
+	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:
+		return fmt.Errorf("it has replayed WAL up to %s on timeline %d. "+
+			"It has not replayed the changes that %s wrote after %s",
+			formatLSN(s.Replayed), s.Timeline, primary.Member, formatLSN(primary.Position))
+	}
+	return nil
 }

@@ -11,89 +11,131 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// syncAge is for how long after the last sight of a primary its word counts that a standby is synchronous.
-const syncAge = time.Minute
+// maxSyncStateAge is how long the last status of an unreachable primary is trusted to show that a
+// standby is synchronous.
+const maxSyncStateAge = time.Minute
 
-// survey is one look at all members.
+// survey holds the results of querying all members of a cluster once.
 type survey struct {
-	at       time.Duration
-	epoch    uint64
-	primary  *server // as it was last seen in this epoch; nil = never
-	alive    bool    // that was now
-	trouble  error   // why not, if it did not answer
-	others   []*server
+	// at is the end of the survey on the test client's clock.
+	at time.Duration
+	// epoch is the cluster's epoch, which increases with every promotion.
+	epoch        uint64
+	primary      *server // primary is the last known status of this epoch's primary, or nil.
+	primaryAlive bool    // primaryAlive means that it responded as primary in this survey.
+	primaryErr   error   // primaryErr is the error of the query to the primary.
+	others       []*server
+	// attempts are the test client's recorded writes, oldest first.
 	attempts []synthetic.Attempt
 }
 
-func (v *survey) member(name string) *server {
+// otherMember returns the status of a member other than the primary, or nil if it was not queried.
+func (v *survey) otherMember(name string) *server {
 	if i := slices.IndexFunc(v.others, func(s *server) bool { return s.Member == name }); i >= 0 {
 		return v.others[i]
 	}
 	return nil
 }
 
-// sender returns a primary's row for a member, or nil. Patroni gives each connection the member's name.
-func (s *server) sender(member string) *sender {
-	all := s.Senders
-	if i := slices.IndexFunc(all, func(s sender) bool { return strings.EqualFold(s.Name, member) && s.State != "backup" }); i >= 0 {
-		return &all[i]
+// senderFor returns the primary's row of pg_stat_replication for a member, or nil. Patroni names
+// each replication connection after its member. Connections that take a base backup are ignored.
+func (s *server) senderFor(member string) *sender {
+	for i, row := range s.Senders {
+		if strings.EqualFold(row.Name, member) && row.State != "backup" {
+			return &s.Senders[i]
+		}
 	}
 	return nil
 }
 
-// standby judges one member. The survey has a primary.
-func (v *survey) standby(s *server) recovery.StandbyLag {
-	out, has, row := recovery.StandbyLag{Member: s.Member}, s.Position, v.primary.sender(s.Member)
+// standbyLag returns whether a member can be promoted, how far it is behind the primary, and
+// whether it is synchronous. v.primary must not be nil.
+//
+// A standby counts as synchronous only if the primary has recently listed it as such, and the last
+// committed test write really waited for a standby. Otherwise a failover could lose acknowledged
+// commits although the check has promised that it would not.
+func (v *survey) standbyLag(s *server) recovery.StandbyLag {
+	out := recovery.StandbyLag{Member: s.Member}
+	position := s.Position
+	connection := v.primary.senderFor(s.Member)
 	switch {
-	case s.Err != nil && row != nil && v.alive: // only this witness does not get there
-		has = row.Flushed
+	case s.Err != nil && connection != nil && v.primaryAlive:
+		// This witness cannot reach the standby, but the primary can.
+		position = connection.Flushed
 	case s.Err != nil:
 		out.IneligibleReason = "its PostgreSQL server is not responding: " + s.Err.Error()
 	case !s.Standby:
 		out.IneligibleReason = "it is running as a primary"
 	default:
-		out.IneligibleReason = fork(s, v.primary)
-	}
-	if out.IneligibleReason = textutil.TruncateDetail(out.IneligibleReason); out.IneligibleReason != "" { // it has words of the server
-		return out
-	}
-	want, seen := v.primary.Position, v.primary.At
-	waits := false // sync_state says "sync" also where synchronous_commit lets no commit wait
-	for _, a := range slices.Backward(v.attempts) {
-		if a.Result >= synthetic.Unreplicated {
-			waits = a.Sync && a.Result == synthetic.Confirmed
-			if !v.alive && a.Timeline == v.primary.Timeline { // the client has seen it later
-				want, seen = max(want, a.Position), max(seen, a.Ended)
-				waits = waits && has >= a.Position
-			}
-			break
+		if err := checkNotDiverged(s, v.primary); err != nil {
+			out.IneligibleReason = err.Error()
 		}
 	}
-	// In quorum mode no one standby has everything, unless it is the only one.
-	out.Sync = waits && (v.alive || v.at-v.primary.At < syncAge) && row != nil && (row.Sync == "sync" || row.Sync == "quorum" &&
-		!slices.ContainsFunc(v.primary.Senders, func(o sender) bool { return o.Sync == "quorum" && o != *row }))
-	out.Lag, out.Measured = synthetic.ReplicaLag(v.attempts, v.primary.Timeline, has, seen)
-	if out.LagBytes = want - min(has, want); out.LagBytes == 0 {
+	// The reason can contain text from the server, so its length is limited.
+	out.IneligibleReason = textutil.TruncateDetail(out.IneligibleReason)
+	if out.IneligibleReason != "" {
+		return out
+	}
+
+	primaryPosition, primarySeenAt := v.primary.Position, v.primary.At
+	// The column sync_state shows "sync" even if synchronous_commit lets no commit wait, so the
+	// last committed test write decides whether commits wait.
+	commitsWait := false
+	for _, attempt := range slices.Backward(v.attempts) {
+		if attempt.Result < synthetic.Unreplicated {
+			continue // The write is not known to have been committed.
+		}
+		commitsWait = attempt.Sync && attempt.Result == synthetic.Confirmed
+		if !v.primaryAlive && attempt.Timeline == v.primary.Timeline {
+			// The test client may have reached the primary after the last status query.
+			primaryPosition = max(primaryPosition, attempt.Position)
+			primarySeenAt = max(primarySeenAt, attempt.Ended)
+			commitsWait = commitsWait && position >= attempt.Position
+		}
+		break
+	}
+	isStatusRecent := v.primaryAlive || v.at-v.primary.At < maxSyncStateAge
+	out.Sync = commitsWait && isStatusRecent && v.primary.alwaysWaitsFor(connection)
+
+	out.Lag, out.Measured = synthetic.ReplicaLag(v.attempts, v.primary.Timeline, position, primarySeenAt)
+	out.LagBytes = primaryPosition - min(position, primaryPosition)
+	if out.LagBytes == 0 {
 		out.Lag = 0
 	}
 	return out
 }
 
-// best returns the member with the least lag, or else any; "" if there is none.
-func (v *survey) best() string {
+// alwaysWaitsFor reports whether every synchronous commit on the primary s waits for the standby of
+// a replication connection, which may be nil. In quorum mode, no single standby is guaranteed to
+// have all commits, unless it is the only candidate.
+func (s *server) alwaysWaitsFor(connection *sender) bool {
+	if connection == nil {
+		return false
+	}
+	if connection.Sync == "sync" {
+		return true
+	}
+	isOtherCandidate := func(other sender) bool { return other.Sync == "quorum" && other != *connection }
+	return connection.Sync == "quorum" && !slices.ContainsFunc(s.Senders, isOtherCandidate)
+}
+
+// bestCandidate returns the eligible member with the least lag. If no member is eligible, it
+// returns the first one, and if there is no member besides the primary, it returns "".
+func (v *survey) bestCandidate() string {
 	if len(v.others) == 0 {
 		return ""
 	}
-	behind := func(s *server) uint64 {
-		if b := v.standby(s); b.IneligibleReason == "" {
+	lagBytes := func(s *server) uint64 {
+		if b := v.standbyLag(s); b.IneligibleReason == "" {
 			return b.LagBytes
 		}
 		return ^uint64(0)
 	}
-	return slices.MinFunc(v.others, func(a, b *server) int { return cmp.Compare(behind(a), behind(b)) }).Member
+	return slices.MinFunc(v.others, func(a, b *server) int { return cmp.Compare(lagBytes(a), lagBytes(b)) }).Member
 }
 
-// slotsAtRisk says which of the primary's failover slots a standby would not have after its promotion.
+// slotsAtRisk describes each of the primary's logical failover slots that would be missing or
+// unusable on the standby s after its promotion.
 func slotsAtRisk(primary, s *server) (out []string) {
 	for _, want := range primary.Slots {
 		i := slices.IndexFunc(s.Slots, func(o slot) bool { return o.Name == want.Name })
@@ -102,12 +144,14 @@ func slotsAtRisk(primary, s *server) (out []string) {
 		case i < 0:
 			out = append(out, want.Name+" is missing (check sync_replication_slots)")
 		case !s.Slots[i].Synced:
-			out = append(out, want.Name+" is left over from when this member was primary. The slot cannot be synchronized, "+
-				"and would deliver changes twice after a promotion (drop the slot on this member)")
+			out = append(out,
+				want.Name+" is left over from when this member was primary. The slot cannot be synchronized, "+
+					"and would deliver changes twice after a promotion (drop the slot on this member)")
 		case s.Slots[i].Invalidated != "":
 			out = append(out, want.Name+" is invalidated: "+s.Slots[i].Invalidated)
 		case s.Slots[i].Temporary:
-			out = append(out, want.Name+" is still temporary and would be lost in a promotion (wait until its consumer advances the slot on the primary)")
+			out = append(out, want.Name+" is still temporary and would be lost in a promotion (wait until its "+
+				"consumer advances the slot on the primary)")
 		}
 	}
 	return out

@@ -17,18 +17,23 @@ const (
 	maxTables  = 20
 )
 
-func (j *job) digest(ctx context.Context, member, table string) (recovery.TableStats, error) {
-	// The server must not read on for a step that is over.
-	text, err := j.sessions.ask(ctx, member, fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)", j.Remaining.Milliseconds(), pgclient.Quote(table)))
+// readTableStats returns the row count and the checksum of a table on a member. The server reads
+// the whole table.
+func (j *job) readTableStats(ctx context.Context, member, table string) (recovery.TableStats, error) {
+	// The statement timeout keeps the server from reading on after the step has ended.
+	query := fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)",
+		j.Remaining.Milliseconds(), pgclient.Quote(table))
+	text, err := j.sessions.queryValue(ctx, member, query)
 	rows, sum, _ := strings.Cut(text, " ")
-	return recovery.TableStats{Name: table, Rows: int64(number(rows)), Checksum: textutil.TruncateDetail(sum)}, err
+	return recovery.TableStats{Name: table, Rows: int64(parseNumber(rows)), Checksum: textutil.TruncateDetail(sum)}, err
 }
 
-// digestAll reads the named tables on the primary.
-func (j *job) digestAll(ctx context.Context, member, no string) (out []recovery.TableStats) {
+// readAllTableStats returns the statistics of the configured tables on a member. For a table that
+// cannot be read, it records a finding with failVerdict instead.
+func (j *job) readAllTableStats(ctx context.Context, member, failVerdict string) (out []recovery.TableStats) {
 	for _, name := range j.tables {
-		if t, err := j.digest(ctx, member, name); err != nil {
-			j.find(ruleTables, no, "cannot read table %s on %s: %v", name, member, err)
+		if t, err := j.readTableStats(ctx, member, name); err != nil {
+			j.addFinding(ruleTables, failVerdict, "cannot read table %s on %s: %v", name, member, err)
 		} else {
 			out = append(out, t)
 		}
@@ -36,90 +41,131 @@ func (j *job) digestAll(ctx context.Context, member, no string) (out []recovery.
 	return out
 }
 
-// before returns the tables as the last step before the move found them, and whether clients have been held back ever since.
-func (j *job) before() (tables []recovery.TableStats, held bool) {
+// tablesBeforeChange returns the table statistics from the last step that read them before the
+// switchover or failover, or nil. wasDrained reports whether a drain has kept clients away ever
+// since that step started, in which case the tables cannot have changed.
+func (j *job) tablesBeforeChange() (tables []recovery.TableStats, wasDrained bool) {
 	var last *recovery.Step
-	steps := j.client.Node.State().Execution(j.Execution)
-	if steps == nil || j.move.Step == nil {
+	execution := j.client.Node.State().Execution(j.Execution)
+	if execution == nil || j.change.Step == nil {
 		return nil, false
 	}
-	for _, s := range steps.Steps {
-		if s.Cluster == j.client.Cluster && len(s.Outcome.Tables) > 0 && s.Ended <= j.move.Step.Started && (last == nil || s.Ended >= last.Ended) {
+	for _, s := range execution.Steps {
+		hasReadTables := s.Cluster == j.client.Cluster && len(s.Outcome.Tables) > 0
+		if !hasReadTables || s.Ended > j.change.Step.Started {
+			continue
+		}
+		if last == nil || s.Ended >= last.Ended {
 			last = s
 		}
 	}
 	if last == nil {
 		return nil, false
 	}
-	for _, s := range steps.Steps {
-		if s.Kind == recovery.StepDrain && s.Cluster == j.client.Cluster && s.Action == recovery.DrainBegin && s.State == recovery.Done && s.Ended <= last.Started {
-			held = held || !slices.ContainsFunc(steps.Steps, func(o *recovery.Step) bool {
-				return o.Kind == recovery.StepDrain && o.Endpoint == s.Endpoint && o.Action == recovery.DrainEnd && o.Started >= s.Ended
-			})
+	for _, s := range execution.Steps {
+		beginsDrain := s.Kind == recovery.StepDrain && s.Cluster == j.client.Cluster && s.Action == recovery.DrainBegin
+		completedEarlier := s.State == recovery.Done && s.Ended <= last.Started
+		if beginsDrain && completedEarlier && !hasDrainEnded(execution, s) {
+			return last.Outcome.Tables, true
 		}
 	}
-	return last.Outcome.Tables, held
+	return last.Outcome.Tables, false
 }
 
-// compare holds each table against what it was before the move. While clients write, a difference proves nothing; then a standby
-// is the next best thing to hold it against.
-func (j *job) compare(ctx context.Context, v *survey, checksums bool) {
+// hasDrainEnded reports whether a later step has started to end the drain that the step begin
+// started.
+func hasDrainEnded(execution *recovery.Execution, begin *recovery.Step) bool {
+	return slices.ContainsFunc(execution.Steps, func(s *recovery.Step) bool {
+		endsDrain := s.Kind == recovery.StepDrain && s.Action == recovery.DrainEnd
+		return endsDrain && s.Endpoint == begin.Endpoint && s.Started >= begin.Ended
+	})
+}
+
+// verifyTables compares each configured table on the new primary with its state before the
+// switchover or failover, by row count and optionally by checksum. A difference is a failure only
+// if the clients were drained. Otherwise they may have changed the table, so it is compared with a
+// standby instead.
+func (j *job) verifyTables(ctx context.Context, v *survey, checksums bool) {
 	same := func(a, b recovery.TableStats) bool {
 		return a.Rows == b.Rows && (!checksums || a.Checksum == b.Checksum)
 	}
-	before, held := j.before()
-	j.digests = j.digestAll(ctx, v.primary.Member, health.No)
-	proven := 0
-	for _, now := range j.digests {
-		i := slices.IndexFunc(before, func(t recovery.TableStats) bool { return t.Name == now.Name })
+	before, wasDrained := j.tablesBeforeChange()
+	j.tableStats = j.readAllTableStats(ctx, v.primary.Member, health.No)
+	verified := 0
+	for _, current := range j.tableStats {
+		i := slices.IndexFunc(before, func(t recovery.TableStats) bool { return t.Name == current.Name })
 		switch {
-		case i >= 0 && same(before[i], now):
-			j.find(ruleTables, health.Yes, "table %s is unchanged after the change of primary: %s", now.Name, show(now))
-			proven++
-		case i >= 0 && held:
-			j.find(ruleTables, health.No, "table %s changed from %s to %s although clients were drained. Data was lost, or a client bypassed the drain", now.Name, show(before[i]), show(now))
+		case i >= 0 && same(before[i], current):
+			j.addFinding(ruleTables, health.Yes, "table %s is unchanged after the change of primary: %s",
+				current.Name, formatTableStats(current))
+			verified++
+		case i >= 0 && wasDrained:
+			j.addFinding(ruleTables, health.No, "table %s changed from %s to %s although clients were drained. "+
+				"Data was lost, or a client bypassed the drain",
+				current.Name, formatTableStats(before[i]), formatTableStats(current))
 		default:
-			j.againstStandby(ctx, now, same)
+			j.compareWithStandby(ctx, current, same)
 		}
 	}
 	if len(j.tables) > 0 {
-		j.said = append(j.said, fmt.Sprintf("%d of %s verified as unchanged", proven, textutil.FormatCount(len(j.tables), "table")))
+		total := textutil.FormatCount(len(j.tables), "table")
+		j.summary = append(j.summary, fmt.Sprintf("%d of %s verified as unchanged", verified, total))
 	}
 }
 
-// againstStandby reads a table on a standby that has replayed all that was there at the first reading on the primary. A difference
-// counts only if the primary still has the same afterwards.
-func (j *job) againstStandby(ctx context.Context, first recovery.TableStats, same func(a, b recovery.TableStats) bool) {
-	var s, primary *server
-	j.await(ctx, 3*j.client.Timeout, func(v *survey) bool {
-		if primary == nil && v.alive {
+// compareWithStandby compares first, the statistics of a table on the primary, with those on a
+// standby that has replayed everything up to that reading. A difference is a failure only if the
+// table on the primary is still unchanged afterwards. Otherwise the table is reported as not
+// verified.
+func (j *job) compareWithStandby(
+	ctx context.Context, first recovery.TableStats, same func(a, b recovery.TableStats) bool,
+) {
+	var standby, primary *server
+	j.surveyUntil(ctx, 3*j.client.Timeout, func(v *survey) bool {
+		if primary == nil && v.primaryAlive {
 			primary = v.primary
 		}
-		if i := slices.IndexFunc(v.others, func(s *server) bool { return primary != nil && s.Delay == 0 && unjoined(s, primary) == "" }); i >= 0 {
-			s = v.others[i]
+		if primary == nil {
+			return false
 		}
-		return s != nil
+		for _, candidate := range v.others {
+			if candidate.Delay == 0 && checkRejoined(candidate, primary) == nil {
+				standby = candidate
+				break
+			}
+		}
+		return standby != nil
 	})
-	if s == nil {
-		j.find(ruleTables, health.Wait, "table %s was not verified. It has %s. Clients may have changed the table, "+
-			"so it can be compared only with a replica, and no replica has caught up", first.Name, show(first))
+	if standby == nil {
+		j.addFinding(ruleTables, health.Wait,
+			"table %s was not verified. It has %s. Clients may have changed the table, "+
+				"so it can be compared only with a replica, and no replica has caught up", first.Name, formatTableStats(
+				first,
+			))
 		return
 	}
-	copied, err := j.digest(ctx, s.Member, first.Name)
-	if err == nil && same(first, copied) {
-		j.find(ruleTables, health.Yes, "table %s has %s on both %s and %s. The table was not compared with its earlier contents, because clients may have changed it", first.Name, show(first), primary.Member, s.Member)
+	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
+	if err == nil && same(first, onStandby) {
+		j.addFinding(ruleTables, health.Yes, "table %s has %s on both %s and %s. "+
+			"The table was not compared with its earlier contents, because clients may have changed it",
+			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return
 	}
-	again, err2 := j.digest(ctx, primary.Member, first.Name)
-	if err != nil || err2 != nil || again != first {
-		cause := textutil.Either(err != nil || err2 != nil, "a further read failed", "it changed during the check")
-		j.find(ruleTables, health.Wait, "table %s was not verified. It had %s at first, but %s. "+
-			"Run the verify step while clients are drained", first.Name, show(first), cause)
+	reread, rereadErr := j.readTableStats(ctx, primary.Member, first.Name)
+	if err != nil || rereadErr != nil || reread != first {
+		cause := "it changed during the check"
+		if err != nil || rereadErr != nil {
+			cause = "a further read failed"
+		}
+		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s at first, but %s. "+
+			"Run the verify step while clients are drained", first.Name, formatTableStats(first), cause)
 		return
 	}
-	j.find(ruleTables, health.No, "table %s has %s on %s, but %s on %s at the same WAL position. One of the two copies is corrupt", first.Name, show(first), primary.Member, show(copied), s.Member)
+	j.addFinding(ruleTables, health.No,
+		"table %s has %s on %s, but %s on %s at the same WAL position. One of the two copies is corrupt",
+		first.Name, formatTableStats(first), primary.Member, formatTableStats(onStandby), standby.Member)
 }
 
-func show(t recovery.TableStats) string {
+func formatTableStats(t recovery.TableStats) string {
 	return fmt.Sprintf("%s (checksum %s)", textutil.FormatCount(int(t.Rows), "row"), t.Checksum)
 }
