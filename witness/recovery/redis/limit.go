@@ -6,6 +6,7 @@ import (
 )
 
 const (
+	// maxLengthLine is the longest accepted line that announces the length of a string.
 	maxLengthLine = len("$99999\r")
 	maxLine       = 100_000
 )
@@ -16,10 +17,12 @@ var errUnexpectedResponse = errors.New("the server's response is too long or has
 // strings of 100,000 bytes or more, and arrays, which none of the driver's commands return.
 type limitedConn struct {
 	net.Conn
-	first  byte // The first byte of the current line.
-	length int  // The number of bytes in the current line so far.
+	first  byte // first is the first byte of the current line.
+	length int  // length is the number of bytes in the current line so far.
 }
 
+// Read reads from the connection, and returns errUnexpectedResponse if the data exceeds a limit. In
+// the Redis protocol, a line that starts with '$' announces a string, and '*' an array.
 func (c *limitedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	for _, b := range p[:n] {

@@ -1,5 +1,6 @@
-// Package redis is the endpoint driver redis. It measures the RTO and RPO of a Redis or Valkey
-// cluster by making real writes. docs/guides/measuring.md has the ACL rule for its user.
+// Package redis is the endpoint driver "redis". It measures the recovery time (RTO) and data loss
+// (RPO) of a Redis or Valkey cluster by making real writes. docs/guides/measuring.md has the ACL
+// rule for its user.
 package redis
 
 import (
@@ -30,38 +31,48 @@ const (
 // account holds the settings for a login.
 type account struct {
 	user, password, database string
-	tls                      *tls.Config // nil for plaintext
+	tls                      *tls.Config // tls is nil for plaintext.
 }
 
-// Open returns all errors in the settings at once, and connects to nothing.
+// Open returns a test client that increments a counter in the endpoint's database. It reports all
+// invalid settings in one error, and does not connect to the database.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.SettingKeys...)...)
+	clientSettings, err := synthetic.ParseSettings(settings,
+		append([]string{"user", "password", "database"}, clienttls.SettingKeys...)...)
 	errs := []error{err}
-	a := account{user: cmp.Or(settings["user"], "quorate-client"), password: settings["password"], database: settings["database"]}
-	if _, err := strconv.ParseUint(cmp.Or(a.database, "0"), 10, 31); err != nil {
-		errs = append(errs, fmt.Errorf("database: %q is not a database number", a.database))
+	credentials := account{
+		user:     cmp.Or(settings["user"], "quorate-client"),
+		password: settings["password"],
+		database: settings["database"],
 	}
-	if settings["user"] != "" && a.password == "" {
+	if _, err := strconv.ParseUint(cmp.Or(credentials.database, "0"), 10, 31); err != nil {
+		errs = append(errs, fmt.Errorf("database: %q is not a database number", credentials.database))
+	}
+	if settings["user"] != "" && credentials.password == "" {
 		errs = append(errs, errors.New("password: is required when user is set"))
 	}
-	a.tls, err = parseTLS(settings)
+	credentials.tls, err = parseTLS(settings)
 	db := synthetic.Database{
-		Open:        a.login,
+		Open:        credentials.login,
 		Port:        6379,
 		Description: "increments a marker key (followed by WAIT if replication is synchronous)",
 	}
-	return synthetic.NewCounter(env, spec.Cluster, s, db), errors.Join(append(errs, err)...)
+	return synthetic.NewCounter(env, spec.Cluster, clientSettings, db), errors.Join(append(errs, err)...)
 }
 
-// parseTLS returns nil for plaintext. Redis cannot negotiate TLS, and AUTH sends the password itself.
+// parseTLS returns the TLS configuration of an endpoint, or nil for plaintext. It rejects `tls:
+// prefer`, because Redis cannot negotiate TLS. It accepts a password without TLS only with an
+// explicit `tls: off`, because AUTH sends the password itself.
 func parseTLS(settings map[string]string) (*tls.Config, error) {
 	mode := settings["tls"]
 	if mode == "prefer" {
-		return nil, errors.New("tls: must be `require` or `off`. Redis cannot negotiate TLS on a connection, so `prefer` is not supported")
+		return nil, errors.New("tls: must be `require` or `off`. " +
+			"Redis cannot negotiate TLS on a connection, so `prefer` is not supported")
 	}
 	if mode+settings["ca"]+settings["client_cert"] == "" {
 		if settings["password"] != "" {
-			return nil, errors.New("the password would be sent unencrypted. Set `ca` to use TLS, or set `tls: off` to allow this")
+			return nil, errors.New("the password would be sent unencrypted. " +
+				"Set `ca` to use TLS, or set `tls: off` to allow this")
 		}
 		plaintext := map[string]string{}
 		maps.Copy(plaintext, settings)
@@ -72,11 +83,14 @@ func parseTLS(settings map[string]string) (*tls.Config, error) {
 	return policy.Config, err
 }
 
+// session implements [synthetic.Session] on one connection.
 type session struct {
 	raw  net.Conn
 	conn redis.Conn
 }
 
+// login authenticates over raw, selects the database, and checks that a server responds. It closes
+// the connection if that fails.
 func (a account) login(ctx context.Context, raw net.Conn) (synthetic.Session, error) {
 	stream := raw
 	if a.tls != nil {
@@ -85,13 +99,13 @@ func (a account) login(ctx context.Context, raw net.Conn) (synthetic.Session, er
 	s := &session{raw: raw, conn: redis.NewConn(&limitedConn{Conn: stream}, 0, 0)}
 	var err error
 	if a.password != "" {
-		_, err = s.do(ctx, "AUTH", a.user, a.password)
+		_, err = s.runCommand(ctx, "AUTH", a.user, a.password)
 	}
 	if err == nil && a.database != "" {
-		_, err = s.do(ctx, "SELECT", a.database)
+		_, err = s.runCommand(ctx, "SELECT", a.database)
 	}
 	if err == nil { // A proxy accepts a connection even if it has no server.
-		_, err = s.do(ctx, "PING")
+		_, err = s.runCommand(ctx, "PING")
 	}
 	if err != nil {
 		s.Close()
@@ -102,8 +116,9 @@ func (a account) login(ctx context.Context, raw net.Conn) (synthetic.Session, er
 
 func (s *session) Close() { _ = s.conn.Close() }
 
-// do runs a command. It closes the connection when the context ends.
-func (s *session) do(ctx context.Context, command string, args ...any) (any, error) {
+// runCommand runs a command and returns its reply. It closes the connection if ctx ends first.
+// Authentication and permission errors are wrapped in synthetic.ErrSetup.
+func (s *session) runCommand(ctx context.Context, command string, args ...any) (any, error) {
 	defer context.AfterFunc(ctx, func() { _ = s.raw.Close() })()
 	reply, err := s.conn.Do(command, args...)
 	if err == nil {
@@ -120,8 +135,10 @@ func (s *session) do(ctx context.Context, command string, args ...any) (any, err
 	return nil, fmt.Errorf("the %s command failed: %w", command, err)
 }
 
+// Read returns the counter of the named witness, or 0 if it does not exist. It returns an error
+// unless the server is a primary.
 func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, error) {
-	info, err := redis.String(s.do(ctx, "INFO", "replication"))
+	info, err := redis.String(s.runCommand(ctx, "INFO", "replication"))
 	if err != nil {
 		return synthetic.Reading{}, err
 	}
@@ -129,7 +146,7 @@ func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, err
 	if role := infoField(info, "role"); role != "master" {
 		return synthetic.Reading{}, fmt.Errorf("the server is not a primary: its role is %q", role)
 	}
-	value, err := redis.Int64(s.do(ctx, "GET", keyPrefix+name))
+	value, err := redis.Int64(s.runCommand(ctx, "GET", keyPrefix+name))
 	if err != nil && !errors.Is(err, redis.ErrNil) {
 		return synthetic.Reading{}, err
 	}
@@ -140,8 +157,12 @@ func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, err
 	}, nil
 }
 
+// Increment adds 1 to the counter of the named witness, and returns the new value. If synchronous
+// is set, it then waits for one replica, and the result is Unreplicated if none acknowledges the
+// write. The result is Failed if the server rejects the write, and InDoubt if a response is
+// missing.
 func (s *session) Increment(ctx context.Context, name string, synchronous bool) (int64, synthetic.Result, error) {
-	n, err := redis.Int64(s.do(ctx, "INCR", keyPrefix+name))
+	n, err := redis.Int64(s.runCommand(ctx, "INCR", keyPrefix+name))
 	if _, refused := errors.AsType[redis.Error](err); refused {
 		return 0, synthetic.Failed, err
 	}
@@ -151,7 +172,7 @@ func (s *session) Increment(ctx context.Context, name string, synchronous bool) 
 	if !synchronous {
 		return n, synthetic.Confirmed, nil
 	}
-	replicas, err := redis.Int(s.do(ctx, "WAIT", 1, waitMilliseconds))
+	replicas, err := redis.Int(s.runCommand(ctx, "WAIT", 1, waitMilliseconds))
 	if err != nil {
 		return n, synthetic.InDoubt, err
 	}

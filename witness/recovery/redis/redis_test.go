@@ -14,7 +14,7 @@ import (
 func TestSettings(t *testing.T) {
 	for _, c := range []struct {
 		settings map[string]string
-		want     string // A part of the error, or "" if the settings are valid.
+		want     string // want is a part of the error, or "" if the settings are valid.
 	}{
 		{nil, ""},
 		{map[string]string{"password": "x", "tls": "off", "database": "3"}, ""},
