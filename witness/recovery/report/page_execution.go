@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,16 +14,37 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-// execution has the fields that DORA, ISO 22301 and SOC 2 ask for; docs/dev/recovery.md lists them.
-func (p *page) execution(r *Report) {
-	e, res := r.Execution, r.Result
-	summary := fmt.Sprintf("Ran for %s with no manual steps.", took(res.AutomaticTime))
+// addExecutionReport adds the sections of the report of one drill or plan execution. They contain
+// the fields that DORA, ISO 22301 and SOC 2 require, which docs/dev/recovery.md lists.
+func (p *page) addExecutionReport(r *Report) {
+	e := r.Execution
+	p.addVerdict(r.Result)
+	p.addOverview(r)
+	p.addObjectives(r)
+	p.addMeasurements(e)
+	p.addHeading("Timeline")
+	p.addTimeline(e)
+	p.addStepsTable(e)
+	p.addOperatorActions(e)
+	p.addFindings(e)
+	p.addHeading("Previous results")
+	if r.Trend != nil && r.Trend.Count > 0 {
+		p.addParagraph("%s %s", r.Trend.Sparkline, describeTrend(r.Trend))
+	}
+	p.addResultsTable(r.Earlier, "No previous results are stored.")
+	p.addFollowUp(r)
+}
+
+// addVerdict adds the box with the outcome, its reason, and the measured times.
+func (p *page) addVerdict(res *drill.Result) {
+	summary := fmt.Sprintf("Ran for %s with no manual steps.", formatDuration(res.AutomaticTime))
 	if res.ManualTime > 0 {
 		summary = fmt.Sprintf("Automated steps took %s, and waiting for operators took %s.",
-			took(res.AutomaticTime), took(res.ManualTime))
+			formatDuration(res.AutomaticTime), formatDuration(res.ManualTime))
 	}
 	if res.Measured {
-		summary = fmt.Sprintf("Recovery time %s, %s. %s", took(res.RecoveryTime), lost(res), summary)
+		summary = fmt.Sprintf("Recovery time %s, %s. %s",
+			formatDuration(res.RecoveryTime), describeLostTransactions(res), summary)
 	} else {
 		summary += " RTO and RPO were not measured."
 	}
@@ -32,86 +52,145 @@ func (p *page) execution(r *Report) {
 		summary = res.Reason.String() + ". " + summary
 	}
 	result := strings.ToUpper(strings.ReplaceAll(res.Outcome, "-", " "))
-	p.add(block{Verdict: &verdict{Passed: res.Outcome == drill.Passed, Result: result, Detail: summary}})
-	nature := map[string]string{recovery.ModeDrill: "drill on the real systems", recovery.ModePlanned: "real, planned operation", recovery.ModeFailover: "real failover, requested by an operator"}[e.Mode]
-	gap := "no"
-	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Outcome != drill.Passed && o.Outcome != drill.Failed })
-	if n := len(judged); n > 0 && res.Outcome == drill.Failed && judged[n-1].Outcome == drill.Failed {
-		gap = fmt.Sprintf("yes, report %d also failed: %s", judged[n-1].ID, judged[n-1].Reason)
-	}
-	p.facts(
-		"Kind", strings.TrimSpace(res.Kind+textutil.Either(res.Subject == "", "", " ("+res.Subject+")")),
-		"Real or simulated", textutil.Either(res.Kind == drill.KindDryRun, "simulated (nothing was changed)", cmp.Or(nature, "real, follow-up steps after a failover or switchover that no plan had started")),
-		"Scheduled", textutil.Either(res.ScheduledAt == 0, "not scheduled", when(res.ScheduledAt))+textutil.Either(e.Deadline == 0, "", ", with a timeout of "+took(e.Deadline.Sub(e.Started))),
-		"Ran from", when(e.Wall)+" to "+when(e.Wall+e.Ended.Sub(e.Started).Milliseconds()),
-		"Reason", e.Who.Reason+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"),
-		"Scenario", notes(r, drill.NoteScenario), "Assumptions", notes(r, drill.NoteAssumption), "Third parties", notes(r, drill.NoteThirdParty),
-		"Repeated failure", gap,
-	)
-	p.aims(r)
-	p.measured(e)
-	p.heading("Timeline")
-	p.timeline(e)
-	p.steps(e)
-	p.people(e)
-	p.findings(e)
-	p.heading("Previous results")
-	if r.Trend != nil && r.Trend.Count > 0 {
-		p.paragraph("%s %s", r.Trend.Sparkline, figure(r.Trend))
-	}
-	p.results(r.Earlier, "No previous results are stored.")
-	p.followUp(r)
+	p.addBlock(block{Verdict: &verdict{Passed: res.Outcome == drill.Passed, Result: result, Detail: summary}})
 }
 
-func notes(r *Report, kind string) string {
+// addOverview adds the table that states what ran, when and why.
+func (p *page) addOverview(r *Report) {
+	e, res := r.Execution, r.Result
+	kind := res.Kind
+	if res.Subject != "" {
+		kind += " (" + res.Subject + ")"
+	}
+	scheduled := "not scheduled"
+	if res.ScheduledAt != 0 {
+		scheduled = formatWallTime(res.ScheduledAt)
+	}
+	if e.Deadline != 0 {
+		scheduled += ", with a timeout of " + formatDuration(e.Deadline.Sub(e.Started))
+	}
+	endedAt := e.Wall + e.Ended.Sub(e.Started).Milliseconds()
+	p.addFacts(
+		"Kind", strings.TrimSpace(kind),
+		"Real or simulated", describeMode(e.Mode, res.Kind),
+		"Scheduled", scheduled,
+		"Ran from", formatWallTime(e.Wall)+" to "+formatWallTime(endedAt),
+		"Reason", formatReason(e.Who),
+		"Scenario", joinNotes(r, drill.NoteScenario),
+		"Assumptions", joinNotes(r, drill.NoteAssumption),
+		"Third parties", joinNotes(r, drill.NoteThirdParty),
+		"Repeated failure", describeRepeatedFailure(r),
+	)
+}
+
+// describeMode states whether an execution was a simulation, a drill or a real operation. mode is
+// the execution's mode, and kind is the kind of its result.
+func describeMode(mode, kind string) string {
+	if kind == drill.KindDryRun {
+		return "simulated (nothing was changed)"
+	}
+	switch mode {
+	case recovery.ModeDrill:
+		return "drill on the real systems"
+	case recovery.ModePlanned:
+		return "real, planned operation"
+	case recovery.ModeFailover:
+		return "real failover, requested by an operator"
+	}
+	return "real, follow-up steps after a failover or switchover that no plan had started"
+}
+
+// describeRepeatedFailure states whether both this run and the previous one have failed. It ignores
+// earlier runs that neither passed nor failed.
+func describeRepeatedFailure(r *Report) string {
+	var previous *drill.Result
+	for _, earlier := range r.Earlier {
+		if earlier.Outcome == drill.Passed || earlier.Outcome == drill.Failed {
+			previous = earlier
+		}
+	}
+	if previous != nil && r.Result.Outcome == drill.Failed && previous.Outcome == drill.Failed {
+		return fmt.Sprintf("yes, report %d also failed: %s", previous.ID, previous.Reason)
+	}
+	return "no"
+}
+
+// formatReason returns the reason that a user gave, followed by the ticket if there is one.
+func formatReason(who entry.Attribution) string {
+	if who.Ticket == "" {
+		return who.Reason
+	}
+	return who.Reason + " [" + who.Ticket + "]"
+}
+
+// joinNotes returns the texts of all notes of one kind as one line. A note that was not configured
+// before the start is marked with its author and time.
+func joinNotes(r *Report, kind string) string {
 	var out []string
 	for _, n := range r.Notes {
-		if n.Kind == kind {
-			out = append(out, n.Text.String()+textutil.Either(n.Preconfigured, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
+		if n.Kind != kind {
+			continue
 		}
+		text := n.Text.String()
+		if !n.Preconfigured {
+			text += fmt.Sprintf(" (added by %s, %s)", n.Who, formatWallTime(n.Wall))
+		}
+		out = append(out, text)
 	}
 	return textutil.OrDefault(strings.Join(out, "; "), "none recorded")
 }
 
-func objective(d *time.Duration) string {
+// formatObjective formats an RTO or RPO, which is nil if it is not set.
+func formatObjective(d *time.Duration) string {
 	if d == nil {
 		return "none"
 	}
-	return took(*d)
+	return formatDuration(*d)
 }
 
-func rtoOf(aim *recovery.ClusterTarget) *time.Duration {
-	if aim.RTO == 0 {
+// rtoOf returns the recovery time objective of a cluster, or nil if it has none.
+func rtoOf(target *recovery.ClusterTarget) *time.Duration {
+	if target.RTO == 0 {
 		return nil
 	}
-	return &aim.RTO
+	return &target.RTO
 }
 
-func (p *page) aims(r *Report) {
-	p.heading("Objectives (set before the start)")
-	p.facts("Pass criteria", r.Objective, "Additional objectives (assessed manually)", notes(r, drill.NoteObjective), "Policy", fmt.Sprint("configuration version ", r.Execution.ConfigVersion))
+// addObjectives adds the pass criteria, and the RTO and RPO that applied to each cluster.
+func (p *page) addObjectives(r *Report) {
+	p.addHeading("Objectives (set before the start)")
+	p.addFacts("Pass criteria", r.Objective, "Additional objectives (assessed manually)",
+		joinNotes(r, drill.NoteObjective), "Policy", fmt.Sprint("configuration version ", r.Execution.ConfigVersion))
 	var rows [][]string
 	for _, a := range r.Execution.Targets {
-		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + textutil.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})
+		primary := a.From
+		if a.To != "" {
+			primary += " to " + a.To
+		}
+		sites := strings.Join(r.Sites[a.Cluster], ", ")
+		rto := formatObjective(rtoOf(&a))
+		rows = append(rows, []string{a.Cluster, a.Tier, rto, formatObjective(a.RPO), primary, sites})
 	}
-	p.table("Cluster|Tier|RTO|RPO|Primary|Sites", rows, "")
+	p.addTable("Cluster|Tier|RTO|RPO|Primary|Sites", rows, "")
 }
 
-// against describes a measured value and how it compares with an objective.
-func against(measured, objective time.Duration, isMissed, isMet bool) string {
+// compareWithObjective describes a measured value and how it compares with an objective.
+func compareWithObjective(measured, objective time.Duration, isMissed, isMet bool) string {
 	switch {
 	case isMissed:
-		return took(measured) + ", EXCEEDS the objective of " + took(objective)
+		return formatDuration(measured) + ", EXCEEDS the objective of " + formatDuration(objective)
 	case isMet:
-		return took(measured) + ", within the objective of " + took(objective)
+		return formatDuration(measured) + ", within the objective of " + formatDuration(objective)
 	}
-	return took(measured) + ", NOT CONFIRMED to be within the objective of " + took(objective)
+	return formatDuration(measured) + ", NOT CONFIRMED to be within the objective of " + formatDuration(objective)
 }
 
+// describeRecoveryTime formats a measured recovery time, and compares it with rto unless that is 0.
+// A measurement with a caveat is only a lower bound, so it cannot confirm that the RTO was met.
 func describeRecoveryTime(m *recovery.Measurement, rto time.Duration) string {
-	text := took(m.RecoveryTime)
+	text := formatDuration(m.RecoveryTime)
 	if rto > 0 {
-		text = against(m.RecoveryTime, rto, m.RecoveryTime > rto, m.Caveat == "")
+		text = compareWithObjective(m.RecoveryTime, rto, m.RecoveryTime > rto, m.Caveat == "")
 	}
 	if m.Caveat != "" {
 		return "at least " + text + ", because " + m.Caveat
@@ -119,36 +198,55 @@ func describeRecoveryTime(m *recovery.Measurement, rto time.Duration) string {
 	return text
 }
 
-func (p *page) measured(e *recovery.Execution) {
-	p.heading("Measured recovery time and data loss")
-	var rows, how [][]string
-	for _, s := range e.Steps {
-		m, aim := s.Outcome.Measurement, e.Target(s.Cluster)
-		if m == nil || aim == nil {
-			continue
-		}
-		loss, phases := "not measured", []string{}
-		if l := m.Loss; l != nil {
-			loss = took(l.Time)
-			if aim.RPO != nil {
-				loss = against(l.Time, *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
-			}
-			if l.IsLowerBound {
-				loss = "at least " + loss + textutil.Either(l.UpperBound > 0, ", at most "+took(l.UpperBound), "")
-			}
-			loss = fmt.Sprintf("%s; %s lost, %d with unknown outcome", loss, textutil.FormatCount(int(l.Transactions), "transaction"), l.InDoubt)
-		}
-		for _, phase := range m.Phases {
-			phases = append(phases, phase.Name+" "+took(phase.At.Abs())+textutil.Either(phase.At < 0, " before the last write", ""))
-		}
-		rows = append(rows, []string{s.ID, describeRecoveryTime(m, aim.RTO), loss, strings.Join(phases, ", ")})
-		if line := []string{m.Witness, took(m.Resolution), m.Method}; !slices.ContainsFunc(how, func(o []string) bool { return slices.Equal(o, line) }) {
-			how = append(how, line)
+// describeDataLoss formats a measured data loss, and compares it with rpo. loss is nil if it was
+// not measured, and rpo is nil if the cluster has no such objective.
+func describeDataLoss(loss *recovery.Loss, rpo *time.Duration) string {
+	if loss == nil {
+		return "not measured"
+	}
+	text := formatDuration(loss.Time)
+	if rpo != nil {
+		text = compareWithObjective(loss.Time, *rpo, loss.Exceeds(*rpo), loss.Within(*rpo))
+	}
+	if loss.IsLowerBound {
+		text = "at least " + text
+		if loss.UpperBound > 0 {
+			text += ", at most " + formatDuration(loss.UpperBound)
 		}
 	}
-	p.table("Step|Recovery time (RTO)|Data loss (RPO)|Phases, measured from the last write", rows,
-		"RTO and RPO were not measured, because no synthetic client observed a switchover or failover in this execution.")
-	p.table("Measured from witness|Resolution|Method", how, "")
+	return fmt.Sprintf("%s; %s lost, %d with unknown outcome",
+		text, textutil.FormatCount(int(loss.Transactions), "transaction"), loss.InDoubt)
+}
+
+// addMeasurements adds the recovery time and data loss that each step measured, and a table of the
+// distinct methods of measurement.
+func (p *page) addMeasurements(e *recovery.Execution) {
+	p.addHeading("Measured recovery time and data loss")
+	var rows, methods [][]string
+	for _, s := range e.Steps {
+		m, target := s.Outcome.Measurement, e.Target(s.Cluster)
+		if m == nil || target == nil {
+			continue
+		}
+		loss := describeDataLoss(m.Loss, target.RPO)
+		var phases []string
+		for _, phase := range m.Phases {
+			text := phase.Name + " " + formatDuration(phase.At.Abs())
+			if phase.At < 0 {
+				text += " before the last write"
+			}
+			phases = append(phases, text)
+		}
+		rows = append(rows, []string{s.ID, describeRecoveryTime(m, target.RTO), loss, strings.Join(phases, ", ")})
+		method := []string{m.Witness, formatDuration(m.Resolution), m.Method}
+		if !slices.ContainsFunc(methods, func(listed []string) bool { return slices.Equal(listed, method) }) {
+			methods = append(methods, method)
+		}
+	}
+	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Phases, measured from the last write", rows,
+		"RTO and RPO were not measured, "+
+			"because no synthetic client observed a switchover or failover in this execution.")
+	p.addTable("Measured from witness|Resolution|Method", methods, "")
 }
 
 // chart is a timeline with one bar for each step. All coordinates are in SVG units.
@@ -158,21 +256,29 @@ type chart struct {
 	Bars   []bar
 }
 
+// tick is a labeled mark on the time axis of a chart.
 type tick struct {
 	X     int
 	Label string
 }
 
+// bar is one step in a chart.
 type bar struct {
 	X, Y, Width, LabelX int
 	Step, Label, Colour string
 }
 
-// timeline adds the steps that started, in charts that each fit on a printed page.
-func (p *page) timeline(e *recovery.Execution) {
-	const left, width, rowHeight, rowsPerChart = 170, 410, 14, 30
+// addTimeline adds the steps that started, in charts that each fit on a printed page.
+func (p *page) addTimeline(e *recovery.Execution) {
+	const (
+		left         = 170
+		width        = 410
+		rowHeight    = 14
+		rowsPerChart = 30
+	)
 	total := max(e.Ended.Sub(e.Started), time.Millisecond)
-	// Integer arithmetic gives the same HTML, and therefore the same hash, on every CPU architecture.
+	// Integer arithmetic gives the same HTML, and therefore the same hash, on every CPU
+	// architecture.
 	x := func(at entry.Time) int {
 		return left + int(width*at.Sub(e.Started).Milliseconds()/total.Milliseconds())
 	}
@@ -181,7 +287,7 @@ func (p *page) timeline(e *recovery.Execution) {
 		c := &chart{Height: rowHeight*len(steps) + 20}
 		for i := range 5 {
 			at := total * time.Duration(i) / 4
-			c.Ticks = append(c.Ticks, tick{X: x(e.Started.Add(at)), Label: took(at)})
+			c.Ticks = append(c.Ticks, tick{X: x(e.Started.Add(at)), Label: formatDuration(at)})
 		}
 		for i, s := range steps {
 			b := bar{
@@ -189,7 +295,7 @@ func (p *page) timeline(e *recovery.Execution) {
 				Y:      18 + rowHeight*i,
 				Width:  max(x(s.Ended)-x(s.Started), 2),
 				Step:   textutil.Truncate(s.ID, 30),
-				Label:  took(s.Ended.Sub(s.Started)),
+				Label:  formatDuration(s.Ended.Sub(s.Started)),
 				Colour: "#2f6db5",
 			}
 			b.LabelX = b.X + b.Width + 4
@@ -201,54 +307,92 @@ func (p *page) timeline(e *recovery.Execution) {
 			}
 			c.Bars = append(c.Bars, b)
 		}
-		p.add(block{Timeline: c})
+		p.addBlock(block{Timeline: c})
 	}
-	p.note("Blue bars are automated steps, yellow bars are approval steps, and red bars are failed steps.")
+	p.addNote("Blue bars are automated steps, yellow bars are approval steps, and red bars are failed steps.")
 }
 
-func (p *page) steps(e *recovery.Execution) {
+// addStepsTable adds a table with the start time, state and outcome of every step.
+func (p *page) addStepsTable(e *recovery.Execution) {
 	var rows [][]string
 	for _, s := range e.Steps {
-		at := textutil.Either(!s.Dispatched, "", took(s.Started.Sub(e.Started)))
-		rows = append(rows, []string{at, s.ID, s.Kind + textutil.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Summary().String()})
+		startedAfter := ""
+		if s.Dispatched {
+			startedAfter = formatDuration(s.Started.Sub(e.Started))
+		}
+		kind := s.Kind
+		if s.Undoes != "" {
+			kind += ", undoes " + s.Undoes
+		}
+		rows = append(rows, []string{startedAfter, s.ID, kind, s.State, s.Outcome.Summary().String()})
 	}
-	p.table("Started after|Step|Kind|State|Outcome", rows, "")
+	p.addTable("Started after|Step|Kind|State|Outcome", rows, "")
 }
 
-func (p *page) people(e *recovery.Execution) {
-	p.heading("Operator actions")
-	who := func(name, person string) string {
-		return name + textutil.Either(person == "", "", " on behalf of "+person)
-	}
-	rows := [][]string{{who(e.Who.String(), e.OnBehalfOf), "requested the execution", "", e.Who.Reason}}
+// addOperatorActions adds a table of who requested, approved, denied or paused the execution. It
+// also lists the approval steps to which no approver responded.
+func (p *page) addOperatorActions(e *recovery.Execution) {
+	p.addHeading("Operator actions")
+	rows := [][]string{{formatActor(e.Who.String(), e.OnBehalfOf), "requested the execution", "", e.Who.Reason}}
 	for _, s := range e.Steps {
-		line := textutil.Either(len(s.Approvers) == 0, "", "; approvers notified: "+strings.Join(s.Approvers[:max(0, min(s.ApproversNotified, len(s.Approvers)))], ", then "))
-		for _, a := range s.Approvals {
-			rows = append(rows, []string{who(a.Who.String(), a.OnBehalfOf), textutil.Either(a.Deny, "denied step ", "approved step ") + s.ID + line, took(a.At.Sub(s.Started)), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
+		notified := ""
+		if len(s.Approvers) > 0 {
+			count := max(0, min(s.ApproversNotified, len(s.Approvers)))
+			notified = "; approvers notified: " + strings.Join(s.Approvers[:count], ", then ")
+		}
+		for _, approval := range s.Approvals {
+			action := "approved step "
+			if approval.Deny {
+				action = "denied step "
+			}
+			actor := formatActor(approval.Who.String(), approval.OnBehalfOf)
+			elapsed := formatDuration(approval.At.Sub(s.Started))
+			rows = append(rows, []string{actor, action + s.ID + notified, elapsed, formatReason(approval.Who)})
 		}
 		if s.Kind == recovery.StepApprove && s.Dispatched && len(s.Approvals) == 0 {
-			rows = append(rows, []string{"no approver", "responded to step " + s.ID + line, took(s.Ended.Sub(s.Started)), ""})
+			rows = append(rows, []string{
+				"no approver", "responded to step " + s.ID + notified, formatDuration(s.Ended.Sub(s.Started)), "",
+			})
 		}
 	}
 	for _, pause := range e.Pauses {
-		role := "paused the execution for " + took(pause.Ended.Sub(pause.Started)) + textutil.Either(pause.ResumedBy == "", ", until it ended", "; "+pause.ResumedBy+" resumed it")
-		rows = append(rows, []string{pause.By, role, took(pause.Started.Sub(e.Started)), pause.Reason})
+		action := "paused the execution for " + formatDuration(pause.Ended.Sub(pause.Started))
+		if pause.ResumedBy == "" {
+			action += ", until it ended"
+		} else {
+			action += "; " + pause.ResumedBy + " resumed it"
+		}
+		rows = append(rows, []string{pause.By, action, formatDuration(pause.Started.Sub(e.Started)), pause.Reason})
 	}
-	p.table("User|Action|Elapsed|Comment", rows, "")
+	p.addTable("User|Action|Elapsed|Comment", rows, "")
 }
 
-func (p *page) findings(e *recovery.Execution) {
+// formatActor returns the name of a user or client, and the person for whom it acted, if any.
+func formatActor(name, onBehalfOf string) string {
+	if onBehalfOf == "" {
+		return name
+	}
+	return name + " on behalf of " + onBehalfOf
+}
+
+// addFindings adds two tables. The first has the data checks of all steps. The second has the
+// deviations: blocking or overridden preconditions, failed steps, and an execution that did not
+// complete.
+func (p *page) addFindings(e *recovery.Execution) {
 	var data, deviations [][]string
-	deviate := func(where string, all []health.Finding) {
+	addDeviations := func(where string, all []health.Finding) {
 		for _, f := range all {
-			if f.Verdict == health.Overridden || f.Verdict == health.No {
-				deviations = append(deviations, []string{where, textutil.Either(f.Verdict == health.No, "blocked by rule ", "overrode rule ") + f.Rule, f.Text})
+			switch f.Verdict {
+			case health.No:
+				deviations = append(deviations, []string{where, "blocked by rule " + f.Rule, f.Text})
+			case health.Overridden:
+				deviations = append(deviations, []string{where, "overrode rule " + f.Rule, f.Text})
 			}
 		}
 	}
-	deviate("start of execution", e.Preconditions)
+	addDeviations("start of execution", e.Preconditions)
 	for _, s := range e.Steps {
-		deviate(s.ID, s.Preconditions)
+		addDeviations(s.ID, s.Preconditions)
 		if s.State == recovery.Failed {
 			deviations = append(deviations, []string{s.ID, "failed", s.Outcome.Summary().String()})
 		}
@@ -256,14 +400,22 @@ func (p *page) findings(e *recovery.Execution) {
 			data = append(data, []string{s.ID, f.Rule, f.Verdict, f.Text})
 		}
 		for _, t := range s.Outcome.Tables {
-			data = append(data, []string{s.ID, "table " + t.Name, "", textutil.FormatCount(int(t.Rows), "row") + textutil.Either(t.Checksum == "", "", ", checksum "+t.Checksum)})
+			contents := textutil.FormatCount(int(t.Rows), "row")
+			if t.Checksum != "" {
+				contents += ", checksum " + t.Checksum
+			}
+			data = append(data, []string{s.ID, "table " + t.Name, "", contents})
 		}
 	}
 	if e.State != recovery.Completed {
-		deviations = append(deviations, []string{"end of execution", e.State, strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Reason, e.NextStep), "; ")})
+		deviations = append(deviations, []string{
+			"end of execution",
+			e.State,
+			strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Reason, e.NextStep), "; "),
+		})
 	}
-	p.heading("Data checks")
-	p.table("Step|Check|Passed|Finding", data, "No data checks were run.")
-	p.heading("Deviations, overrides and failures")
-	p.table("Step|Deviation|Details", deviations, "None.")
+	p.addHeading("Data checks")
+	p.addTable("Step|Check|Passed|Finding", data, "No data checks were run.")
+	p.addHeading("Deviations, overrides and failures")
+	p.addTable("Step|Deviation|Details", deviations, "None.")
 }

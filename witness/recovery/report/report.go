@@ -1,7 +1,9 @@
-// Package report makes the report of an execution, and that of a year of drills: JSON that witnesses sign, and one HTML file that
-// has this JSON in it and follows from it byte for byte.
+// Package report builds audit reports for one execution of a drill or recovery plan, and for a year
+// of drills. A report is JSON that the witnesses sign. Its HTML form is one file that embeds this
+// JSON and is derived from it byte for byte.
 //
-// Start at [Make]. [Notary] collects the signatures, [Verify] checks a file without any witness. docs/guides/drills.md is the page.
+// Start reading at [Build]. [ReportSigner] collects the signatures, and [Verify] checks a file
+// without contacting a witness. The user guide is docs/guides/drills.md.
 package report
 
 import (
@@ -21,10 +23,11 @@ import (
 	"github.com/quorate/quorate/witness/topology"
 )
 
-// FormatVersion is the version of the JSON and of the signature block. The rest of the HTML can change freely.
+// FormatVersion is the version of the JSON and of the signature block. The rest of the HTML can
+// change freely.
 const FormatVersion = 1
 
-// Report is what is signed. It has one of Execution and Year.
+// Report is the content that the witnesses sign. Either Execution or Year is set.
 type Report struct {
 	Format         int       `json:"quorate_report"`
 	WitnessCluster string    `json:"witness_cluster"`
@@ -34,12 +37,17 @@ type Report struct {
 	// HTMLHash is the hexadecimal SHA-256 of the HTML file up to its signature block.
 	HTMLHash string `json:"html_sha256"`
 
-	Result    *drill.Result       `json:"result,omitempty"` // of an execution that is no drill too
+	// Result is also set for an execution that is not a drill.
+	Result    *drill.Result       `json:"result,omitempty"`
 	Execution *recovery.Execution `json:"execution,omitempty"`
-	Objective string              `json:"objective,omitempty"` // that of its kind
-	Sites     map[string][]string `json:"sites,omitempty"`     // by cluster, as declared when the report was made
-	Earlier   []*drill.Result     `json:"earlier,omitempty"`   // the last of the same drill, or of the same plan and mode
-	Trend     *drill.Trend        `json:"trend,omitempty"`     // of those
+	// Objective is the pass criterion for the kind of the execution.
+	Objective string `json:"objective,omitempty"`
+	// Sites lists the members of each cluster with their sites, as configured when the report was
+	// built.
+	Sites map[string][]string `json:"sites,omitempty"`
+	// Earlier holds the latest previous results of the same drill, or of the same plan and mode.
+	Earlier []*drill.Result `json:"earlier,omitempty"`
+	Trend   *drill.Trend    `json:"trend,omitempty"` // Trend summarizes Earlier.
 
 	Year      int             `json:"year,omitempty"`
 	Drills    []Summary       `json:"drills,omitempty"`
@@ -48,50 +56,64 @@ type Report struct {
 
 	Notes []drill.Note `json:"notes,omitempty"`
 
-	// Topology is of the moment at which the report is made.
+	// Topology shows the configuration at the time when the report was built.
 	Topology *topology.Map `json:"topology,omitempty"`
 }
 
-// AuditHead is the newest event when the report was asked for. Its hash covers all before it, so a report cannot be dated back.
+// AuditHead identifies the newest audit log event at the time when the report was requested. Its
+// hash covers all earlier events, so a report cannot be backdated.
 type AuditHead struct {
-	Seq   uint64 `json:"seq"`
-	Index uint64 `json:"index"` // of the log; a key that was retired before it does not count
+	Seq uint64 `json:"seq"`
+	// Index is the event's Raft index. A signature does not count if its key was retired before
+	// this index.
+	Index uint64 `json:"index"`
 	Hash  string `json:"hash"`
-	Wall  int64  `json:"wall"` // Unix milliseconds
+	Wall  int64  `json:"wall"` // Wall is in Unix milliseconds.
 }
 
-// Summary is one drill over some time.
+// Summary holds the trend of one drill over a period.
 type Summary struct {
 	Drill string      `json:"drill"`
 	Kind  string      `json:"kind"`
 	Trend drill.Trend `json:"trend"`
 }
 
-// Options names a report: that of an execution, or of a year (UTC).
+// Options selects a report: that of an execution, or that of a calendar year in UTC.
 type Options struct {
 	Execution uint64 `json:"execution,omitempty"`
 	Year      int    `json:"year,omitempty"`
-	Head      uint64 `json:"head"` // see Head
+	Head      uint64 `json:"head"` // Head is the sequence number of the report's [AuditHead].
 }
 
-const earlier = 10
+// maxEarlierResults limits the previous results in the report of an execution.
+const maxEarlierResults = 10
 
-// Build returns a report. It follows from the state alone, so witnesses that agree make the same bytes.
-func Build(s *witness.State, w Options) (*Report, error) {
-	r, err := facts(s, w)
+// Build returns the selected report. The report depends only on the replicated state, so witnesses
+// with the same state produce the same bytes. Build returns an error if the head event or the
+// execution is not stored, or if the execution has not finished.
+func Build(s *witness.State, options Options) (*Report, error) {
+	r, err := collectFacts(s, options)
 	if err != nil {
 		return r, err
 	}
-	var wish topology.MapOptions
+	var mapOptions topology.MapOptions
 	if r.Execution != nil {
-		wish.Clusters = slices.DeleteFunc(r.Execution.Clusters(), func(name string) bool { return s.Config.Cluster(name) == nil })
+		mapOptions.Clusters = slices.DeleteFunc(r.Execution.Clusters(), func(name string) bool {
+			return s.Config.Cluster(name) == nil
+		})
 	}
-	for _, g := range s.Signers() { // who has a vote, and who is heard, is not in the state
-		if g.ActiveKey() != nil && s.WitnessRemovalIndex(g.Node) == 0 {
-			wish.Witnesses = append(wish.Witnesses, membership.WitnessInfo{Name: g.Node, Alive: true, Voter: true})
+	// The state does not record which witnesses vote or are reachable, so the map shows every
+	// witness with an active audit key as a live voter.
+	for _, signer := range s.Signers() {
+		if signer.ActiveKey() != nil && s.WitnessRemovalIndex(signer.Node) == 0 {
+			mapOptions.Witnesses = append(mapOptions.Witnesses, membership.WitnessInfo{
+				Name:  signer.Node,
+				Alive: true,
+				Voter: true,
+			})
 		}
 	}
-	m, err := topology.Analyze(s.Config).BuildMap(s, wish)
+	m, err := topology.Analyze(s.Config).BuildMap(s, mapOptions)
 	if err != nil {
 		return nil, err
 	}
@@ -100,65 +122,108 @@ func Build(s *witness.State, w Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	body, err := render(encoded)
+	body, err := renderHTML(encoded)
 	r.HTMLHash = hexDigest(body)
 	return r, err
 }
 
-// facts returns a report without its map and its HTML hash.
-func facts(s *witness.State, w Options) (*Report, error) {
-	r := &Report{Format: FormatVersion, WitnessCluster: fmt.Sprintf("%016x", s.ClusterID), FeatureLevel: s.FeatureLevel, Year: w.Year}
-	for _, ev := range s.Events(w.Head) {
+// collectFacts returns the selected report without its topology map and its HTML hash.
+func collectFacts(state *witness.State, options Options) (*Report, error) {
+	r := &Report{
+		Format:         FormatVersion,
+		WitnessCluster: fmt.Sprintf("%016x", state.ClusterID),
+		FeatureLevel:   state.FeatureLevel,
+		Year:           options.Year,
+	}
+	for _, ev := range state.Events(options.Head) {
 		r.Head = AuditHead{ev.Seq, ev.Index, ev.Hash, ev.Wall}
 		break
 	}
-	if r.Head.Seq != w.Head || r.Head.Hash == "" {
-		return nil, entry.Errorf(entry.CodeConflict, "cannot generate the report, because event %d is not in this witness's audit log. Try again", w.Head)
+	if r.Head.Seq != options.Head || r.Head.Hash == "" {
+		return nil, entry.Errorf(entry.CodeConflict,
+			"cannot generate the report, because event %d is not in this witness's audit log. Try again", options.Head)
 	}
-	if w.Year != 0 {
-		r.Results = ResultsInYear(s.Drills.Results(""), w.Year)
-		r.Drills, r.NotTested = Summaries(s, r.Results), NotTested(s, r.Results)
-		for _, result := range r.Results {
-			r.Notes = append(r.Notes, slices.DeleteFunc(s.Drills.Notes(result.ID), func(n drill.Note) bool { return n.Preconfigured })...)
-		}
+	if options.Year != 0 {
+		r.setYearFacts(state)
 		return r, nil
 	}
-	e := s.State.Execution(w.Execution)
-	switch run := s.Drills.Running; {
-	case e == nil:
-		return nil, entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored. For older drill results, use `witnessctl report --year YEAR`", w.Execution)
-	case e.IsOpen() || run != nil && run.Execution == e.ID || e.LastEvent > w.Head:
-		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. Run `witnessctl execution show %[1]d` to see its progress", e.ID)
+	execution := state.State.Execution(options.Execution)
+	if execution == nil {
+		return nil, entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored. "+
+			"For older drill results, use `witnessctl report --year YEAR`", options.Execution)
 	}
-	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Drills.Notes(e.ID), map[string][]string{}
-	r.Objective = textutil.OrDefault(drill.KindOf(r.Result.Kind).Objective, "every step succeeds, and every cluster meets its RTO and RPO")
-	for _, name := range e.Clusters() {
-		if spec := s.Config.Cluster(name); spec != nil {
-			for _, m := range spec.Members {
-				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrDefault(s.State.LocateMember(spec, m.Name).Site, "an unspecified site"))
-			}
-		}
+	run := state.Drills.Running
+	awaitsDrillResult := run != nil && run.Execution == execution.ID
+	if execution.IsOpen() || awaitsDrillResult || execution.LastEvent > options.Head {
+		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. "+
+			"Run `witnessctl execution show %[1]d` to see its progress", execution.ID)
 	}
-	if e.Drill != "" {
-		r.Earlier = slices.DeleteFunc(s.Drills.Results(e.Drill), func(o *drill.Result) bool { return o.ID >= e.ID })
-	}
-	for id, o := range s.State.Executions() {
-		if e.Drill == "" && id < e.ID && o.Plan == e.Plan && o.Mode == e.Mode && !o.IsOpen() {
-			r.Earlier = append(r.Earlier, resultOf(s, o))
-		}
-	}
-	if r.Earlier = r.Earlier[max(0, len(r.Earlier)-earlier):]; len(r.Earlier) > 0 {
-		r.Trend = new(drill.TrendOf(r.Earlier))
-	}
+	r.setExecutionFacts(state, execution)
 	return r, nil
 }
 
+// setYearFacts fills in the annual report for r.Year. It includes only the notes that were not
+// preconfigured.
+func (r *Report) setYearFacts(state *witness.State) {
+	r.Results = ResultsInYear(state.Drills.Results(""), r.Year)
+	r.Drills = Summaries(state, r.Results)
+	r.NotTested = NotTested(state, r.Results)
+	for _, result := range r.Results {
+		added := slices.DeleteFunc(state.Drills.Notes(result.ID), func(n drill.Note) bool { return n.Preconfigured })
+		r.Notes = append(r.Notes, added...)
+	}
+}
+
+// setExecutionFacts fills in the report of an execution that has finished.
+func (r *Report) setExecutionFacts(state *witness.State, execution *recovery.Execution) {
+	r.Execution = execution
+	r.Result = resultOf(state, execution)
+	r.Notes = state.Drills.Notes(execution.ID)
+	r.Objective = textutil.OrDefault(drill.KindOf(r.Result.Kind).Objective,
+		"every step succeeds, and every cluster meets its RTO and RPO")
+	r.Sites = map[string][]string{}
+	for _, name := range execution.Clusters() {
+		if spec := state.Config.Cluster(name); spec != nil {
+			for _, m := range spec.Members {
+				site := textutil.OrDefault(state.State.LocateMember(spec, m.Name).Site, "an unspecified site")
+				r.Sites[name] = append(r.Sites[name], m.Name+" at "+site)
+			}
+		}
+	}
+	earlier := earlierResults(state, execution)
+	r.Earlier = earlier[max(0, len(earlier)-maxEarlierResults):]
+	if len(r.Earlier) > 0 {
+		r.Trend = new(drill.TrendOf(r.Earlier))
+	}
+}
+
+// earlierResults returns the results that precede an execution, oldest first. For a drill, these
+// are the results of the same drill. Otherwise they are those of the finished executions with the
+// same plan and mode.
+func earlierResults(state *witness.State, execution *recovery.Execution) (results []*drill.Result) {
+	if execution.Drill != "" {
+		return slices.DeleteFunc(state.Drills.Results(execution.Drill), func(r *drill.Result) bool {
+			return r.ID >= execution.ID
+		})
+	}
+	for id, other := range state.State.Executions() {
+		isComparable := other.Plan == execution.Plan && other.Mode == execution.Mode
+		if id < execution.ID && isComparable && !other.IsOpen() {
+			results = append(results, resultOf(state, other))
+		}
+	}
+	return results
+}
+
+// resultOf returns the stored drill result of a finished execution. If there is none, it derives a
+// result from the execution.
 func resultOf(s *witness.State, e *recovery.Execution) *drill.Result {
 	if r := s.Drills.Result(e.ID); r != nil {
 		return r
 	}
 	r := &drill.Result{ID: e.ID, Drill: e.Drill, Kind: e.Mode, Clusters: e.Clusters(), Wall: e.Wall}
-	if spec := s.Config.Drill(e.Drill); spec != nil { // a dry run that a later one stands for
+	// This is a dry run whose stored result was replaced by that of a later one.
+	if spec := s.Config.Drill(e.Drill); spec != nil {
 		r.Kind = spec.Kind
 	}
 	r.Outcome, r.Reason = drill.Evaluate(e)
@@ -166,51 +231,68 @@ func resultOf(s *witness.State, e *recovery.Execution) *drill.Result {
 	return r
 }
 
-// ResultsInYear returns the results of a year, in UTC.
+// ResultsInYear returns the results whose time lies in a calendar year, in UTC.
 func ResultsInYear(all []*drill.Result, year int) []*drill.Result {
-	return slices.DeleteFunc(slices.Clone(all), func(r *drill.Result) bool { return time.UnixMilli(r.Wall).UTC().Year() != year })
+	isOtherYear := func(r *drill.Result) bool { return time.UnixMilli(r.Wall).UTC().Year() != year }
+	return slices.DeleteFunc(slices.Clone(all), isOtherYear)
 }
 
-// Summaries returns one for each drill that is declared or has one of some results, by name.
+// Summaries returns a summary of the given results for each drill that is configured or appears in
+// them, ordered by name.
 func Summaries(s *witness.State, results []*drill.Result) (out []Summary) {
-	kinds, own := map[string]string{}, map[string][]*drill.Result{}
+	kinds, resultsByDrill := map[string]string{}, map[string][]*drill.Result{}
 	for _, r := range results {
-		kinds[r.Drill], own[r.Drill] = r.Kind, append(own[r.Drill], r)
+		kinds[r.Drill] = r.Kind
+		resultsByDrill[r.Drill] = append(resultsByDrill[r.Drill], r)
 	}
 	for _, spec := range s.Config.Drills {
 		kinds[spec.Name] = spec.Kind
 	}
 	for _, name := range textutil.SortedKeys(kinds) {
-		out = append(out, Summary{name, kinds[name], drill.TrendOf(own[name])})
+		out = append(out, Summary{name, kinds[name], drill.TrendOf(resultsByDrill[name])})
 	}
 	return out
 }
 
-// NotTested says what none of some results has tried, or has tried and never passed. A dry run tests nothing.
+// NotTested lists the applicable kinds of drill that have not passed in the given results. It
+// returns one line in the form "component: kinds" for each cluster, the witness cluster and the
+// alerting, unless all of its kinds have passed. Dry runs do not count as tests.
 func NotTested(s *witness.State, results []*drill.Result) (out []string) {
-	held, passed := map[[2]string]bool{}, map[[2]string]bool{}
+	// The keys are a cluster and a kind of drill. The cluster "" stands for any result of that
+	// kind.
+	hasRun, passed := map[[2]string]bool{}, map[[2]string]bool{}
 	for _, r := range results {
 		for _, cluster := range append([]string{""}, r.Clusters...) {
 			key := [2]string{cluster, r.Kind}
-			held[key], passed[key] = held[key] || r.HasRun(), passed[key] || r.Outcome == drill.Passed
+			hasRun[key] = hasRun[key] || r.HasRun()
+			passed[key] = passed[key] || r.Outcome == drill.Passed
 		}
 	}
-	look := func(what, cluster string, kinds ...string) {
-		var lacks []string
+	addUntested := func(component, cluster string, kinds ...string) {
+		var untested []string
 		for _, kind := range kinds {
-			if key := [2]string{cluster, kind}; !passed[key] {
-				lacks = append(lacks, kind+textutil.Either(held[key], " (ran, but never passed)", ""))
+			key := [2]string{cluster, kind}
+			switch {
+			case passed[key]:
+			case hasRun[key]:
+				untested = append(untested, kind+" (ran, but never passed)")
+			default:
+				untested = append(untested, kind)
 			}
 		}
-		if len(lacks) > 0 {
-			out = append(out, what+": "+strings.Join(lacks, ", "))
+		if len(untested) > 0 {
+			out = append(out, component+": "+strings.Join(untested, ", "))
 		}
 	}
 	for name, c := range s.Clusters() {
-		look("cluster "+name, name, textutil.Either(c.Traits().SinglePrimary, []string{drill.KindSwitchover, drill.KindFenceTest, drill.KindRestore}, []string{drill.KindSwitchover, drill.KindRestore})...)
+		kinds := []string{drill.KindSwitchover, drill.KindRestore}
+		if c.Traits().SinglePrimary {
+			kinds = []string{drill.KindSwitchover, drill.KindFenceTest, drill.KindRestore}
+		}
+		addUntested("cluster "+name, name, kinds...)
 	}
-	look("witness cluster", "", drill.KindWitnessLoss)
-	look("on-call alerting", "", drill.KindAlert)
+	addUntested("witness cluster", "", drill.KindWitnessLoss)
+	addUntested("on-call alerting", "", drill.KindAlert)
 	return out
 }
 
