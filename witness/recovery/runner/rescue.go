@@ -10,34 +10,39 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// What a witness does without a leader. It only lets clients through, to wherever they went before: that is safe whatever has become
-// of the cluster, since a member that holds nothing takes no writes.
+// This file has what a witness does without a Raft leader. A drain makes a pooler or load balancer
+// block clients during a recovery plan. Without a leader, a witness only ends drains, and lets
+// clients go where they went before. That is safe whatever has happened to the cluster, because a
+// member that is not the primary accepts no writes.
 
 const (
-	leaderless = 10 * time.Second // for so long a drain waits for a new leader
-	rescueMax  = 30 * time.Second
+	leaderWaitTimeout = 10 * time.Second // leaderWaitTimeout is how long a drain waits for a new leader.
+	endDrainTimeout   = 30 * time.Second
 )
 
-type abort struct {
-	cmd  recovery.Abort
-	who  entry.Attribution
+// queuedAbort is an abort of an execution that is not in the Raft log yet.
+type queuedAbort struct {
+	cmd         recovery.Abort
+	attribution entry.Attribution
+	// A goroutine is proposing the abort.
 	sent bool
 }
 
-// QueueAbort remembers an abort that no leader could be told of, and commits it when there is one. Meanwhile this witness ends the
-// execution's drains. It is forgotten when this process ends.
+// QueueAbort remembers an abort that could not be sent to a leader, and commits it once there is
+// one. Meanwhile this witness ends the execution's drains. The abort is lost when this process
+// exits.
 func (r *Runner) QueueAbort(cmd recovery.Abort, who entry.Attribution) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.aborts == nil {
-		r.aborts = map[uint64]abort{}
+		r.aborts = map[uint64]queuedAbort{}
 	}
 	if _, has := r.aborts[cmd.Execution]; !has {
-		r.aborts[cmd.Execution] = abort{cmd: cmd, who: who}
+		r.aborts[cmd.Execution] = queuedAbort{cmd: cmd, attribution: who}
 	}
 }
 
-// HasQueuedAbort says whether an abort of an execution waits here for a leader.
+// HasQueuedAbort reports whether an abort of an execution is waiting on this witness for a leader.
 func (r *Runner) HasQueuedAbort(execution uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -45,22 +50,24 @@ func (r *Runner) HasQueuedAbort(execution uint64) bool {
 	return has
 }
 
-// carryAborts sends the aborts that wait, and says whether there are any.
-func (r *Runner) carryAborts(ctx context.Context, s *witness.State) bool {
-	over := func(s *witness.State, id uint64) bool {
+// submitQueuedAborts starts one goroutine for each queued abort, which proposes it until that
+// succeeds. It drops the aborts of executions that are no longer running, and reports whether any
+// aborts remain.
+func (r *Runner) submitQueuedAborts(ctx context.Context, s *witness.State) bool {
+	hasEnded := func(s *witness.State, id uint64) bool {
 		return s.Execution(id) == nil || s.Execution(id).State != recovery.Running
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, a := range r.aborts {
-		if over(s, id) {
+		if hasEnded(s, id) {
 			delete(r.aborts, id)
 		} else if !a.sent {
 			a.sent = true
 			r.aborts[id] = a
 			r.wg.Loop(ctx, func() {
-				retry(entry.WithAttribution(ctx, &a.who), func(ctx context.Context) (err error) {
-					if !over(r.Node.State(), id) {
+				retryUntilSuccess(entry.WithAttribution(ctx, &a.attribution), func(ctx context.Context) (err error) {
+					if !hasEnded(r.Node.State(), id) {
 						_, err = r.Node.Propose(ctx, a.cmd)
 					}
 					return err
@@ -71,59 +78,74 @@ func (r *Runner) carryAborts(ctx context.Context, s *witness.State) bool {
 	return len(r.aborts) > 0
 }
 
-// rescue ends, once, the drains of executions that are aborted here, or whose leader has been gone for too long.
-func (r *Runner) rescue(ctx context.Context, v witness.View) {
+// endDrainsWithoutLeader ends the drains of executions while this witness has no quorum, so that
+// clients do not stay blocked. It waits for leaderWaitTimeout first, unless the execution was
+// aborted on this witness. Each drain is ended once for each loss of the quorum.
+func (r *Runner) endDrainsWithoutLeader(ctx context.Context, v witness.View) {
 	if v.NoQuorumFor == 0 {
-		r.rescued = nil
+		r.endedDrains = nil
 		return
 	}
 	for _, e := range v.State.OpenExecutions() {
 		for _, s := range e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin) {
-			at := step{e.ID, s.ID}
-			if r.rescued[at] || v.NoQuorumFor < leaderless && !r.HasQueuedAbort(e.ID) {
+			key := stepKey{e.ID, s.ID}
+			mayWaitForLeader := v.NoQuorumFor < leaderWaitTimeout && !r.HasQueuedAbort(e.ID)
+			if r.endedDrains[key] || mayWaitForLeader {
 				continue
 			}
-			if r.rescued == nil {
-				r.rescued = map[step]bool{}
+			if r.endedDrains == nil {
+				r.endedDrains = map[stepKey]bool{}
 			}
-			r.rescued[at] = true
-			w := v.State.StepInput(e, s, s.Started)
+			r.endedDrains[key] = true
+			input := v.State.StepInput(e, s, s.Started)
 			r.wg.Loop(ctx, func() {
-				r.letThrough(ctx, w, "the witnesses have no Raft leader, so this witness is ending a connection drain to unblock clients")
+				r.endDrain(ctx, input, "the witnesses have no Raft leader, "+
+					"so this witness is ending a connection drain to unblock clients")
 			})
 		}
 	}
 }
 
-// takeBack ends a drain that this witness has just begun, unless the majority still wants it. A leader that stood still after it had
-// proven to be one may begin a drain after its successor has ended it, and nobody else would know.
-func (r *Runner) takeBack(ctx context.Context, w recovery.StepInput) {
-	if w.Step.Kind != recovery.StepDrain || w.Step.Action != recovery.DrainBegin {
+// endDrainIfUnwanted ends a drain that this witness has just begun, unless the latest committed
+// state still wants it. A leader that was paused after it verified its leadership may begin a drain
+// after its successor has ended it. No other witness would know, and clients would stay blocked.
+func (r *Runner) endDrainIfUnwanted(ctx context.Context, input recovery.StepInput) {
+	if input.Step.Kind != recovery.StepDrain || input.Step.Action != recovery.DrainBegin {
 		return
 	}
-	asking, cancel := context.WithTimeout(ctx, leaderless)
+	barrierCtx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
 	defer cancel()
-	if wanted := retry(asking, r.Node.Barrier) && draining(r.Node.State(), w.Step.Endpoint); !wanted && ctx.Err() == nil {
-		r.letThrough(ctx, w, "ending a connection drain to unblock clients. This witness may have started the drain too late, after the plan had moved on")
+	isUpToDate := retryUntilSuccess(barrierCtx, r.Node.Barrier)
+	isWanted := isUpToDate && isDrainWanted(r.Node.State(), input.Step.Endpoint)
+	if !isWanted && ctx.Err() == nil {
+		r.endDrain(ctx, input, "ending a connection drain to unblock clients. "+
+			"This witness may have started the drain too late, after the plan had moved on")
 	}
 }
 
-// draining says whether the end of a drain of an endpoint is still to begin.
-func draining(s *witness.State, endpoint string) bool {
-	there := func(s *recovery.Step) bool { return s.Endpoint == endpoint }
-	ending := func(s *recovery.Step) bool {
-		return there(s) && s.Action == recovery.DrainEnd && s.State == recovery.Running
+// isDrainWanted reports whether an open execution has begun a drain of the endpoint and has not
+// started to end it.
+func isDrainWanted(s *witness.State, endpoint string) bool {
+	isOnEndpoint := func(s *recovery.Step) bool { return s.Endpoint == endpoint }
+	isEndingDrain := func(s *recovery.Step) bool {
+		return isOnEndpoint(s) && s.Action == recovery.DrainEnd && s.State == recovery.Running
 	}
 	return slices.ContainsFunc(s.OpenExecutions(), func(e *recovery.Execution) bool {
-		return slices.ContainsFunc(e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin), there) && !slices.ContainsFunc(e.Steps, ending)
+		activeDrains := e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin)
+		return slices.ContainsFunc(activeDrains, isOnEndpoint) && !slices.ContainsFunc(e.Steps, isEndingDrain)
 	})
 }
 
-// letThrough ends the drain that some work has begun, and redirects nothing.
-func (r *Runner) letThrough(ctx context.Context, w recovery.StepInput, why string) {
-	w.Step.Action, w.Primary, w.Remaining, w.IdempotencyKey = recovery.DrainEnd, recovery.MemberLocation{}, rescueMax, w.IdempotencyKey+"-rescue"
-	ctx, cancel := context.WithTimeout(ctx, rescueMax)
+// endDrain ends the drain that the step in input has begun, and logs the outcome. It names no
+// primary, so the endpoint does not redirect clients.
+func (r *Runner) endDrain(ctx context.Context, input recovery.StepInput, logMessage string) {
+	input.Step.Action = recovery.DrainEnd
+	input.Primary = recovery.MemberLocation{}
+	input.Remaining = endDrainTimeout
+	input.IdempotencyKey += "-rescue"
+	ctx, cancel := context.WithTimeout(ctx, endDrainTimeout)
 	defer cancel()
-	o := r.do(ctx, w)
-	r.Log.Warn(why, "execution", w.Execution, "endpoint", w.Step.Endpoint, "ended", o.OK, "outcome", o.Text)
+	outcome := r.runStep(ctx, input)
+	r.Log.Warn(logMessage, "execution", input.Execution, "endpoint", input.Step.Endpoint, "ended", outcome.OK,
+		"outcome", outcome.Text)
 }

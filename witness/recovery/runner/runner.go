@@ -12,41 +12,49 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Runner is that of one witness. The public fields are set before the first look.
+// Runner drives the executions of recovery plans on one witness. Set the exported fields before the
+// first call of [Runner.Reconcile].
 type Runner struct {
 	Env
 	Drivers map[string]Opener
-	// DecryptSettings returns settings with their secrets in clear.
+	// DecryptSettings returns a copy of the settings with their secrets decrypted.
 	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
 	// Secondaries are the DNS servers that this witness notifies of changes, as IP:PORT.
 	Secondaries []string
 
-	config  *witness.Config // that the endpoints are of
-	seen    *witness.State  // up to which all moves are followed
-	working map[step]context.CancelFunc
-	leadsTo map[step]string // of each of these, when it was started
-	rescued map[step]bool
-	wg      panics.Jobs
+	config      *witness.Config // The configuration from which endpoints was built.
+	lastChecked *witness.State  // The last state in which no post-failover execution was due.
+	// The steps that this witness has started.
+	runningSteps map[stepKey]context.CancelFunc
+	drainTargets map[stepKey]string // The result of drainTarget when each step was started.
+	// The drains that this witness has ended without a leader.
+	endedDrains map[stepKey]bool
+	wg          panics.Jobs
 
 	mu        sync.Mutex
 	endpoints map[string]*endpoint
-	aborts    map[uint64]abort // that were given here and are not in the log yet
+	aborts    map[uint64]queuedAbort // The aborts that were queued here and are not in the Raft log yet.
 }
 
-type step struct {
+// stepKey identifies one step of one execution.
+type stepKey struct {
 	execution uint64
 	id        string
 }
 
-// ReconcileInterval is the time between two looks when nothing changes.
+// ReconcileInterval is the time between two calls of [Runner.Reconcile] when the state does not
+// change.
 const ReconcileInterval = 250 * time.Millisecond
 
 const (
-	margin     = 500 * time.Millisecond // by which a driver ends before its step, so that its own words are the outcome
-	proposeMax = 5 * time.Second
+	// driverMargin is how much earlier than its step a driver times out, so that the outcome has
+	// the driver's own explanation.
+	driverMargin   = 500 * time.Millisecond
+	attemptTimeout = 5 * time.Second
 )
 
-// View returns what executions are composed from, now.
+// View returns the current view from which executions are built, including what only this witness's
+// endpoints know.
 func (r *Runner) View(v witness.View) recovery.View {
 	view := v.Recovery(time.Now())
 	view.StandbyLags = r.StandbyLags
@@ -55,52 +63,58 @@ func (r *Runner) View(v witness.View) recovery.View {
 	return view
 }
 
-// Reconcile is a row of the leader's loop, for followers too.
+// Reconcile is a job of the leader loop that also runs on followers. Every witness updates its
+// endpoints and submits its queued aborts. The leader also runs the steps and proposes the commands
+// that are due. Any other witness stops its steps, and ends drains if the quorum is lost.
 func (r *Runner) Reconcile(ctx context.Context, v witness.View, propose func(entry.Command)) {
-	r.open(ctx, v.State)
-	leads, view := r.Node.IsLeader(), r.View(v)
-	aborting := r.carryAborts(ctx, v.State)
-	r.work(ctx, view, leads && !aborting)
-	if !leads {
-		r.seen = nil
-		r.rescue(ctx, v)
+	r.syncEndpoints(ctx, v.State)
+	isLeader, view := r.Node.IsLeader(), r.View(v)
+	aborting := r.submitQueuedAborts(ctx, v.State)
+	r.syncRunningSteps(ctx, view, isLeader && !aborting)
+	if !isLeader {
+		r.lastChecked = nil
+		r.endDrainsWithoutLeader(ctx, v)
 		return
 	}
-	if aborting { // nothing is begun before that is in the log
+	if aborting { // Nothing may start before the abort is in the Raft log.
 		return
 	}
-	var all panics.Group
-	for _, cmd := range append(view.DueCommands(), r.aftermaths(view, v.State)...) {
-		all.Go(func() { propose(cmd) })
+	var group panics.Group
+	for _, cmd := range append(view.DueCommands(), r.postFailoverCommands(view, v.State)...) {
+		group.Go(func() { propose(cmd) })
 	}
-	all.Wait()
+	group.Wait()
 }
 
-// RunChecks has endpoints do the checks of a dry run, side by side.
+// RunChecks runs the checks of a dry run concurrently, and returns their outcomes in the same
+// order.
 func (r *Runner) RunChecks(ctx context.Context, checks []recovery.StepInput) []recovery.Outcome {
-	var all panics.Group
+	var group panics.Group
 	out := make([]recovery.Outcome, len(checks))
-	for i, w := range checks {
-		all.Go(func() { out[i] = r.do(ctx, w) })
+	for i, input := range checks {
+		group.Go(func() { out[i] = r.runStep(ctx, input) })
 	}
-	all.Wait()
+	group.Wait()
 	return out
 }
 
-// Wait returns when all that Look has left running has ended.
+// Wait returns when all goroutines that [Runner.Reconcile] has started have ended.
 func (r *Runner) Wait() { r.wg.Wait() }
 
-// aftermaths looks at the clusters that have changed since a look that found nothing.
-func (r *Runner) aftermaths(view recovery.View, s *witness.State) (out []entry.Command) {
+// postFailoverCommands returns the commands that start the follow-up executions for clusters whose
+// primary has changed outside a plan. It examines only the clusters and executions that have
+// changed since the last call that found nothing to do.
+func (r *Runner) postFailoverCommands(view recovery.View, s *witness.State) (out []entry.Command) {
 	if len(s.Config.Endpoints) == 0 {
 		return nil
 	}
-	if r.seen == nil {
-		r.seen = witness.New()
+	if r.lastChecked == nil {
+		r.lastChecked = witness.New()
 	}
-	names := slices.Collect(s.ChangedClusters(r.seen))
-	for id, e := range s.Executions() { // one that is cut short leaves its move to be followed
-		if e != r.seen.Execution(id) {
+	names := slices.Collect(s.ChangedClusters(r.lastChecked))
+	// An execution that ends early may leave a primary change that still needs its follow-up.
+	for id, e := range s.Executions() {
+		if e != r.lastChecked.Execution(id) {
 			names = append(names, e.Clusters()...)
 		}
 	}
@@ -111,79 +125,92 @@ func (r *Runner) aftermaths(view recovery.View, s *witness.State) (out []entry.C
 		}
 	}
 	if len(out) == 0 {
-		r.seen = s
+		r.lastChecked = s
 	}
 	return out
 }
 
-// work stops what is over or another leader's, and starts the running steps that speak to an endpoint.
-func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
-	for at, stop := range r.working {
-		if !leads || !running(view.State, at) || r.leadsTo[at] != leadsTo(view, at) {
+// syncRunningSteps cancels the steps that are no longer running or whose drain target has changed,
+// and all steps if isLeader is false. On the leader, it starts a goroutine for each running step
+// that needs a driver and has none yet.
+func (r *Runner) syncRunningSteps(ctx context.Context, view recovery.View, isLeader bool) {
+	for key, stop := range r.runningSteps {
+		if !isLeader || !isStepRunning(view.State, key) || r.drainTargets[key] != drainTarget(view, key) {
 			stop()
-			delete(r.working, at)
-			delete(r.leadsTo, at)
+			delete(r.runningSteps, key)
+			delete(r.drainTargets, key)
 		}
 	}
 	for _, e := range view.State.OpenExecutions() {
 		for _, s := range e.Steps {
-			at := step{e.ID, s.ID}
+			key := stepKey{e.ID, s.ID}
 			needsDriver := s.State == recovery.Running && (s.Endpoint != "" || view.ChecksSecondaries(s))
-			if !leads || !needsDriver || r.working[at] != nil {
+			if !isLeader || !needsDriver || r.runningSteps[key] != nil {
 				continue
 			}
-			if r.working == nil {
-				r.working, r.leadsTo = map[step]context.CancelFunc{}, map[step]string{}
+			if r.runningSteps == nil {
+				r.runningSteps = map[stepKey]context.CancelFunc{}
+				r.drainTargets = map[stepKey]string{}
 			}
-			wctx, stop := context.WithCancel(ctx)
-			r.working[at], r.leadsTo[at] = stop, leadsTo(view, at)
-			r.wg.Loop(wctx, func() { r.takeBack(ctx, r.execute(wctx, at)) })
+			stepCtx, stop := context.WithCancel(ctx)
+			r.runningSteps[key] = stop
+			r.drainTargets[key] = drainTarget(view, key)
+			r.wg.Loop(stepCtx, func() {
+				input := r.executeStep(stepCtx, key)
+				r.endDrainIfUnwanted(ctx, input)
+			})
 		}
 	}
 }
 
-// leadsTo returns the holder to which a running end of a drain leads clients; "" for other steps. With another one it is begun anew,
-// or it would go on closing the sessions of the new primary.
-func leadsTo(view recovery.View, at step) string {
-	e := view.State.Execution(at.execution)
-	if s := e.Step(at.id); s.Kind == recovery.StepDrain && s.Action == recovery.DrainEnd {
+// drainTarget returns the primary to which a step that ends a drain sends clients, or "" for any
+// other step. The step is restarted when that primary changes, because it would otherwise keep
+// closing the sessions of the new primary.
+func drainTarget(view recovery.View, key stepKey) string {
+	e := view.State.Execution(key.execution)
+	if s := e.Step(key.id); s.Kind == recovery.StepDrain && s.Action == recovery.DrainEnd {
 		return view.State.StepInput(e, s, 0).Primary.Member
 	}
 	return ""
 }
 
-func running(b *recovery.State, at step) bool {
-	e := b.Execution(at.execution)
-	return e != nil && e.Step(at.id) != nil && e.Step(at.id).State == recovery.Running
+func isStepRunning(state *recovery.State, key stepKey) bool {
+	e := state.Execution(key.execution)
+	return e != nil && e.Step(key.id) != nil && e.Step(key.id).State == recovery.Running
 }
 
-// execute does one step as a leader that has proven to be one, and commits its outcome. It returns what the driver was given, if anything.
-func (r *Runner) execute(ctx context.Context, at step) (w recovery.StepInput) {
-	if !retry(ctx, r.Node.VerifyLeader) {
-		return w
+// executeStep runs one step and commits its outcome. It first verifies that this witness is still
+// the leader, so that a deposed leader does not act on an outdated state. It returns the input that
+// the driver was given, or the zero value if the step was not run.
+func (r *Runner) executeStep(ctx context.Context, key stepKey) (input recovery.StepInput) {
+	if !retryUntilSuccess(ctx, r.Node.VerifyLeader) {
+		return input
 	}
 	view := r.View(r.Node.View())
-	if !running(view.State, at) {
-		return w
+	if !isStepRunning(view.State, key) {
+		return input
 	}
-	e := view.State.Execution(at.execution)
-	w = view.State.StepInput(e, e.Step(at.id), view.Elapsed)
-	dctx, cancel := context.WithTimeout(ctx, w.Remaining-min(margin, w.Remaining/10))
+	e := view.State.Execution(key.execution)
+	input = view.State.StepInput(e, e.Step(key.id), view.Elapsed)
+	driverCtx, cancel := context.WithTimeout(ctx, input.Remaining-min(driverMargin, input.Remaining/10))
 	defer cancel()
-	end := recovery.EndStep{Execution: at.execution, Step: at.id, Outcome: r.do(dctx, w)}
-	retry(ctx, func(ctx context.Context) error { // only the first one counts; once it is there, ctx ends
+	end := recovery.EndStep{Execution: key.execution, Step: key.id, Outcome: r.runStep(driverCtx, input)}
+	// Only the first EndStep counts. Once it is in the state, ctx is canceled.
+	retryUntilSuccess(ctx, func(ctx context.Context) error {
 		_, err := r.Node.ProposeLocal(ctx, end)
 		return err
 	})
-	return w
+	return input
 }
 
-// retry says whether f has succeeded before ctx ended.
-func retry(ctx context.Context, f func(context.Context) error) bool {
+// retryUntilSuccess calls f, with a timeout for each attempt, until it succeeds or ctx is done. It
+// reports whether f succeeded.
+func retryUntilSuccess(ctx context.Context, f func(context.Context) error) bool {
 	for ctx.Err() == nil {
-		fctx, cancel := context.WithTimeout(ctx, proposeMax)
-		err := f(fctx)
-		if cancel(); err == nil {
+		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		err := f(attemptCtx)
+		cancel()
+		if err == nil {
 			return true
 		}
 		select {

@@ -16,10 +16,15 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// held starts a plan that holds clients back while a hook hangs on w1, and returns the runners of w1 and w2 and who has told the endpoints what.
-func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, told func() string) {
+// startBlockedPlan starts a plan that drains clients and then calls a hook, which hangs on w1. It
+// returns the execution's ID, the runners of w1 and w2, and a function that waits and then lists
+// which witness has run which step.
+func startBlockedPlan(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, calls func() string) {
 	cfg := *n.State().Config
-	cfg.Endpoints = []recovery.EndpointSpec{{Name: "pool", Driver: recovery.DriverPgBouncer, Cluster: "demo"}, {Name: "web", Driver: recovery.DriverWebhook}}
+	cfg.Endpoints = []recovery.EndpointSpec{
+		{Name: "pool", Driver: recovery.DriverPgBouncer, Cluster: "demo"},
+		{Name: "web", Driver: recovery.DriverWebhook},
+	}
 	cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"demo"}, Steps: []recovery.StepSpec{
 		{ID: "hold", Kind: recovery.StepDrain, Cluster: "demo", Endpoint: "pool", Action: recovery.DrainBegin},
 		{ID: "call", Kind: recovery.StepHook, Endpoint: "web"},
@@ -35,14 +40,18 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 			return driverFunc(func(ctx context.Context, w recovery.StepInput) {
 				mu.Lock()
 				lines = append(lines, strings.TrimSpace(name+" "+w.Step.ID+" "+w.Step.Action))
-				if mu.Unlock(); name == "w1" && w.Step.ID == "call" {
+				mu.Unlock()
+				if name == "w1" && w.Step.ID == "call" {
 					<-ctx.Done()
 				}
 			}), nil
 		}
 		r := &Runner{
-			Env: Env{Node: node, Log: slog.New(slog.DiscardHandler)}, Drivers: map[string]Opener{recovery.DriverPgBouncer: open, recovery.DriverWebhook: open},
-			DecryptSettings: func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil },
+			Env:     Env{Node: node, Log: slog.New(slog.DiscardHandler)},
+			Drivers: map[string]Opener{recovery.DriverPgBouncer: open, recovery.DriverWebhook: open},
+			DecryptSettings: func(_ string, settings map[string]string) (map[string]string, error) {
+				return settings, nil
+			},
 		}
 		runners[name] = r
 		memlog.Go(t, func(ctx context.Context) error {
@@ -57,7 +66,10 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 			return nil
 		})
 	}
-	e, _ := runners["w1"].View(n.View()).BuildExecution(recovery.StartRequest{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
+	e, _ := runners["w1"].View(n.View()).BuildExecution(recovery.StartRequest{
+		Plan: "p",
+		Who:  entry.Attribution{By: "anna", Reason: "test"},
+	})
 	id = must.Get(n.Apply(recovery.StartCommand{Execution: *e}))(t).ID
 	return id, runners, func() string {
 		time.Sleep(3 * time.Second)
@@ -70,24 +82,24 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 
 func TestANewLeaderCarriesOn(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
-		id, _, told := held(t, n)
-		told()
+		id, _, calls := startBlockedPlan(t, n)
+		calls()
 		n.SetLeader("w2")
-		must.Equal(t, told(), "w1 hold begin, w1 call, w2 call, w2 free end")
+		must.Equal(t, calls(), "w1 hold begin, w1 call, w2 call, w2 free end")
 		must.Equal(t, n.State().Execution(id).State, recovery.Completed)
 	})
 }
 
 func TestAnAbortWithoutALeader(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
-		id, runners, told := held(t, n)
-		told()
+		id, runners, calls := startBlockedPlan(t, n)
+		calls()
 		n.SetLeader("")
-		must.Equal(t, told(), "w1 hold begin, w1 call")
+		must.Equal(t, calls(), "w1 hold begin, w1 call")
 		runners["w2"].QueueAbort(recovery.Abort{Execution: id, By: "bob", Reason: "test"}, entry.Attribution{})
-		must.Equal(t, told(), "w1 hold begin, w1 call, w2 hold end")
+		must.Equal(t, calls(), "w1 hold begin, w1 call, w2 hold end")
 		n.SetLeader("w2")
-		must.Contain(t, told(), "w2 hold end, w2 undo")
+		must.Contain(t, calls(), "w2 hold end, w2 undo")
 		must.Equal(t, n.State().Execution(id).State, recovery.Aborted)
 	})
 }

@@ -8,10 +8,22 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Names stand in the commands of consoles, so none may end one.
-func TestAllFaultsOfADrainAtOnce(t *testing.T) {
-	_, err := Drivers[recovery.DriverHAProxy](Env{}, nil, map[string]string{"address": "a:1, b", "backend": "shop;shutdown", "drain_timeout": "-1s", "colour": ""})
-	must.Contain(t, fmt.Sprint(err), `"b" is not in the form HOST:PORT`, `"shop;shutdown" may contain only`, "drain_timeout: must be positive", "colour: no such setting")
-	_, err = Drivers[recovery.DriverPgBouncer](Env{}, nil, map[string]string{"database": `a"b`, "on_drain_timeout": "wait", "tls": "yes", "password": "\x00"})
-	must.Contain(t, fmt.Sprint(err), "address: is required", "may contain only", "abort or terminate", "Use off", "zero byte")
+// Names become part of admin console commands, so a name must not be able to end a command.
+func TestDrainDriversReturnAllErrors(t *testing.T) {
+	_, err := Drivers[recovery.DriverHAProxy](Env{}, nil, map[string]string{
+		"address":       "a:1, b",
+		"backend":       "shop;shutdown",
+		"drain_timeout": "-1s",
+		"colour":        "",
+	})
+	must.Contain(t, fmt.Sprint(err), `"b" is not in the form HOST:PORT`, `"shop;shutdown" may contain only`,
+		"drain_timeout: must be positive", "colour: no such setting")
+	_, err = Drivers[recovery.DriverPgBouncer](Env{}, nil, map[string]string{
+		"database":         `a"b`,
+		"on_drain_timeout": "wait",
+		"tls":              "yes",
+		"password":         "\x00",
+	})
+	must.Contain(t, fmt.Sprint(err), "address: is required", "may contain only", "abort or terminate", "Use off",
+		"zero byte")
 }

@@ -20,8 +20,9 @@ func (f driverFunc) RunStep(ctx context.Context, w recovery.StepInput) recovery.
 	return recovery.Outcome{OK: true}
 }
 
-// While a leader stands still with the beginning of a drain in its hands, another one takes some steps.
-func TestALateDrainIsTakenBack(t *testing.T) {
+// A leader is paused while it begins a drain, and another leader advances the plan by 0 to 3
+// commands. The first leader must end the drain if the plan has already started to end it.
+func TestALateDrainIsEnded(t *testing.T) {
 	for steps, want := range []string{"begin pg1", "begin pg1", "begin pg1, end ", "begin pg1, end "} {
 		l := memlog.NewBootstrapped(t)
 		l.SetUpPatroni(t, "off")
@@ -33,7 +34,10 @@ func TestALateDrainIsTakenBack(t *testing.T) {
 		}}}
 		l.Must(witness.Configure{Config: cfg})
 		r := &Runner{Env: Env{Node: l.Node, Log: slog.New(slog.DiscardHandler)}}
-		e, refusal := r.View(l.View()).BuildExecution(recovery.StartRequest{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
+		e, refusal := r.View(l.View()).BuildExecution(recovery.StartRequest{
+			Plan: "p",
+			Who:  entry.Attribution{By: "anna", Reason: "test"},
+		})
 		if refusal != nil {
 			t.Fatal(refusal)
 		}
@@ -41,21 +45,27 @@ func TestALateDrainIsTakenBack(t *testing.T) {
 		id, done := l.State().Index, recovery.Outcome{OK: true}
 		l.Must(r.View(l.View()).DueCommands()...)
 
-		var told []string
-		r.endpoints = map[string]*endpoint{"pool": {turn: make(chan struct{}, 1), driver: driverFunc(func(_ context.Context, w recovery.StepInput) {
-			if told = append(told, w.Step.Action+" "+w.Primary.Member); len(told) == 1 {
-				for _, cmd := range []entry.Command{
-					recovery.EndStep{Execution: id, Step: "hold", Outcome: done},
-					recovery.StartStep{Execution: id, Step: "free", Epoch: w.Epoch},
-					recovery.EndStep{Execution: id, Step: "free", Outcome: done},
-				}[:steps] {
-					must.Get(l.Apply(cmd))(t)
-				}
-				r.working[step{id, "hold"}]() // the next look would
-			}
-		})}}
-		r.work(t.Context(), r.View(l.View()), true)
+		var calls []string
+		r.endpoints = map[string]*endpoint{
+			"pool": {
+				drainLock: make(chan struct{}, 1),
+				driver: driverFunc(func(_ context.Context, w recovery.StepInput) {
+					calls = append(calls, w.Step.Action+" "+w.Primary.Member)
+					if len(calls) == 1 {
+						for _, cmd := range []entry.Command{
+							recovery.EndStep{Execution: id, Step: "hold", Outcome: done},
+							recovery.StartStep{Execution: id, Step: "free", Epoch: w.Epoch},
+							recovery.EndStep{Execution: id, Step: "free", Outcome: done},
+						}[:steps] {
+							must.Get(l.Apply(cmd))(t)
+						}
+						r.runningSteps[stepKey{id, "hold"}]() // Cancel the step, as the next Reconcile would.
+					}
+				}),
+			},
+		}
+		r.syncRunningSteps(t.Context(), r.View(l.View()), true)
 		r.Wait()
-		must.Equal(t, strings.Join(told, ", "), want)
+		must.Equal(t, strings.Join(calls, ", "), want)
 	}
 }
