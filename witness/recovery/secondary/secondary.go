@@ -1,6 +1,6 @@
-// Package secondary confirms that DNS secondaries serve the low TTL that a plan has set. A secondary
-// acknowledges a NOTIFY before it transfers the zone (RFC 1996, section 4.7), so only its answers
-// show that the change has arrived.
+// Package secondary confirms that DNS secondaries serve the low TTL that a plan has set. A
+// secondary acknowledges a NOTIFY before it transfers the zone (RFC 1996, section 4.7), so only its
+// answers show that the change has arrived.
 package secondary
 
 import (
@@ -27,15 +27,16 @@ const (
 
 // Check describes what the secondaries must serve.
 type Check struct {
-	Secondaries []string // Each is IP:PORT.
-	Name        string   // This is the fully qualified name of the primary.
-	LowTTL      uint32   // This is in seconds.
+	Secondaries []string // Secondaries has the address of each secondary, as IP:PORT.
+	Name        string   // Name is the fully qualified name of the primary.
+	LowTTL      uint32   // LowTTL is in seconds.
 }
 
-// RunStep runs a step that lowers the TTL. It returns when all answers with the old TTL have expired. A
-// secondary that is down is only reported, because it must not prevent the evacuation of its site.
-func (c Check) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	stepStart := time.Now().Add(w.Remaining - w.Step.EffectiveTimeout())
+// RunStep runs a step that lowers the TTL. It returns when all answers with the old TTL have
+// expired. A secondary that is down is only reported, because it must not prevent the evacuation of
+// its site.
+func (c Check) RunStep(ctx context.Context, input recovery.StepInput) recovery.Outcome {
+	stepStart := time.Now().Add(input.Remaining - input.Step.EffectiveTimeout())
 	results := make([]result, len(c.Secondaries))
 	var group panics.Group
 	for i, address := range c.Secondaries {
@@ -56,7 +57,7 @@ func (c Check) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outco
 		return recovery.Outcome{Text: "not all DNS secondaries serve the lowered TTL. " +
 			"Clients would keep using the old primary's cached address for longer. Details: " + text}
 	}
-	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.Duration)))) {
+	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(input.Step.Duration)))) {
 		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. " +
 			"A DNS secondary received the lowered TTL late. Raise the step's timeout"}
 	}
@@ -67,9 +68,11 @@ func (c Check) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outco
 type result struct {
 	text          string
 	isStale       bool
-	lastOldAnswer time.Time // This is zero if no answer had the old TTL.
+	lastOldAnswer time.Time // It is zero if no answer had the old TTL.
 }
 
+// waitForLowTTL polls one secondary until it serves the low TTL or ctx is done. It gives up after
+// maxAttempts failed queries, unless the secondary has already answered with the old TTL.
 func (c Check) waitForLowTTL(ctx context.Context, address string) (r result) {
 	for attempt := 1; ; attempt++ {
 		ttl, err := c.queryTTL(ctx, address)
@@ -81,7 +84,8 @@ func (c Check) waitForLowTTL(ctx context.Context, address string) (r result) {
 		case err == nil:
 			r.isStale = true
 			r.lastOldAnswer = time.Now().Add(pollInterval)
-			r.text = fmt.Sprintf("DNS secondary %s still serves a TTL of %d seconds. Check its zone transfers", address, ttl)
+			r.text = fmt.Sprintf("DNS secondary %s still serves a TTL of %d seconds. Check its zone transfers",
+				address, ttl)
 		case !r.isStale:
 			r.text = fmt.Sprintf("DNS secondary %s could not be checked (%v)", address, err)
 			if attempt == maxAttempts {
@@ -94,6 +98,8 @@ func (c Check) waitForLowTTL(ctx context.Context, address string) (r result) {
 	}
 }
 
+// queryTTL returns the TTL of the primary's A record at one secondary, or else that of its AAAA
+// record. Only authoritative answers count.
 func (c Check) queryTTL(ctx context.Context, address string) (uint32, error) {
 	client := dns.Client{Timeout: queryTimeout}
 	for _, recordType := range []uint16{dns.TypeA, dns.TypeAAAA} {
