@@ -18,64 +18,84 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// Writer makes attempts, one at a time.
+// Writer makes the test writes of a [Client], one at a time.
 type Writer interface {
-	// Write fills in the result and what follows it, and returns why that is not Confirmed. It returns soon after ctx ends.
+	// Write makes one attempt, and fills in a.Result and the fields that follow it. It returns an
+	// error if the result is not [Confirmed], and returns soon after ctx is done.
 	Write(ctx context.Context, connect func(context.Context) (net.Conn, error), a *Attempt) error
-	// Close ends the connection that it keeps; the next Write makes another.
+	// Close closes the connection that the writer keeps. The next Write opens a new one.
 	Close()
 }
 
-// How much is remembered, and for how long failures alone make the client fast: a wrong password is no outage that ends soon.
+// retentionTime and maxAttemptsKept limit the recorded attempts. maxFastOutage is how long after
+// the last confirmed write failures alone keep the client at [FastInterval], because a failure such
+// as a wrong password does not end soon.
 const (
-	keepTime     = time.Hour
-	keepAttempts = 40_000
-	troubleTime  = 2 * time.Minute
+	retentionTime   = time.Hour
+	maxAttemptsKept = 40_000
+	maxFastOutage   = 2 * time.Minute
 )
 
-// Client is the synthetic client of one witness on one cluster.
+// Client is the synthetic client of one witness for one cluster. It makes test writes at fixed
+// intervals and records the results, from which the recovery time and the data loss of a failover
+// or switchover are measured.
 type Client struct {
 	Env
 	Settings
 	Cluster     string
 	Writer      Writer
-	Description string // what an attempt is, for the report
+	Description string // Description describes one attempt, for the report.
 
-	defaultPort uint16 // used if neither the endpoint nor the member has a port
+	defaultPort uint16 // defaultPort is used if neither the endpoint nor the member has a port.
 
-	origin time.Time
-	at     string // where the last connection was made to; one attempt at a time uses it
+	// The zero point of [Client.Now].
+	origin           time.Time
+	connectedAddress string // The address of the last connection. Only the running attempt uses it.
 
-	mu        sync.Mutex
-	attempts  []Attempt // only appended to and cut at the front, so a copy of the slice may be read without the lock
-	confirmed time.Duration
-	trouble   error // of the last attempt
+	mu sync.Mutex
+	// attempts is only appended to and cut at the front, so a copy of the slice may be read without
+	// the lock.
+	attempts        []Attempt
+	lastConfirmedAt time.Duration
+	lastErr         error // The error of the last attempt.
 }
 
-// New returns a client that does nothing before Run.
-func New(env Env, cluster string, s Settings, w Writer, does string) *Client {
-	return &Client{Env: env, Settings: s, Cluster: cluster, Writer: w, Description: does, defaultPort: 5432, origin: time.Now()}
+// New returns a client that does nothing until [Client.Run] is called.
+func New(env Env, cluster string, s Settings, w Writer, description string) *Client {
+	return &Client{
+		Env:         env,
+		Settings:    s,
+		Cluster:     cluster,
+		Writer:      w,
+		Description: description,
+		defaultPort: 5432,
+		origin:      time.Now(),
+	}
 }
 
-// Now is the clock of attempts.
+// Now returns the current time on the monotonic clock that the attempts use.
 func (c *Client) Now() time.Duration { return time.Since(c.origin) }
 
-// Attempts returns the record, which must not be changed, and why the last attempt failed.
+// Attempts returns the recorded attempts, which must not be modified, and the error of the last
+// attempt.
 func (c *Client) Attempts() ([]Attempt, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.attempts, c.trouble
+	return c.attempts, c.lastErr
 }
 
-// Run makes attempts until ctx ends. They begin at fixed times; those that fall into an attempt that hangs are outage with it.
+// Run makes attempts until ctx is done. Attempts begin at fixed times. A start time that passes
+// while an attempt hangs counts as part of that attempt's outage.
 func (c *Client) Run(ctx context.Context) {
 	defer c.Writer.Close()
 	tick := time.NewTicker(FastInterval)
 	defer tick.Stop()
 	for last := -c.Interval; ctx.Err() == nil; {
-		if every := c.every(); c.Now()-last > every-FastInterval/2 || every == FastInterval {
+		interval := c.currentInterval()
+		isDue := c.Now()-last > interval-FastInterval/2
+		if isDue || interval == FastInterval {
 			last = c.Now()
-			c.attempt(ctx, tick.C)
+			c.runAttempt(ctx, tick.C)
 		}
 		select {
 		case <-ctx.Done():
@@ -84,77 +104,101 @@ func (c *Client) Run(ctx context.Context) {
 	}
 }
 
-// every is the time between two attempts, as things are.
-func (c *Client) every() time.Duration {
+// currentInterval returns the time between two attempts. That is [FastInterval] while a recovery
+// plan works on the cluster, or while the client or the cluster has a problem that began recently.
+// Otherwise it is the configured interval.
+func (c *Client) currentInterval() time.Duration {
 	s := c.Node.State()
 	cl := s.Cluster(c.Cluster)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := s.OpenExecutionFor(c.Cluster); e != nil && !e.IsFinalizing() || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
-		(c.trouble != nil || cl != nil && (cl.LacksLivePrimary() || cl.CurrentTransition() != nil || cl.OverdueRenewal != nil || !cl.AcceptsWrites())) {
+	if e := s.OpenExecutionFor(c.Cluster); e != nil && !e.IsFinalizing() {
+		return FastInterval
+	}
+	wroteRecently := c.lastConfirmedAt > 0 && c.Now()-c.lastConfirmedAt < maxFastOutage
+	if wroteRecently && (c.lastErr != nil || isPrimaryUnstable(cl)) {
 		return FastInterval
 	}
 	return c.Interval
 }
 
-func (c *Client) attempt(ctx context.Context, tick <-chan time.Time) {
+// isPrimaryUnstable reports whether a cluster has no working primary, or may be about to change it.
+// cl may be nil.
+func isPrimaryUnstable(cl *cluster.Cluster) bool {
+	if cl == nil {
+		return false
+	}
+	if cl.LacksLivePrimary() || cl.CurrentTransition() != nil {
+		return true
+	}
+	return cl.OverdueRenewal != nil || !cl.AcceptsWrites()
+}
+
+// runAttempt makes one attempt and records it. If the primary's address has changed, it closes the
+// old connection first. It also cancels the attempt if the address changes while the attempt hangs.
+func (c *Client) runAttempt(ctx context.Context, tick <-chan time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	// While the name has no address the connection stays, as those of applications do: what the old primary still confirms is lost.
-	moved := func(at string) bool {
-		now := c.Addresses()
-		return at != "" && len(now) > 0 && !slices.Contains(now, at)
+	// While the name has no address, the connection stays open, like the connections of
+	// applications. Writes that the old primary still confirms then count as lost.
+	isOutdated := func(address string) bool {
+		current := c.Addresses()
+		return address != "" && len(current) > 0 && !slices.Contains(current, address)
 	}
-	if moved(c.at) {
+	if isOutdated(c.connectedAddress) {
 		c.Writer.Close()
-		c.at = ""
+		c.connectedAddress = ""
 	}
-	a, done, connected := Attempt{Started: c.Now()}, make(chan error), make(chan string)
+	attempt := Attempt{Started: c.Now()}
+	done := make(chan error)
+	connected := make(chan string)
 	panics.Go(func() {
 		err := panics.Try(func() error {
 			return c.Writer.Write(ctx, func(ctx context.Context) (net.Conn, error) {
-				conn, at, err := c.connect(ctx)
-				connected <- at
+				conn, address, err := c.dialWithRetries(ctx)
+				connected <- address
 				return conn, err
-			}, &a)
+			}, &attempt)
 		})
-		a.Ended = c.Now()
+		attempt.Ended = c.Now()
 		done <- err
 	})
 	for {
 		select {
-		case c.at = <-connected:
+		case c.connectedAddress = <-connected:
 		case <-tick:
-			if moved(c.at) { // a host without power never answers
+			if isOutdated(c.connectedAddress) { // A host without power never responds.
 				cancel()
 			}
 		case err := <-done:
-			c.record(a, err)
+			c.recordAttempt(attempt, err)
 			return
 		}
 	}
 }
 
-// connect begins another connection at each tick until one is answered: the kernel would try again only after a second.
-func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
+// dialWithRetries connects to the primary, and returns the connection and its address. It starts
+// another connection at each [FastInterval], taking the addresses in turn, because the kernel would
+// retry only after a second. It returns a dial error only once every address has been tried.
+func (c *Client) dialWithRetries(ctx context.Context) (net.Conn, string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	type answer struct {
+	type dialResult struct {
 		conn net.Conn
 		at   string
 		err  error
 	}
-	answers := make(chan answer)
+	results := make(chan dialResult)
 	for i := 0; ; i++ {
-		all := c.Addresses()
-		if len(all) == 0 {
+		addresses := c.Addresses()
+		if len(addresses) == 0 {
 			return nil, "", errors.New(c.DescribeTarget() + " does not resolve to any address")
 		}
-		at := all[i%len(all)]
+		at := addresses[i%len(addresses)]
 		panics.Go(func() {
 			conn, err := c.Dial(ctx, "tcp", at)
 			select {
-			case answers <- answer{conn, at, err}:
+			case results <- dialResult{conn, at, err}:
 			case <-ctx.Done():
 				if err == nil {
 					_ = conn.Close()
@@ -162,54 +206,76 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 			}
 		})
 		select {
-		case a := <-answers:
-			if a.err == nil || i+1 >= len(all) {
+		case a := <-results:
+			if a.err == nil || i+1 >= len(addresses) {
 				return a.conn, a.at, a.err
 			}
 		case <-ctx.Done():
-			return nil, "", fmt.Errorf("%s is not responding", all[0])
+			return nil, "", fmt.Errorf("%s is not responding", addresses[0])
 		case <-time.After(FastInterval):
 		}
 	}
 }
 
-func (c *Client) record(a Attempt, err error) {
+// recordAttempt stores the result of an attempt, logs the beginning of an outage, and drops old
+// attempts.
+func (c *Client) recordAttempt(attempt Attempt, err error) {
 	c.mu.Lock()
-	was := c.trouble
-	if c.trouble = err; a.Result == Confirmed {
-		c.confirmed = a.Ended
+	previousErr := c.lastErr
+	c.lastErr = err
+	if attempt.Result == Confirmed {
+		c.lastConfirmedAt = attempt.Ended
 	}
 	c.mu.Unlock()
-	a.Interval = c.every()
+	attempt.Interval = c.currentInterval()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err != nil && was == nil && c.Log != nil {
-		c.Log.Info("the synthetic client, which measures RTO and RPO, cannot use the service", "cluster", c.Cluster, "err", err)
+	if err != nil && previousErr == nil && c.Log != nil {
+		c.Log.Info("the synthetic client, which measures RTO and RPO, cannot use the service",
+			"cluster", c.Cluster, "err", err)
 	}
-	// Of a row of failures the first says it all, so an outage of any length pushes nothing out of the record.
-	if n := len(c.attempts); a.Result == Failed && a.Timeline == 0 && n > 0 && c.attempts[n-1].Result != Confirmed {
+	// Only the first of consecutive failures is needed, so an outage of any length pushes nothing
+	// out of the record.
+	n := len(c.attempts)
+	followsFailure := n > 0 && c.attempts[n-1].Result != Confirmed
+	if attempt.Result == Failed && attempt.Timeline == 0 && followsFailure {
 		return
 	}
-	c.attempts = append(c.attempts, a)
-	for len(c.attempts) > keepAttempts || len(c.attempts) > 1000 && a.Ended-c.attempts[1000].Ended > keepTime && a.Interval != FastInterval {
+	c.attempts = append(c.attempts, attempt)
+	for c.shouldDropOldest(attempt) {
 		c.attempts = c.attempts[1:]
 	}
 }
 
-// name is that of the cluster's primary, or "" if it has none.
-func (c *Client) name() string {
+// shouldDropOldest reports whether the oldest attempt is to be dropped after newest was recorded.
+// Beyond maxAttemptsKept, it always is. Otherwise the last 1000 attempts that are older than
+// retentionTime are kept, and nothing is dropped at the fast interval. The caller must hold c.mu.
+func (c *Client) shouldDropOldest(newest Attempt) bool {
+	if len(c.attempts) > maxAttemptsKept {
+		return true
+	}
+	hasExpired := len(c.attempts) > 1000 && newest.Ended-c.attempts[1000].Ended > retentionTime
+	return hasExpired && newest.Interval != FastInterval
+}
+
+// primaryDNSName returns the DNS name of the cluster's primary, or "" if the cluster has no DNS
+// zone.
+func (c *Client) primaryDNSName() string {
 	if cl := c.Node.State().Cluster(c.Cluster); cl != nil && cl.Spec.Zone != "" {
 		return "primary." + c.Cluster + "." + textutil.FQDN(cl.Spec.Zone)
 	}
 	return ""
 }
 
-// DescribeTarget says where attempts go.
+// DescribeTarget returns the address or name to which attempts go, for use in messages.
 func (c *Client) DescribeTarget() string {
-	return cmp.Or(c.Address, c.name(), "the primary of "+c.Cluster)
+	name := c.primaryDNSName()
+	return cmp.Or(c.Address, name, "the primary of "+c.Cluster)
 }
 
-// Addresses are where attempts go now, with ports.
+// Addresses returns the host:port addresses to which attempts go now. That is the configured
+// address if there is one. Otherwise the hosts come from this witness's DNS server, or from the
+// state if there is no DNS server or zone.
 func (c *Client) Addresses() (out []string) {
 	s := c.Node.State()
 	cl := s.Cluster(c.Cluster)
@@ -219,14 +285,16 @@ func (c *Client) Addresses() (out []string) {
 		return nil
 	}
 	hosts, _ := s.PrimaryAddresses(c.Cluster)
-	if name := c.name(); name != "" && c.Resolver != nil {
+	if name := c.primaryDNSName(); name != "" && c.Resolver != nil {
 		hosts = c.Resolver.Addresses(name)
 	}
 	for _, host := range hosts {
+		// The member on this host determines the port. If the primary shares its host with other
+		// members, the primary is chosen.
 		i := slices.IndexFunc(cl.Spec.Members, func(m cluster.MemberSpec) bool {
 			return slices.Contains(s.HostAddresses(m.Host), host) && (m.Name == cl.Primary || m.Host != cl.PrimaryHost)
 		})
-		out = append(out, net.JoinHostPort(host, c.port(cl, &cl.Spec.Members[max(i, 0)])))
+		out = append(out, net.JoinHostPort(host, c.memberPort(cl, &cl.Spec.Members[max(i, 0)])))
 	}
 	return out
 }
@@ -242,16 +310,19 @@ func (c *Client) DialPrimary(ctx context.Context) (conn net.Conn, err error) {
 	return conn, err
 }
 
-// AddressOf returns the host:port of a declared member.
+// AddressOf returns the host:port of a configured member.
 func (c *Client) AddressOf(s *witness.State, cl *cluster.Cluster, m *cluster.MemberSpec) string {
-	return net.JoinHostPort(s.LocateMember(cl.Spec, m.Name).Address, c.port(cl, m))
+	return net.JoinHostPort(s.LocateMember(cl.Spec, m.Name).Address, c.memberPort(cl, m))
 }
 
-func (c *Client) port(cl *cluster.Cluster, m *cluster.MemberSpec) string {
+// memberPort returns the port at which to reach a member. It uses the first that is set of the
+// endpoint's port, the member's configured port, the port in the URL that the member has reported,
+// and the default port.
+func (c *Client) memberPort(cl *cluster.Cluster, m *cluster.MemberSpec) string {
 	port := cmp.Or(c.Port, m.Port)
-	if said := cl.MemberNamed(m.Name); said != nil && port == 0 {
-		if u, err := url.Parse(said.ConnURL); err == nil {
-			port = portOf(u.Port())
+	if reported := cl.MemberNamed(m.Name); reported != nil && port == 0 {
+		if u, err := url.Parse(reported.ConnURL); err == nil {
+			port = parsePort(u.Port())
 		}
 	}
 	return strconv.Itoa(int(cmp.Or(port, c.defaultPort)))

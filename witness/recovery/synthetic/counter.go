@@ -14,7 +14,8 @@ import (
 // Session is a connection to a database that stores named counters. A session is closed after its
 // first error, so that the next attempt reaches the current primary even through a proxy.
 type Session interface {
-	// Read returns a counter, which is 0 if it does not exist. It fails unless the server is a primary.
+	// Read returns a counter, which is 0 if it does not exist. It fails unless the server is a
+	// primary.
 	Read(ctx context.Context, name string) (Reading, error)
 	// Increment adds 1 to a counter. If synchronous is set, the write is confirmed only once a
 	// replica has it. The error is nil if and only if the result is [Confirmed].
@@ -59,26 +60,31 @@ func NewCounter(env Env, cluster string, s Settings, db Database) *Counter {
 }
 
 // RunStep runs a step of kind check or verify. It changes nothing in the database.
-func (c *Counter) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	m := LastPrimaryChange(c.Node.State(), w, c.Cluster)
-	if w.Step.Kind == recovery.StepCheck {
-		return c.check(ctx, w, m)
+func (c *Counter) RunStep(ctx context.Context, input recovery.StepInput) recovery.Outcome {
+	change := LastPrimaryChange(c.Node.State(), input, c.Cluster)
+	if input.Step.Kind == recovery.StepCheck {
+		return c.runCheckStep(ctx, input, change)
 	}
-	if !slices.Contains(w.Step.Checks, recovery.CheckLoss) {
-		return recovery.Outcome{Text: "nothing was verified, because the only verify check that this endpoint supports is " + recovery.CheckLoss}
+	if !slices.Contains(input.Step.Checks, recovery.CheckLoss) {
+		return recovery.Outcome{
+			Text: "nothing was verified, because the only verify check that this endpoint supports is " +
+				recovery.CheckLoss,
+		}
 	}
-	o, err := c.Measure(ctx, m)
+	outage, err := c.Measure(ctx, change)
 	if err != nil {
-		return EvaluateFindings(m.Execution, "RTO and RPO were not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
+		return EvaluateFindings(change.Execution, "RTO and RPO were not measured", []health.Finding{
+			{Rule: RuleClient, Verdict: health.No, Text: err.Error()},
+		})
 	}
-	if !o.LastBefore.Sync {
+	if !outage.LastBefore.Sync {
 		// The primary had stopped waiting for its replica, which also releases the commit that is
 		// waiting at that moment. That commit looks synchronous to the client, but it is not.
-		o.LostSynchronous = 0
+		outage.LostSynchronous = 0
 	}
-	out := EvaluateFindings(m.Execution, o.Describe(), o.Violations(m))
-	out.Findings = append(out.Findings, o.CheckObjectives(m.Target.Objectives)...)
-	out.Measurement = &o.Measurement
+	out := EvaluateFindings(change.Execution, outage.Describe(), outage.Violations(change))
+	out.Findings = append(out.Findings, outage.CheckObjectives(change.Target.Objectives)...)
+	out.Measurement = &outage.Measurement
 	return out
 }
 
@@ -105,7 +111,8 @@ func (c *Counter) WriteAndRead(ctx context.Context, name string) (through string
 	}
 	after, err := session.Read(ctx, name)
 	if err == nil && after.Value < written {
-		err = fmt.Errorf("the test value %d was committed, but %d was read back. Check whether a proxy sends reads to a replica",
+		err = fmt.Errorf("the test value %d was committed, but %d was read back. "+
+			"Check whether a proxy sends reads to a replica",
 			written, after.Value)
 	}
 	return through, err

@@ -10,22 +10,23 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// includeDrains extends an outage to what the clients behind the cluster's poolers and load balancers
-// saw. They wait from the moment a pooler is paused until the last endpoint sends them to the new
-// primary. If an endpoint has not confirmed that moment, the measurement becomes a lower bound.
+// includeDrains extends an outage to what the clients behind the cluster's poolers and load
+// balancers saw. They wait from the moment a pooler is paused until the last endpoint sends them to
+// the new primary. If an endpoint has not confirmed that moment, the measurement becomes a lower
+// bound.
 //
-// A client with an address of its own already goes the way of the applications. Only a paused pooler
-// is then added, in case that address bypasses it.
-func (c *Client) includeDrains(m PrimaryChange, o *Outage) {
+// A synthetic client with a configured address already takes the same route as the applications.
+// Only a paused pooler is then added, in case that address bypasses it.
+func (c *Client) includeDrains(change PrimaryChange, o *Outage) {
 	isDirect := c.Address == ""
 	from, until := o.LastBefore.Ended, o.FirstAfter.Ended
 	var bypassed, included []string
 	config := c.Node.State().Config.RecoveryConfig()
 	for _, e := range config.EndpointsOf(c.Cluster, recovery.DriverHAProxy, recovery.DriverPgBouncer) {
-		begin, end := m.drainOf(e.Name)
+		begin, end := change.drainSteps(e.Name)
 		wasPaused := begin != nil && begin.Outcome.EffectDelay > 0
 		if wasPaused {
-			from = min(from, c.local(begin.Started.Add(begin.Outcome.EffectDelay)))
+			from = min(from, c.toClientTime(begin.Started.Add(begin.Outcome.EffectDelay)))
 		}
 		if !isDirect && !wasPaused {
 			continue
@@ -34,7 +35,7 @@ func (c *Client) includeDrains(m PrimaryChange, o *Outage) {
 			bypassed = append(bypassed, e.Name)
 		}
 		if end != nil && end.Outcome.EffectDelay > 0 {
-			until = max(until, c.local(end.Started.Add(end.Outcome.EffectDelay)))
+			until = max(until, c.toClientTime(end.Started.Add(end.Outcome.EffectDelay)))
 			included = append(included, e.Name)
 		}
 	}
@@ -43,25 +44,29 @@ func (c *Client) includeDrains(m PrimaryChange, o *Outage) {
 		o.Caveat = "the synthetic client did not connect through endpoint " + strings.Join(bypassed, " and ")
 	}
 	if len(included) > 0 {
-		o.Method += fmt.Sprintf(". The time includes the period in which %s blocked clients", strings.Join(included, " or "))
-		o.Phases = append(o.Phases, recovery.Phase{Name: "clients resumed", At: (until - o.LastBefore.Ended).Round(time.Millisecond)})
+		o.Method += fmt.Sprintf(". The time includes the period in which %s blocked clients",
+			strings.Join(included, " or "))
+		o.Phases = append(o.Phases, recovery.Phase{
+			Name: "clients resumed",
+			At:   (until - o.LastBefore.Ended).Round(time.Millisecond),
+		})
 		slices.SortStableFunc(o.Phases, func(a, b recovery.Phase) int { return cmp.Compare(a.At, b.At) })
 	}
 }
 
-// drainOf returns the finished steps that began and ended the drain of an endpoint around the move.
-// Each is nil if there is none.
-func (m PrimaryChange) drainOf(endpoint string) (begin, end *recovery.Step) {
+// drainSteps returns the finished steps that began and ended the drain of an endpoint around the
+// primary change. Each is nil if there is none.
+func (m PrimaryChange) drainSteps(endpoint string) (begin, end *recovery.Step) {
 	steps := slices.SortedStableFunc(slices.Values(m.Execution.Steps), func(a, b *recovery.Step) int {
 		return cmp.Compare(a.Started, b.Started)
 	})
 	for _, s := range steps {
 		switch {
 		case s.Kind != recovery.StepDrain || s.Endpoint != endpoint || s.State != recovery.Done:
-		case s.Action == recovery.DrainBegin && s.Started <= m.over:
+		case s.Action == recovery.DrainBegin && s.Started <= m.finishedAt:
 			begin = cmp.Or(begin, s)
 		case s.Action != recovery.DrainEnd:
-		case s.Started < m.begun: // It has ended an earlier drain.
+		case s.Started < m.startedAt: // This step has ended an earlier drain.
 			begin = nil
 		default:
 			return begin, s

@@ -10,13 +10,15 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// silence is how long a connection may stay silent before a second connection is tried.
-const silence = 250 * time.Millisecond
+// secondLoginDelay is how long a connection may go without a response before a second connection is
+// tried.
+const secondLoginDelay = 250 * time.Millisecond
 
 // ErrLoginTimeout means that no login finished before the context ended.
 var ErrLoginTimeout = errors.New("the server did not respond in time")
 
-// Login connects to a server, and calls open to log in. If open fails, it must close the connection.
+// Login connects to a server, and calls open to log in. If open fails, it must close the
+// connection.
 //
 // A proxy accepts a connection and then tries a dead server for seconds, although it would route a
 // new connection to the new primary. If proxied is set, Login therefore starts a second connection
@@ -35,15 +37,15 @@ func Login[S interface{ Close() }](
 		session S
 		err     error
 	}
-	var heard atomic.Bool
+	var hasResponded atomic.Bool
 	results := make(chan result)
-	begin := func() context.CancelFunc {
-		ctx, giveUp := context.WithCancel(ctx)
+	startLogin := func() context.CancelFunc {
+		ctx, abandon := context.WithCancel(ctx)
 		group.Go(func() {
 			var session S
 			raw, err := connect(ctx)
 			if err == nil {
-				session, err = open(ctx, listened{raw, &heard})
+				session, err = open(ctx, observedConn{raw, &hasResponded})
 			}
 			if ctx.Err() != context.Canceled { // The result of an abandoned login is ignored.
 				select {
@@ -56,35 +58,36 @@ func Login[S interface{ Close() }](
 				session.Close()
 			}
 		})
-		return giveUp
+		return abandon
 	}
-	begin()
-	for giveUp := func() {}; ; {
+	startLogin()
+	abandon := func() {} // The first login is never abandoned.
+	for {
 		select {
 		case r := <-results:
 			return r.session, r.err
 		case <-ctx.Done():
 			var none S
 			return none, ErrLoginTimeout
-		case <-time.After(silence):
-			if proxied && !heard.Load() {
-				giveUp()
-				giveUp = begin()
+		case <-time.After(secondLoginDelay):
+			if proxied && !hasResponded.Load() {
+				abandon()
+				abandon = startLogin()
 			}
 		}
 	}
 }
 
-// listened records that the server has sent something.
-type listened struct {
+// observedConn is a connection that records whether the server has sent anything.
+type observedConn struct {
 	net.Conn
-	heard *atomic.Bool
+	hasResponded *atomic.Bool
 }
 
-func (l listened) Read(p []byte) (int, error) {
+func (l observedConn) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
 	if n > 0 {
-		l.heard.Store(true)
+		l.hasResponded.Store(true)
 	}
 	return n, err
 }

@@ -7,100 +7,155 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Attempt is one try to write. Its times are of one monotonic clock, from any origin.
+// Attempt is one test write. Its times are on one monotonic clock with an arbitrary origin.
 type Attempt struct {
 	Started, Ended time.Duration
-	Interval       time.Duration // how long the client meant to wait for the next one
+	Interval       time.Duration // Interval is how long the client intended to wait before the next attempt.
 	Result         Result
 
-	// The rest is zero for a client that only connects. A write puts N = Found + 1, and only if the client has seen Found.
+	// The remaining fields are zero for a client that only connects. A write stores WrittenValue =
+	// FoundValue + 1 in a counter, and does so only if the client has read FoundValue.
 	WrittenValue int64
 	FoundValue   int64
-	Timeline     uint32 // of the server; 0 = no answer came, and Found says nothing
-	Position     uint64 // bytes of WAL before the commit
-	ForkPosition uint64 // where the server was promoted; 0 if it was not, or was started again since
-	XID          uint64
-	Sync         bool // the commit waited for a standby
+	// Timeline is the server's timeline, which changes with a promotion. It is 0 if no response
+	// arrived, and FoundValue is then meaningless.
+	Timeline uint32
+	Position uint64 // Position is the WAL position before the commit, in bytes.
+	// ForkPosition is the WAL position at which the server was promoted. It is 0 if the server was
+	// not promoted, or has been restarted since.
+	ForkPosition uint64
+	// XID is the transaction ID of the write.
+	XID  uint64
+	Sync bool // Sync means that the commit waited for a standby.
 }
 
-// Result is what a client was told.
+// Result is the outcome of an attempt, as the client saw it.
 type Result uint8
 
 const (
-	Failed       Result = iota // nothing was written
-	InDoubt                    // the answer never came
-	Unreplicated               // committed, with the warning that the wait for a standby was given up: no success, but a loss if it goes
-	Confirmed                  // committed
+	Failed  Result = iota // Failed means that nothing was written.
+	InDoubt               // InDoubt means that the response never arrived.
+	// Unreplicated means that the write was committed with a warning that the server gave up
+	// waiting for a standby. It does not count as a success, but it counts as a loss if it
+	// disappears.
+	Unreplicated
+	Confirmed // Confirmed means that the write was committed.
 )
 
 const (
-	steady = 5           // so many confirmations in a row end an outage
-	stall  = time.Second // a write that is late by so much is an outage, though it does not fail
+	steadyWrites = 5 // steadyWrites is the number of consecutive confirmed writes that end an outage.
+	// stallThreshold is the delay from which a write counts as an outage, even if it succeeds.
+	stallThreshold = time.Second
 )
 
-// Why attempts give no measurement.
+// [Measure] returns these errors if the attempts allow no measurement.
 var (
 	ErrNotSteady    = errors.New("writes are not yet succeeding consistently")
 	ErrNoPriorWrite = errors.New("this witness had no successful test write before the primary changed")
 )
 
-// Outage is a move as a client saw it.
+// Outage is a change of the primary as a client saw it.
 type Outage struct {
 	recovery.Measurement
-	LastBefore, FirstAfter Attempt // the confirmed ones at its two ends
-	LostSynchronous        int64   // lost transactions that had waited for a standby
-	LostUnreplicated       int64   // lost transactions that had come with the warning
-	Unnoticed              bool    // no attempt has failed or waited: the recovery time is an ordinary gap
+	// LastBefore and FirstAfter are the confirmed attempts at the two ends of the outage.
+	LastBefore, FirstAfter Attempt
+	// LostSynchronous counts the lost transactions that had waited for a standby.
+	LostSynchronous int64
+	// LostUnreplicated counts the lost transactions with the result [Unreplicated].
+	LostUnreplicated int64
+	// Unnoticed means that no attempt failed or waited, so the recovery time is only the ordinary
+	// gap between two attempts.
+	Unnoticed bool
 
-	survived time.Duration // when the last write began that is still there; negative if that is older than the record
+	// lastSurvivorStart is when the last surviving write began. It is negative if that write is
+	// older than the recorded attempts.
+	lastSurvivorStart time.Duration
 }
 
-// Measure finds the outage of a move in attempts that are in the order of time. No write of the new holder was confirmed before
-// from, and the move was over at until. It is the gap in which the timeline changed, or else the longest one, together with
-// its neighbours if writes came back between them for a moment only.
+// Measure finds the outage of a primary change in attempts, which must be in chronological order.
+// The new primary confirmed no write before from, and the change was complete at until.
+//
+// The outage is the gap between confirmed writes in which the timeline changed, or else the longest
+// gap. It includes neighboring gaps if writes succeeded only briefly between them. Measure returns
+// [ErrNotSteady] until enough consecutive writes have succeeded after the change, and
+// [ErrNoPriorWrite] if none had succeeded before it.
 func Measure(attempts []Attempt, from, until time.Duration) (Outage, error) {
-	var good []Attempt
-	var broken []bool // an outage lies between good[i-1] and good[i]
+	confirmed, outageBefore := confirmedAttempts(attempts)
+	n := len(confirmed)
+	if n <= steadyWrites || confirmed[n-steadyWrites].Started < until {
+		return Outage{}, ErrNotSteady
+	}
+	if firstTrueIndex(outageBefore, n-steadyWrites+1, n) >= 0 {
+		return Outage{}, ErrNotSteady
+	}
+	if confirmed[0].Ended > from {
+		return Outage{}, ErrNoPriorWrite
+	}
+	begin, end := mergeNearbyOutages(outageBefore, findChangeGap(confirmed, outageBefore, from, until))
+	outage := Outage{LastBefore: confirmed[begin-1], FirstAfter: confirmed[end]}
+	outage.RecoveryTime = outage.FirstAfter.Ended - outage.LastBefore.Ended
+	outage.Resolution = max(outage.LastBefore.Interval, outage.FirstAfter.Interval)
+	wasPrompt := outage.FirstAfter.Ended-outage.FirstAfter.Started < FastInterval
+	outage.Unnoticed = begin == end && !outageBefore[end] && wasPrompt
+	// If a new connection succeeds right after an attempt that hung, the service may have been back
+	// at any time during that attempt. The measurement is then only as precise as its duration.
+	for _, a := range attempts {
+		endedJustBefore := a.Ended <= outage.FirstAfter.Started && outage.FirstAfter.Ended-a.Ended < 3*FastInterval
+		if a.Result == InDoubt && endedJustBefore {
+			outage.Resolution = max(outage.Resolution, (a.Ended - a.Started).Round(FastInterval))
+		}
+	}
+	if outage.LastBefore.Timeline != 0 {
+		outage.countLoss(attempts)
+	}
+	return outage, nil
+}
+
+// confirmedAttempts returns the confirmed attempts. outageBefore[i] is true if an attempt failed
+// just before confirmed[i], or if confirmed[i] was late by more than stallThreshold.
+func confirmedAttempts(attempts []Attempt) (confirmed []Attempt, outageBefore []bool) {
 	failed := false
 	for _, a := range attempts {
 		if a.Result != Confirmed {
 			failed = true
 			continue
 		}
-		late := len(good) > 0 && a.Ended-good[len(good)-1].Ended > good[len(good)-1].Interval+stall
-		good, broken, failed = append(good, a), append(broken, failed || late), false
-	}
-	n := len(good)
-	if n <= steady || good[n-steady].Started < until || anyOf(broken, n-steady+1, n) >= 0 {
-		return Outage{}, ErrNotSteady
-	}
-	if good[0].Ended > from {
-		return Outage{}, ErrNoPriorWrite
-	}
-	end := anchor(good, broken, from, until)
-	begin := end
-	for i := anyOf(broken, max(begin-steady+1, 1), begin); i >= 0; i = anyOf(broken, max(begin-steady+1, 1), begin) {
-		begin = i
-	}
-	for i := anyOf(broken, end+1, end+steady); i >= 0; i = anyOf(broken, end+1, end+steady) {
-		end = i
-	}
-	o := Outage{LastBefore: good[begin-1], FirstAfter: good[end]}
-	o.RecoveryTime, o.Resolution = o.FirstAfter.Ended-o.LastBefore.Ended, max(o.LastBefore.Interval, o.FirstAfter.Interval)
-	o.Unnoticed = begin == end && !broken[end] && o.FirstAfter.Ended-o.FirstAfter.Started < FastInterval
-	for _, a := range attempts { // if a new connection gets through at once, it might have all the while that the old one hung
-		if a.Result == InDoubt && a.Ended <= o.FirstAfter.Started && o.FirstAfter.Ended-a.Ended < 3*FastInterval {
-			o.Resolution = max(o.Resolution, (a.Ended - a.Started).Round(FastInterval))
+		late := false
+		if len(confirmed) > 0 {
+			previous := confirmed[len(confirmed)-1]
+			late = a.Ended-previous.Ended > previous.Interval+stallThreshold
 		}
+		confirmed = append(confirmed, a)
+		outageBefore = append(outageBefore, failed || late)
+		failed = false
 	}
-	if o.LastBefore.Timeline != 0 {
-		o.countLoss(attempts)
-	}
-	return o, nil
+	return confirmed, outageBefore
 }
 
-// anyOf returns the first index in [from, to) that is true, or -1.
-func anyOf(flags []bool, from, to int) int {
+// mergeNearbyOutages extends the gap at index gap in both directions, over all outages that are
+// separated by fewer than steadyWrites confirmed writes. It returns the first and the last index.
+func mergeNearbyOutages(outageBefore []bool, gap int) (begin, end int) {
+	begin = gap
+	for {
+		earlier := firstTrueIndex(outageBefore, max(begin-steadyWrites+1, 1), begin)
+		if earlier < 0 {
+			break
+		}
+		begin = earlier
+	}
+	end = gap
+	for {
+		later := firstTrueIndex(outageBefore, end+1, end+steadyWrites)
+		if later < 0 {
+			break
+		}
+		end = later
+	}
+	return begin, end
+}
+
+// firstTrueIndex returns the first index in [from, to) at which flags is true, or -1.
+func firstTrueIndex(flags []bool, from, to int) int {
 	for i := from; i < min(to, len(flags)); i++ {
 		if flags[i] {
 			return i
@@ -109,30 +164,36 @@ func anyOf(flags []bool, from, to int) int {
 	return -1
 }
 
-// anchor returns the index of the write that ends the gap of the move itself.
-func anchor(good []Attempt, broken []bool, from, until time.Duration) (best int) {
-	gap := func(i int) time.Duration { return good[i].Ended - good[i-1].Ended - good[i-1].Interval }
-	for i := 1; i < len(good); i++ {
+// findChangeGap returns the index of the confirmed write that ends the gap of the primary change
+// itself. That is the first write after from that has a new timeline. If there is none, it is the
+// write after the longest gap, and a gap with an outage is preferred to one without.
+func findChangeGap(confirmed []Attempt, outageBefore []bool, from, until time.Duration) (best int) {
+	gap := func(i int) time.Duration { return confirmed[i].Ended - confirmed[i-1].Ended - confirmed[i-1].Interval }
+	for i := 1; i < len(confirmed); i++ {
 		switch {
-		case good[i].Ended <= from:
-		case good[i].Timeline != good[i-1].Timeline:
+		case confirmed[i].Ended <= from:
+		case confirmed[i].Timeline != confirmed[i-1].Timeline:
 			return i
 		case best == 0:
 			best = i
-		case good[i-1].Started > until && broken[best]: // what comes after the move is another story
-		case broken[i] && !broken[best], broken[i] == broken[best] && gap(i) > gap(best):
+		case confirmed[i-1].Started > until && outageBefore[best]:
+			// An outage after the primary change is unrelated to it.
+		case outageBefore[i] && !outageBefore[best], outageBefore[i] == outageBefore[best] && gap(i) > gap(best):
 			best = i
 		}
 	}
 	return best
 }
 
-// countLoss follows the number in the row. Whenever a server has less than was written, the rest is gone.
+// countLoss sets o.Loss by following the test counter through the attempts up to the end of the
+// outage. Whenever a server has a lower value than was written, the writes above that value are
+// lost.
 func (o *Outage) countLoss(attempts []Attempt) {
 	loss := &recovery.Loss{Confirmed: o.LastBefore.WrittenValue, Survived: o.LastBefore.WrittenValue}
-	o.Loss, o.survived = loss, o.LastBefore.Started
-	var written []Attempt // that may be in the row, by rising N
-	var newest Attempt    // of those that are lost
+	o.Loss = loss
+	o.lastSurvivorStart = o.LastBefore.Started
+	var written []Attempt  // The writes that may be in the counter, by increasing WrittenValue.
+	var newestLost Attempt // The newest lost write, until its WAL and transaction IDs are counted.
 	for _, a := range attempts {
 		if a.Ended > o.FirstAfter.Ended {
 			break
@@ -141,44 +202,57 @@ func (o *Outage) countLoss(attempts []Attempt) {
 		for a.Timeline != 0 && keep > 0 && written[keep-1].WrittenValue > a.FoundValue {
 			keep--
 		}
-		if gone := written[keep:]; len(gone) > 0 && a.Ended > o.LastBefore.Ended {
-			if last, told := o.lose(gone); told {
-				newest, loss.Confirmed, loss.Survived = last, last.WrittenValue, a.FoundValue
-				loss.Time = last.Ended - written[max(keep-1, 0)].Ended
-				if o.survived = written[max(keep-1, 0)].Started; keep == 0 { // older than the record
-					o.survived = -1
-					loss.Transactions += gone[0].WrittenValue - a.FoundValue - 1
+		if lost := written[keep:]; len(lost) > 0 && a.Ended > o.LastBefore.Ended {
+			if last, acknowledged := o.countLostWrites(lost); acknowledged {
+				newestLost = last
+				loss.Confirmed = last.WrittenValue
+				loss.Survived = a.FoundValue
+				lastSurvivor := written[max(keep-1, 0)]
+				loss.Time = last.Ended - lastSurvivor.Ended
+				o.lastSurvivorStart = lastSurvivor.Started
+				if keep == 0 { // The last surviving write is older than the recorded attempts.
+					o.lastSurvivorStart = -1
+					loss.Transactions += lost[0].WrittenValue - a.FoundValue - 1
 				}
 			}
 		}
-		if written = written[:keep]; a.Result != Failed {
+		written = written[:keep]
+		if a.Result != Failed {
 			written = append(written, a)
 		}
-		if newest.WrittenValue != 0 && a.XID != 0 && a.Timeline != newest.Timeline {
-			if a.ForkPosition != 0 && newest.Position > a.ForkPosition {
-				loss.Bytes = newest.Position - a.ForkPosition
+		if newestLost.WrittenValue != 0 && a.XID != 0 && a.Timeline != newestLost.Timeline {
+			if a.ForkPosition != 0 && newestLost.Position > a.ForkPosition {
+				loss.Bytes = newestLost.Position - a.ForkPosition
 			}
-			if newest.XID >= a.XID { // the new primary gives the same ids out again
-				loss.XIDs = newest.XID - a.XID + 1
+			if newestLost.XID >= a.XID { // The new primary reuses the IDs of the lost transactions.
+				loss.XIDs = newestLost.XID - a.XID + 1
 			}
-			newest = Attempt{}
+			newestLost = Attempt{}
 		}
 	}
 }
 
-// bound notes what others may have lost in a failover: the old primary may have served them until off, though not this client.
-func (o *Outage) bound(off time.Duration) {
-	if o.Loss == nil || o.FirstAfter.Timeline == o.LastBefore.Timeline || o.LastBefore.Sync && o.LostSynchronous+o.LostUnreplicated == 0 {
+// setLossBounds marks the loss of a failover as a lower bound, and sets an upper bound if the last
+// surviving write is known. The old primary may have served other clients until stoppedAt, although
+// this client could not reach it. The loss stays exact if the timeline did not change, or if
+// synchronous replication has held.
+func (o *Outage) setLossBounds(stoppedAt time.Duration) {
+	if o.Loss == nil || o.FirstAfter.Timeline == o.LastBefore.Timeline {
 		return
 	}
-	if o.Loss.IsLowerBound = true; o.survived >= 0 {
-		o.Loss.UpperBound = max(off, o.LastBefore.Ended) - o.survived
+	if o.LastBefore.Sync && o.LostSynchronous+o.LostUnreplicated == 0 {
+		return
+	}
+	o.Loss.IsLowerBound = true
+	if o.lastSurvivorStart >= 0 {
+		o.Loss.UpperBound = max(stoppedAt, o.LastBefore.Ended) - o.lastSurvivorStart
 	}
 }
 
-// lose counts writes that are gone, and returns the last of them that the client was told of.
-func (o *Outage) lose(gone []Attempt) (last Attempt, told bool) {
-	for _, a := range gone {
+// countLostWrites adds lost writes to the counters. It returns the last of them that the server had
+// acknowledged, and false if all were in doubt.
+func (o *Outage) countLostWrites(lost []Attempt) (last Attempt, acknowledged bool) {
+	for _, a := range lost {
 		switch {
 		case a.Result == InDoubt:
 			o.Loss.InDoubt++
@@ -189,20 +263,24 @@ func (o *Outage) lose(gone []Attempt) (last Attempt, told bool) {
 			o.LostSynchronous++
 		}
 		o.Loss.Transactions++
-		last, told = a, true
+		last, acknowledged = a, true
 	}
-	return last, told
+	return last, acknowledged
 }
 
-// ReplicaLag returns the span of writes that a standby lacks at most, if it has the WAL of a timeline up to a position and the
-// primary was last seen at now. If it lacks more than the attempts reach back, that is how far they do. ok is false without any.
+// ReplicaLag returns the longest span of writes that a standby can lack, if it has the WAL of
+// timeline up to position and the primary was last seen at now. If the standby lacks all recorded
+// writes, the span reaches back to the oldest one. ok is false if there is no committed write on
+// that timeline or an earlier one.
 func ReplicaLag(attempts []Attempt, timeline uint32, position uint64, now time.Duration) (lag time.Duration, ok bool) {
 	for i := len(attempts) - 1; i >= 0; i-- {
 		a := &attempts[i]
 		if a.Result < Unreplicated || a.Timeline > timeline {
 			continue
 		}
-		if lag, ok = max(now-a.Started, 0), true; a.Position <= position {
+		lag = max(now-a.Started, 0)
+		ok = true
+		if a.Position <= position {
 			break
 		}
 	}

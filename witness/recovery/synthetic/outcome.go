@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// The rules of the findings about a measurement.
+// These are the rules of the findings about a measurement.
 const (
 	RuleClient = "client.writes"
 	RuleRTO    = "objective.rto"
@@ -20,12 +20,12 @@ const (
 	RulePlanned     = "loss.planned"
 )
 
-// FormatSeconds writes a time as people read it in a measurement.
+// FormatSeconds formats a duration in seconds with two decimals, such as "1.25 s".
 func FormatSeconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
 
-// Describe says what a move cost.
+// Describe returns a text for the operator with the recovery time and the data loss of the outage.
 func (o *Outage) Describe() string {
-	text := fmt.Sprintf("%s (resolution %s)", o.recoveryTime(), FormatSeconds(o.Resolution))
+	text := fmt.Sprintf("%s (resolution %s)", o.describeRecoveryTime(), FormatSeconds(o.Resolution))
 	if o.Caveat != "" {
 		text += ", because " + o.Caveat
 	}
@@ -35,78 +35,102 @@ func (o *Outage) Describe() string {
 	case l.Transactions == 0 && l.IsLowerBound:
 		text += fmt.Sprintf(". The last test transaction from %s (number %d) survived", o.Witness, l.Survived)
 	case l.Transactions == 0:
-		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)", l.Survived, o.Witness)
+		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
+			l.Survived, o.Witness)
 	default:
 		text += fmt.Sprintf(". Lost %s from %s (last acknowledged: %d, last surviving: %d), covering %s of writes",
-			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived, FormatSeconds(l.Time))
+			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived,
+			FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
-			text += fmt.Sprintf(". Across all clients, at least %d bytes of WAL and %d transaction IDs were lost", l.Bytes, l.XIDs)
+			text += fmt.Sprintf(". Across all clients, at least %d bytes of WAL and %d transaction IDs were lost",
+				l.Bytes, l.XIDs)
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". Of the lost transactions, %d had been committed with a warning that no replica had received them", o.LostUnreplicated)
+		text += fmt.Sprintf(". Of the lost transactions, "+
+			"%d had been committed with a warning that no replica had received them", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
-		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)", o.Loss.InDoubt)
+		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)",
+			o.Loss.InDoubt)
 	}
 	if o.Loss.IsLowerBound {
-		text += ". Other clients may have continued to write, so the data loss is " + o.point()
+		text += ". Other clients may have continued to write, so the data loss is " + o.describeLoss()
 	}
 	return text
 }
 
-// point is the recovery point, or what is known of it.
-func (o *Outage) point() string {
-	l := o.Loss
-	return textutil.Either(l.IsLowerBound, "at least ", "") + FormatSeconds(l.Time) + textutil.Either(l.UpperBound > 0, ", at most "+FormatSeconds(l.UpperBound), "")
+// describeLoss formats the span of lost writes, with its bounds if it is not exact. o.Loss must not
+// be nil.
+func (o *Outage) describeLoss() string {
+	text := FormatSeconds(o.Loss.Time)
+	if o.Loss.IsLowerBound {
+		text = "at least " + text
+	}
+	if o.Loss.UpperBound > 0 {
+		text += ", at most " + FormatSeconds(o.Loss.UpperBound)
+	}
+	return text
 }
 
-// CheckObjectives compares the outage with the objectives. A missed objective is a result, and stops no plan.
-// An objective that lies between the bounds of the measurement gets the verdict "wait".
-func (o *Outage) CheckObjectives(aim recovery.Objectives) (out []health.Finding) {
+// CheckObjectives compares the outage with the objectives. A missed objective is a result, and
+// stops no plan. An objective that lies between the bounds of the measurement gets the verdict
+// "wait".
+func (o *Outage) CheckObjectives(objectives recovery.Objectives) (out []health.Finding) {
 	add := func(rule, measured string, objective time.Duration, isMissed, isMet bool) {
-		f := health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf("%s (the objective is %s)", measured, objective)}
+		f := health.Finding{
+			Rule:    rule,
+			Verdict: health.Wait,
+			Text:    fmt.Sprintf("%s (the objective is %s)", measured, objective),
+		}
 		if isMissed || isMet {
 			f.Verdict = health.VerdictOf(!isMissed)
 		}
 		out = append(out, f)
 	}
-	if aim.RTO > 0 {
-		add(RuleRTO, o.recoveryTime(), aim.RTO, o.RecoveryTime > aim.RTO, o.Caveat == "")
+	if objectives.RTO > 0 {
+		add(RuleRTO, o.describeRecoveryTime(), objectives.RTO, o.RecoveryTime > objectives.RTO, o.Caveat == "")
 	}
-	if l := o.Loss; l != nil && aim.RPO != nil {
-		add(RuleRPO, "data loss "+o.point(), *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
+	if l := o.Loss; l != nil && objectives.RPO != nil {
+		rpo := *objectives.RPO
+		add(RuleRPO, "data loss "+o.describeLoss(), rpo, l.Exceeds(rpo), l.Within(rpo))
 	}
 	return out
 }
 
-func (o *Outage) recoveryTime() string {
+// describeRecoveryTime formats the recovery time, as a lower bound if the measurement has a caveat.
+func (o *Outage) describeRecoveryTime() string {
 	if o.Caveat != "" {
 		return "recovery time at least " + FormatSeconds(o.RecoveryTime)
 	}
 	return "recovery time " + FormatSeconds(o.RecoveryTime)
 }
 
-// Violations returns a finding if the move lost writes that it must not lose, whatever the RPO is.
-func (o *Outage) Violations(m PrimaryChange) []health.Finding {
-	var rule, why string
-	switchover := m.Step != nil && m.Step.Kind == recovery.StepSwitchover
+// Violations returns a finding if the primary change lost writes that it must not lose, whatever
+// the RPO is: synchronously replicated writes, or any acknowledged write in a switchover.
+func (o *Outage) Violations(change PrimaryChange) []health.Finding {
+	var rule, explanation string
+	switchover := change.Step != nil && change.Step.Kind == recovery.StepSwitchover
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		why = fmt.Sprintf("Of the lost transactions, %d had been acknowledged by a synchronous standby, so the wrong replica was promoted", o.LostSynchronous)
+		explanation = fmt.Sprintf("Of the lost transactions, %d had been acknowledged by a synchronous standby, "+
+			"so the wrong replica was promoted", o.LostSynchronous)
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
-		why = "A switchover must not lose data"
+		explanation = "A switchover must not lose data"
 	default:
 		return nil
 	}
-	text := fmt.Sprintf("committed data was lost. Preserve the data of the old primary %s, which may be the only copy. %s. Measured: %s",
-		m.PreviousPrimary, why, o.Describe())
+	text := fmt.Sprintf("committed data was lost. "+
+		"Preserve the data of the old primary %s, which may be the only copy. %s. Measured: %s",
+		change.PreviousPrimary, explanation, o.Describe())
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }
 
-// EvaluateFindings makes the outcome of a step: it fails by the first finding that says no and whose rule the execution does not override.
+// EvaluateFindings returns the outcome of a step. The step fails with the first negative finding
+// whose rule the execution does not override, and otherwise succeeds with text. Overridden findings
+// are marked as such in the slice.
 func EvaluateFindings(e *recovery.Execution, text string, findings []health.Finding) recovery.Outcome {
 	out := recovery.Outcome{OK: true, Text: text, Findings: findings}
 	for i := range findings {
@@ -115,7 +139,9 @@ func EvaluateFindings(e *recovery.Execution, text string, findings []health.Find
 		case slices.Contains(e.Override, f.Rule):
 			f.Verdict = health.Overridden
 		case out.OK:
-			out.OK, out.Rule, out.Text = false, f.Rule, f.Text
+			out.OK = false
+			out.Rule = f.Rule
+			out.Text = f.Text
 		}
 	}
 	return out
