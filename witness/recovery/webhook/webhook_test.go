@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-var work = recovery.StepInput{
+var hookInput = recovery.StepInput{
 	IdempotencyKey: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7,
 	Remaining: 90500 * time.Millisecond,
 }
@@ -33,10 +33,10 @@ func TestSecretThatNoVerifierAcceptsIsRejected(t *testing.T) {
 	must.Equal(t, strings.Contains(err.Error(), "hush"), false)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	verifier := must.Get(standardwebhooks.NewWebhook(secret))(t)
 	for _, c := range []struct {
-		answers []int // 0 = the step's time is up
+		answers []int // The statuses to return. At 0, the step times out.
 		ok      bool
 		says    string
 	}{
@@ -61,7 +61,8 @@ func TestAnswers(t *testing.T) {
 			if err := json.Unmarshal(body, &event); err != nil {
 				t.Error(err)
 			}
-			got := fmt.Sprintln(event.ID, event.Type, event.Data["epoch"], event.Data["plan"], event.Data["seconds_left"],
+			got := fmt.Sprintln(event.ID, event.Type, event.Data["epoch"], event.Data["plan"],
+				event.Data["seconds_left"],
 				r.Header.Get("Idempotency-Key"), r.Header.Get("Authorization"))
 			if got != "1-2-call quorate.step.hook 7 site 90.5 1-2-call Bearer hush1\n" {
 				t.Errorf("%v %s", r.Header, body)
@@ -76,12 +77,14 @@ func TestAnswers(t *testing.T) {
 			http.Error(w, "hush4", status)
 		}))
 		settings := map[string]string{"url": server.URL + "/hush3", "token": "hush1", "secret": secret}
-		if got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).RunStep(ctx, work); got.OK || !strings.Contains(got.Text, "is not trusted") {
+		untrusting := must.Get(Open(new(net.Dialer).DialContext, settings))(t)
+		if got := untrusting.RunStep(ctx, hookInput); got.OK || !strings.Contains(got.Text, "is not trusted") {
 			t.Errorf("an unknown certificate: %+v", got)
 		}
 		settings["cert_sha256"] = fmt.Sprintf("%x", sha256.Sum256(server.Certificate().Raw))
-		got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).RunStep(ctx, work)
-		if got.OK != c.ok || !strings.Contains(got.Text, c.says) || strings.Contains(got.Text, "hush") || int(calls.Load()) != len(c.answers) {
+		got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).RunStep(ctx, hookInput)
+		if got.OK != c.ok || !strings.Contains(got.Text, c.says) || strings.Contains(got.Text, "hush") ||
+			int(calls.Load()) != len(c.answers) {
 			t.Errorf("%v: %+v after %d calls", c.answers, got, calls.Load())
 		}
 		cancel()
@@ -89,7 +92,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
+func TestOpenReturnsAllErrors(t *testing.T) {
 	_, err := Open(nil, map[string]string{"url": "https://me:hush@host/", "token": "hush\n", "colour": "red"})
 	if err == nil || strings.Count(err.Error(), "webhook: ") != 3 || strings.Contains(err.Error(), "hush") {
 		t.Error(err)
