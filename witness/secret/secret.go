@@ -7,60 +7,65 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Keyring has the data keys that are in use, each sealed to every witness.
+// Keyring has the data keys that are in use. A data key encrypts the stored secrets, and is itself
+// stored wrapped (encrypted) with the public key of each witness.
 type Keyring struct {
 	KeyUsers KeyUsers
 
-	dataKeys []DataKey // oldest first; replaced, never changed
+	// The keys are ordered oldest first. The slice is replaced, and never modified in place.
+	dataKeys []DataKey
 }
 
-// KeyUsers says who can open a data key, and what needs one. Other rooms answer.
+// KeyUsers provides the public keys of the witnesses, and the sealed values that need a data key.
+// Other packages implement it.
 type KeyUsers interface {
 	WitnessPublicKey(node string) string
 	SealedValues() []string
 }
 
-// Tx is an entry that changes data keys.
+// Tx is the transaction of a log entry that changes the data keys.
 type Tx struct {
 	*entry.Tx
 	State *Keyring
 }
 
-// Commands are those about data keys. A [Reseal] changes the configuration, and is applied with that.
+// Commands has the handlers of the commands that change data keys. A [Reseal] changes the
+// configuration, so it is applied together with the configuration commands.
 var Commands = []entry.Handler[Tx]{
-	entry.NewHandler(Tx.dataKey),
-	entry.NewHandler(Tx.sealKey),
+	entry.NewHandler(Tx.addDataKey),
+	entry.NewHandler(Tx.addWrappedKey),
 }
 
-// Load replaces all keys: by those of a snapshot, or of a restore.
+// Load replaces all keys with those of a snapshot or a restored backup.
 func (s *Keyring) Load(keys []DataKey) { s.dataKeys = keys }
 
 const maxDataKeys = 20
 
 type (
 
-	// DataKey is a new data key, sealed to each witness.
+	// DataKey is a data key, wrapped for each witness. It is also the command that adds the key.
 	DataKey struct {
-		Version uint64       `json:"version"` // one above the last
+		Version uint64       `json:"version"` // Version is one above that of the previous key.
 		Wrapped []WrappedKey `json:"boxes"`
 		By      string       `json:"by,omitempty"`
 	}
-	// WrappedKey is a data key sealed to one witness.
+	// WrappedKey is a data key that is encrypted with the public key of one witness.
 	WrappedKey struct {
 		Node string `json:"node"`
 		Key  string `json:"box"`
 	}
-	// AddWrappedKey seals a data key to one more witness.
+	// AddWrappedKey is the command that shares an existing data key with one more witness.
 	AddWrappedKey struct {
 		Version   uint64 `json:"version"`
 		Node      string `json:"node"`
-		PublicKey string `json:"public"` // that it was sealed to
+		PublicKey string `json:"public"` // PublicKey is the key with which Key was encrypted.
 		Key       string `json:"box"`
 	}
-	// Reseal replaces secrets in the configuration by the same ones under
-	// another data key, or sealed instead of in clear. Nothing else changes.
+	// Reseal is the command that replaces secrets in the configuration with the same secrets sealed
+	// with another data key, or sealed instead of in plaintext. Nothing else changes.
 	Reseal struct {
-		BaseVersion uint64         `json:"base"` // version of the configuration
+		// BaseVersion is the version of the configuration that was read.
+		BaseVersion uint64         `json:"base"`
 		Settings    []ResealedItem `json:"settings"`
 	}
 	// ResealedItem is one secret of a device or a provider.
@@ -71,6 +76,7 @@ type (
 	}
 )
 
+// Requester returns the author of the command and a description of it.
 func (c DataKey) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.data-key", "key", c.Version)
 }
@@ -82,22 +88,23 @@ func (Reseal) CommandName() string        { return "reseal" }
 // not be changed.
 func (s *Keyring) DataKeys() []DataKey { return s.dataKeys }
 
-// WrappedKey returns the data key of a version as it is sealed to a witness, or "".
+// WrappedKey returns the data key of a version as it is wrapped for a witness, or "" if the witness
+// does not have it.
 func (s *Keyring) WrappedKey(version uint64, node string) string {
 	for i := range s.dataKeys {
 		if s.dataKeys[i].Version != version {
 			continue
 		}
-		for _, b := range s.dataKeys[i].Wrapped {
-			if b.Node == node {
-				return b.Key
+		for _, wrapped := range s.dataKeys[i].Wrapped {
+			if wrapped.Node == node {
+				return wrapped.Key
 			}
 		}
 	}
 	return ""
 }
 
-// DataKeyVersion returns the version of the newest data key; 0 = there is none.
+// DataKeyVersion returns the version of the newest data key, or 0 if there is none.
 func (s *Keyring) DataKeyVersion() uint64 {
 	if n := len(s.dataKeys); n > 0 {
 		return s.dataKeys[n-1].Version
@@ -105,28 +112,36 @@ func (s *Keyring) DataKeyVersion() uint64 {
 	return 0
 }
 
-func (tx Tx) dataKey(c DataKey) {
+// addDataKey appends a new data key. It rejects a version that is not the next one, a key beyond
+// maxDataKeys, and a key that is not wrapped exactly once for each of one or more known witnesses.
+func (tx Tx) addDataKey(c DataKey) {
 	if c.Version != tx.State.DataKeyVersion()+1 {
-		tx.Err = entry.Errorf(entry.CodeConflict, "another witness has just created a new key for encrypting secrets (data key %d)", tx.State.DataKeyVersion())
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"another witness has just created a new key for encrypting secrets (data key %d)",
+			tx.State.DataKeyVersion())
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
-		tx.Err = entry.Errorf(entry.CodeExhausted, "cannot create a new key for encrypting secrets, because %d old keys are still in use. "+
-			"Check `witnessctl secrets status`. "+
-			"To release the old keys, apply the configuration again with all its secrets", maxDataKeys)
+		tx.Err = entry.Errorf(entry.CodeExhausted,
+			"cannot create a new key for encrypting secrets, because %d old keys are still in use. "+
+				"Check `witnessctl secrets status`. "+
+				"To release the old keys, apply the configuration again with all its secrets", maxDataKeys)
 		return
 	}
 	seen := map[string]bool{}
-	for _, b := range c.Wrapped {
-		if tx.State.KeyUsers.WitnessPublicKey(b.Node) == "" || b.Key == "" || len(b.Key) > entry.MaxKeyText || seen[b.Node] {
+	for _, wrapped := range c.Wrapped {
+		hasPublicKey := tx.State.KeyUsers.WitnessPublicKey(wrapped.Node) != ""
+		if !hasPublicKey || !isValidKeyText(wrapped.Key) || seen[wrapped.Node] {
 			tx.Err = entry.Errorf(entry.CodeInvalid, "the new key for encrypting secrets is invalid. "+
-				"It must be shared at most once with each witness, and only with witnesses that have published a public key")
+				"It must be shared at most once with each witness, "+
+				"and only with witnesses that have published a public key")
 			return
 		}
-		seen[b.Node] = true
+		seen[wrapped.Node] = true
 	}
 	if len(c.Wrapped) == 0 {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the new key for encrypting secrets must be shared with at least one witness")
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"the new key for encrypting secrets must be shared with at least one witness")
 		return
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
@@ -137,19 +152,25 @@ func (tx Tx) dataKey(c DataKey) {
 	})
 }
 
-func (tx Tx) sealKey(c AddWrappedKey) {
+// isValidKeyText reports whether the text of a wrapped key is neither empty nor too long.
+func isValidKeyText(text string) bool { return text != "" && len(text) <= entry.MaxKeyText }
+
+// addWrappedKey shares an existing data key with one more witness. The key must have been wrapped
+// with the public key that the witness has published. A witness that already has the key keeps it.
+func (tx Tx) addWrappedKey(c AddWrappedKey) {
 	for i := range tx.State.dataKeys {
 		k := tx.State.dataKeys[i]
 		if k.Version != c.Version {
 			continue
 		}
-		if tx.State.KeyUsers.WitnessPublicKey(c.Node) != c.PublicKey || c.PublicKey == "" || c.Key == "" || len(c.Key) > entry.MaxKeyText {
+		usesPublishedKey := tx.State.KeyUsers.WitnessPublicKey(c.Node) == c.PublicKey && c.PublicKey != ""
+		if !usesPublishedKey || !isValidKeyText(c.Key) {
 			tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets with witness %s. "+
 				"Data key %d was not correctly encrypted with the public key of that witness", c.Node, c.Version)
 			return
 		}
 		if tx.State.WrappedKey(c.Version, c.Node) != "" {
-			return // somebody else was faster
+			return // Another witness has already shared the key.
 		}
 		k.Wrapped = append(slices.Clone(k.Wrapped), WrappedKey{c.Node, c.Key})
 		tx.State.dataKeys = slices.Clone(tx.State.dataKeys)
@@ -164,7 +185,8 @@ func (tx Tx) sealKey(c AddWrappedKey) {
 		"Data key %d, which was meant for witness %s, does not exist", c.Version, c.Node)
 }
 
-// DropUnusedDataKeys forgets the old data keys that no secret is sealed with.
+// DropUnusedDataKeys removes the data keys with which no secret is sealed. It always keeps the
+// newest key.
 func (tx Tx) DropUnusedDataKeys() {
 	if len(tx.State.dataKeys) < 2 {
 		return
@@ -173,5 +195,7 @@ func (tx Tx) DropUnusedDataKeys() {
 	for _, text := range tx.State.KeyUsers.SealedValues() {
 		used[entry.SealedVersion(text)] = true
 	}
-	tx.State.dataKeys = slices.DeleteFunc(slices.Clone(tx.State.dataKeys), func(k DataKey) bool { return !used[k.Version] })
+	tx.State.dataKeys = slices.DeleteFunc(slices.Clone(tx.State.dataKeys), func(k DataKey) bool {
+		return !used[k.Version]
+	})
 }

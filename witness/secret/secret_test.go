@@ -12,12 +12,20 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// TestRedacted: secrets of devices are masked, those of fence agents too, and nothing else is.
+// TestRedacted checks that the secrets of devices and fence agents are masked, and nothing else.
 func TestRedacted(t *testing.T) {
 	t.Parallel()
 	settings := map[string]string{
-		"password": "s", "auth_password": "s", "community": "s", "option.passwd": "s", "option.Secret_Key": "s", "option.snmp_priv_passwd": "s",
-		"url": "u", "option.ip": "u", "option.username": "u", "user": "u",
+		"password":                "s",
+		"auth_password":           "s",
+		"community":               "s",
+		"option.passwd":           "s",
+		"option.Secret_Key":       "s",
+		"option.snmp_priv_passwd": "s",
+		"url":                     "u",
+		"option.ip":               "u",
+		"option.username":         "u",
+		"user":                    "u",
 	}
 	c := witness.Config{Devices: []host.Device{{Name: "d", Settings: settings}}}
 	for key, value := range c.Redacted().Devices[0].Settings {
@@ -34,19 +42,24 @@ func TestRedacted(t *testing.T) {
 	}
 }
 
-// TestDataKeysAreBounded: a key that is made again and again while nothing is sealed anew does not fill the state.
+// TestDataKeysAreBounded checks that repeated rotations without resealing do not fill the state.
 func TestDataKeysAreBounded(t *testing.T) {
 	l := memlog.NewEmpty(t)
 	l.Must(membership.NodeKey{Node: "w1", PublicKey: "p"})
 	for range 100 {
-		if err := l.Do(secret.DataKey{Version: l.State().DataKeyVersion() + 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}}).Err; err != nil && err.Code != entry.CodeExhausted {
+		newKey := secret.DataKey{
+			Version: l.State().DataKeyVersion() + 1,
+			Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}},
+		}
+		if err := l.Do(newKey).Err; err != nil && err.Code != entry.CodeExhausted {
 			t.Fatal(err)
 		}
 	}
 	if n := len(l.State().DataKeys()); n > 20 || l.State().WrappedKey(l.State().DataKeyVersion(), "w1") != "b" {
 		t.Errorf("%d data keys are kept, or the newest is not found", n)
 	}
-	if l.Must(witness.Configure{}); len(l.State().DataKeys()) != 1 {
+	l.Must(witness.Configure{})
+	if len(l.State().DataKeys()) != 1 {
 		t.Errorf("%d data keys after a configuration that needs none of the old ones", len(l.State().DataKeys()))
 	}
 }
