@@ -1,12 +1,12 @@
-// Package seal keeps the secrets of fence devices sealed in the replicated
-// configuration, and opens them for the witness that is about to use one.
+// Package seal keeps the secrets of fence devices sealed (encrypted) in the replicated
+// configuration, and decrypts them for the witness that is about to use one.
 //
-// Each witness has a key pair of its own (Curve25519); the private half is a
-// file in its data directory and never leaves it. The data key (XSalsa20 and
-// Poly1305, 32 bytes) stands in the state sealed to each public key, so that a
-// witness that joins needs nothing but to be one: another one seals the data
-// key to it. Both primitives are those of NaCl, from golang.org/x/crypto.
+// Each witness has its own Curve25519 key pair. The private key is a file in its data directory,
+// and never leaves it. The secrets are sealed with a data key (XSalsa20 and Poly1305, 32 bytes),
+// which the state holds wrapped (encrypted) with each public key. A witness that joins needs no
+// further setup, because another witness wraps the data key for it. Both primitives are those of
+// NaCl, from golang.org/x/crypto.
 //
-// This is envelope encryption: secrets under a data key, and the data key wrapped for each witness. It is no
-// protection against whoever has the whole data directory of one. Start at [Keeper.Run].
+// This is envelope encryption. It does not protect against an attacker who has the whole data
+// directory of a witness. Start at [KeyManager.Run].
 package seal

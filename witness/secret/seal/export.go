@@ -8,76 +8,85 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// ExportDataKeys returns all data keys in clear, for a backup that is encrypted to
-// somebody else: a new cluster has new witnesses, to which nothing is sealed.
+// ExportDataKeys returns all data keys in plaintext, by version, for a backup that is encrypted
+// separately. A restored cluster has new witnesses, which could not unwrap the keys in the state.
 func (k *KeyManager) ExportDataKeys(s *witness.State) (map[uint64][]byte, error) {
 	out := map[uint64][]byte{}
 	for _, sealed := range s.DataKeys() {
-		data, err := k.dataKey(s, sealed.Version)
+		dataKey, err := k.dataKey(s, sealed.Version)
 		if err != nil {
 			return nil, err
 		}
-		out[sealed.Version] = data[:]
+		out[sealed.Version] = dataKey[:]
 	}
 	return out, nil
 }
 
-// ImportDataKeys makes the key pair of a new witness in its data directory and seals the
-// data keys of a backup to it.
-func ImportDataKeys(dir, node string, s *witness.State, keys map[uint64][]byte) (public string, sealed []secret.DataKey, err error) {
-	p, err := loadPair(dir)
+// ImportDataKeys loads or creates the key pair of a new witness in its data directory, and wraps
+// the data keys of a backup for that witness. It returns the public key and the wrapped keys.
+func ImportDataKeys(
+	dir, node string, s *witness.State, keys map[uint64][]byte,
+) (public string, sealed []secret.DataKey, err error) {
+	p, err := loadKeyPair(dir)
 	if err != nil {
 		return "", nil, err
 	}
 	for _, old := range s.DataKeys() {
-		data, err := asKey(keys, old.Version)
+		dataKey, err := keyOfVersion(keys, old.Version)
 		if err != nil {
 			return "", nil, err
 		}
-		wrapped, err := wrap(data, p.text())
+		wrapped, err := wrapDataKey(dataKey, p.encodedPublicKey())
 		if err != nil {
 			return "", nil, err
 		}
-		sealed = append(sealed, secret.DataKey{Version: old.Version, By: old.By, Wrapped: []secret.WrappedKey{{Node: node, Key: wrapped}}})
+		sealed = append(sealed, secret.DataKey{
+			Version: old.Version,
+			By:      old.By,
+			Wrapped: []secret.WrappedKey{{Node: node, Key: wrapped}},
+		})
 	}
-	return p.text(), sealed, nil
+	return p.encodedPublicKey(), sealed, nil
 }
 
-func asKey(keys map[uint64][]byte, version uint64) (*key, error) {
+// keyOfVersion returns one data key of a backup, or an error if it is missing or has the wrong
+// size.
+func keyOfVersion(keys map[uint64][]byte, version uint64) (*key, error) {
 	if len(keys[version]) != keySize {
-		return nil, fmt.Errorf("the backup does not contain the key that is needed for decryption (data key %d)", version)
+		return nil, fmt.Errorf("the backup does not contain the key that is needed for decryption (data key %d)",
+			version)
 	}
-	data := key(keys[version])
-	return &data, nil
+	dataKey := key(keys[version])
+	return &dataKey, nil
 }
 
-// VerifySecrets opens every secret of a configuration with the data keys of a backup, and
-// returns how many there are.
+// VerifySecrets checks that every sealed secret of a configuration can be decrypted with the data
+// keys of a backup. It returns the number of secrets, including those in plaintext.
 func VerifySecrets(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 	n := 0
-	for place, settings := range cfg.Settings() {
-		for _, name := range secretsOf(settings) {
+	for scope, settings := range cfg.Settings() {
+		for _, name := range secretSettingNames(settings) {
 			n++
 			if !entry.IsSealed(settings[name]) {
 				continue
 			}
-			data, err := asKey(keys, entry.SealedVersion(settings[name]))
+			dataKey, err := keyOfVersion(keys, entry.SealedVersion(settings[name]))
 			if err == nil {
-				_, err = openValue(data, place, name, settings[name])
+				_, err = openValue(dataKey, scope, name, settings[name])
 			}
 			if err != nil {
-				return n, fmt.Errorf("cannot decrypt the secrets of %s. Cause: %w", place, err)
+				return n, fmt.Errorf("cannot decrypt the secrets of %s. Cause: %w", scope, err)
 			}
 		}
 	}
 	return n, nil
 }
 
-// OpenText opens what [Keeper.SealText] has sealed, with the data keys of a backup.
-func OpenText(keys map[uint64][]byte, place, text string) (string, error) {
-	data, err := asKey(keys, entry.SealedVersion(text))
+// OpenText decrypts a text from [KeyManager.SealText] with the data keys of a backup.
+func OpenText(keys map[uint64][]byte, scope, text string) (string, error) {
+	dataKey, err := keyOfVersion(keys, entry.SealedVersion(text))
 	if err != nil {
 		return "", err
 	}
-	return openValue(data, "", place, text)
+	return openValue(dataKey, "", scope, text)
 }

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/crypto/nacl/secretbox"
 
 	"github.com/quorate/quorate/internal/atomicfile"
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -29,27 +28,30 @@ const (
 
 type key = [keySize]byte
 
-// pair is the key pair of a witness.
-type pair struct{ private, public key }
+// keyPair is the Curve25519 key pair of a witness.
+type keyPair struct{ private, public key }
 
-func (p *pair) text() string { return base64.StdEncoding.EncodeToString(p.public[:]) }
+// encodedPublicKey returns the public key in base64, as it is published in the state.
+func (p *keyPair) encodedPublicKey() string { return base64.StdEncoding.EncodeToString(p.public[:]) }
 
-// loadPair reads the key pair of a witness from its data directory; the first
-// start makes it.
-func loadPair(dir string) (*pair, error) {
+// loadKeyPair reads the key pair of a witness from its data directory, and creates it if the file
+// does not exist. A damaged file is an error.
+func loadKeyPair(dir string) (*keyPair, error) {
 	path := filepath.Join(dir, keyFile)
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return makePair(path)
+		return createKeyPair(path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the private key of this witness: %w", err)
 	}
-	var p pair
+	var p keyPair
 	decoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(decoded) != keySize {
 		return nil, fmt.Errorf("%s contains no valid key. "+
-			"Restore the file from a backup of this machine, or join the witness under a new name with an empty data directory", path)
+			"Restore the file from a backup of this machine, "+
+			"or join the witness under a new name with an empty data directory",
+			path)
 	}
 	copy(p.private[:], decoded)
 	public, err := curve25519.X25519(p.private[:], curve25519.Basepoint)
@@ -60,34 +62,38 @@ func loadPair(dir string) (*pair, error) {
 	return &p, nil
 }
 
-func makePair(path string) (*pair, error) {
+// createKeyPair generates a key pair, and writes the private key to a file that only its owner can
+// read.
+func createKeyPair(path string) (*keyPair, error) {
 	public, private, err := box.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("cannot generate the private key of this witness: %w", err)
 	}
-	p := &pair{*private, *public}
+	p := &keyPair{*private, *public}
 	text := base64.StdEncoding.EncodeToString(p.private[:]) + "\n"
-	if err := atomicfile.Write(path, []byte(text), 0o600); err != nil { // whole or not at all: half a key would lock the witness out
+	// The write is atomic, because a partial key would lock the witness out.
+	if err := atomicfile.Write(path, []byte(text), 0o600); err != nil {
 		return nil, fmt.Errorf("cannot write the private key of this witness: %w", err)
 	}
 	return p, nil
 }
 
-// wrap seals a data key to the public key of a witness.
-func wrap(data *key, public string) (string, error) {
+// wrapDataKey encrypts a data key with the public key of a witness. The public key and the result
+// are in base64.
+func wrapDataKey(dataKey *key, public string) (string, error) {
 	raw, err := base64.StdEncoding.DecodeString(public)
 	if err != nil || len(raw) != keySize {
 		return "", fmt.Errorf("%.60q is not a valid public key of a witness", public)
 	}
-	sealed, err := box.SealAnonymous(nil, data[:], (*key)(raw), rand.Reader)
+	sealed, err := box.SealAnonymous(nil, dataKey[:], (*key)(raw), rand.Reader)
 	if err != nil {
 		return "", err
 	}
 	return base64.StdEncoding.EncodeToString(sealed), nil
 }
 
-// unwrap opens a data key that was sealed to this witness.
-func (p *pair) unwrap(text string) (*key, error) {
+// unwrapDataKey decrypts a data key that was wrapped for this witness.
+func (p *keyPair) unwrapDataKey(text string) (*key, error) {
 	raw, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
 		return nil, errors.New("the stored key for encrypting secrets is damaged (invalid base64)")
@@ -100,38 +106,45 @@ func (p *pair) unwrap(text string) (*key, error) {
 	return (*key)(opened), nil
 }
 
-// content is what a sealed secret holds. It names its place, so that it cannot
-// be put elsewhere.
-type content struct {
+// sealedContent is the plaintext of a sealed secret. It names the device and the setting, so that
+// the ciphertext cannot be moved to another one.
+type sealedContent struct {
 	Device  string `json:"d"`
 	Setting string `json:"s"`
 	Value   string `json:"v"`
 }
 
-func sealValue(data *key, version uint64, c content) (string, error) {
+// sealValue encrypts a secret with a data key. The result consists of [entry.SealedPrefix], the
+// version of the key, a colon, and the nonce and the ciphertext in base64.
+func sealValue(dataKey *key, version uint64, c sealedContent) (string, error) {
 	plain, err := json.Marshal(c)
 	if err != nil {
 		return "", err
 	}
 	var nonce [nonceSize]byte
-	_, _ = rand.Read(nonce[:]) // never fails
-	sealed := secretbox.Seal(nonce[:], plain, &nonce, data)
+	_, _ = rand.Read(nonce[:]) // Read never fails.
+	sealed := secretbox.Seal(nonce[:], plain, &nonce, dataKey)
 	return fmt.Sprintf("%s%d:%s", entry.SealedPrefix, version, base64.StdEncoding.EncodeToString(sealed)), nil
 }
 
-func openValue(data *key, device, setting, text string) (string, error) {
+// openValue decrypts a result of sealValue. It returns an error if the text is damaged, or was
+// sealed for another device or setting.
+func openValue(dataKey *key, device, setting, text string) (string, error) {
 	// A secret without a device, such as the CA key, does not come from the configuration.
-	advice := textutil.Either(device == "", "", ". Apply the configuration with this secret again")
+	advice := ""
+	if device != "" {
+		advice = ". Apply the configuration with this secret again"
+	}
 	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, entry.SealedPrefix), ":")
 	raw, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(raw) < nonceSize {
 		return "", fmt.Errorf("the stored value of %s is damaged%s", setting, advice)
 	}
-	plain, ok := secretbox.Open(nil, raw[nonceSize:], (*[nonceSize]byte)(raw), data)
+	plain, ok := secretbox.Open(nil, raw[nonceSize:], (*[nonceSize]byte)(raw), dataKey)
 	if !ok {
 		return "", fmt.Errorf("cannot decrypt the stored value of %s%s", setting, advice)
 	}
-	var c content
+	var c sealedContent
 	if err := json.Unmarshal(plain, &c); err != nil || c.Device != device || c.Setting != setting {
 		return "", fmt.Errorf("the stored value of %s was encrypted for a different setting%s", setting, advice)
 	}

@@ -13,14 +13,14 @@ import (
 func TestRemovalReplacesTheDataKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1", "w2", "w3")
-		w1, w2, w3 := c.start(t, "w1"), c.start(t, "w2"), c.start(t, "w3")
-		c.put(t, w1)
+		w1, w2, w3 := c.startKeyManager(t, "w1"), c.startKeyManager(t, "w2"), c.startKeyManager(t, "w3")
+		c.applyTestConfig(t, w1)
 		time.Sleep(time.Minute)
 		before := must.Get(w3.DeriveKey("gossip"))(t)
 		c.Must(t, membership.RecordChange{Op: membership.OpRemove, Name: "w3"})
 		time.Sleep(time.Minute)
 		must.Equal(t, c.State().DataKeyVersion(), 2)
-		if _, err := w3.DeriveKey("gossip"); err == nil || reads(w3, "bmc1", "password", plainText) {
+		if _, err := w3.DeriveKey("gossip"); err == nil || canRead(w3, "bmc1", "password", plainText) {
 			t.Error("the removed witness has the new data key")
 		}
 		after := must.Get(w1.DeriveKey("gossip"))(t)

@@ -21,13 +21,13 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// cluster is witnesses on one log, of which the first leads.
+// cluster is a set of witnesses that share one log. The first witness is the leader.
 type cluster struct{ *memlog.Node }
 
 func newCluster(voters ...string) *cluster { return &cluster{memlog.New(voters...)} }
 
-// stored is everything that would be on a disk: the log and a snapshot.
-func (c *cluster) stored(t *testing.T) string {
+// storedData returns everything that would be on a disk: a snapshot and the log.
+func (c *cluster) storedData(t *testing.T) string {
 	t.Helper()
 	all := must.Get(c.State().Marshal())(t)
 	for _, e := range c.Entries() {
@@ -36,58 +36,73 @@ func (c *cluster) stored(t *testing.T) string {
 	return string(all)
 }
 
-func (c *cluster) keeper(t *testing.T, name string) *KeyManager {
+func (c *cluster) newKeyManager(t *testing.T, name string) *KeyManager {
 	t.Helper()
 	return must.Get(Open(t.TempDir(), c.Witness(name), slog.New(slog.DiscardHandler)))(t)
 }
 
-// start runs a keeper until the test ends.
-func (c *cluster) start(t *testing.T, name string) *KeyManager {
+// startKeyManager runs a key manager until the test ends.
+func (c *cluster) startKeyManager(t *testing.T, name string) *KeyManager {
 	t.Helper()
-	k := c.keeper(t, name)
+	k := c.newKeyManager(t, name)
 	must.Run(t, k.Run)
 	return k
 }
 
 const plainText = "hunter2-is-secret"
 
-func config() *witness.Config {
-	return &witness.Config{Devices: []host.Device{
-		{Name: "bmc1", Driver: "redfish", Settings: map[string]string{"url": "https://10.0.0.1", "user": "op", "password": plainText}},
-		{Name: "pdu", Driver: "pdu", Settings: map[string]string{"community": plainText + "-too", "host": "10.0.0.9"}},
-		{Name: "open", Driver: "x"},
-	}, Providers: []zone.Provider{{Name: "pdu", Driver: "cloudflare", Settings: map[string]string{"token": plainText + "-dns"}}}}
+func newTestConfig() *witness.Config {
+	return &witness.Config{
+		Devices: []host.Device{
+			{
+				Name:     "bmc1",
+				Driver:   "redfish",
+				Settings: map[string]string{"url": "https://10.0.0.1", "user": "op", "password": plainText},
+			},
+			{
+				Name:     "pdu",
+				Driver:   "pdu",
+				Settings: map[string]string{"community": plainText + "-too", "host": "10.0.0.9"},
+			},
+			{Name: "open", Driver: "x"},
+		},
+		Providers: []zone.Provider{
+			{Name: "pdu", Driver: "cloudflare", Settings: map[string]string{"token": plainText + "-dns"}},
+		},
+	}
 }
 
-// reads says whether a witness can read the secret of a device, and that of the provider.
-func reads(k *KeyManager, device, setting, want string) bool {
+// canRead reports whether a witness can decrypt a secret of a device, and the secret of the
+// provider.
+func canRead(k *KeyManager, device, setting, want string) bool {
 	cfg := k.node.State().Config
 	got, err := k.DecryptSettings(device, cfg.Device(device).Settings)
 	dns, derr := k.DecryptSettings(cfg.Providers[0].SecretScope(), cfg.Providers[0].Settings)
 	return err == nil && got[setting] == want && derr == nil && dns["token"] == plainText+"-dns"
 }
 
-func (c *cluster) put(t *testing.T, k *KeyManager) {
+// applyTestConfig seals the test configuration with k, and commits it.
+func (c *cluster) applyTestConfig(t *testing.T, k *KeyManager) {
 	t.Helper()
-	cfg := must.Get(k.Seal(t.Context(), config()))(t)
+	cfg := must.Get(k.Seal(t.Context(), newTestConfig()))(t)
 	c.Must(t, witness.Configure{Config: *cfg})
 }
 
-func TestSecretsAreNeverStoredInClear(t *testing.T) {
+func TestSecretsAreNeverStoredAsPlaintext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1", "w2", "w3")
 		var ks []*KeyManager
 		for _, name := range c.View().Voters {
-			ks = append(ks, c.start(t, name))
+			ks = append(ks, c.startKeyManager(t, name))
 		}
-		c.put(t, ks[2]) // at once: it waits for the key
+		c.applyTestConfig(t, ks[2]) // No data key exists yet, so Seal has to wait for it.
 		time.Sleep(time.Minute)
 		for _, k := range ks {
-			if !reads(k, "bmc1", "password", plainText) || !reads(k, "pdu", "community", plainText+"-too") {
+			if !canRead(k, "bmc1", "password", plainText) || !canRead(k, "pdu", "community", plainText+"-too") {
 				t.Errorf("%s cannot read the secrets", k.node.Name())
 			}
 		}
-		if strings.Contains(c.stored(t), plainText) {
+		if strings.Contains(c.storedData(t), plainText) {
 			t.Error("a secret is in the log or in the snapshot")
 		}
 		dev := ks[0].node.State().Config.Device("bmc1")
@@ -95,9 +110,9 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 			t.Errorf("what is no secret was changed: %v", dev.Settings)
 		}
 
-		// The same file again is the same configuration.
+		// Applying the same file again gives the same configuration.
 		index := ks[0].node.State().Index
-		again, err := ks[1].Seal(t.Context(), config())
+		again, err := ks[1].Seal(t.Context(), newTestConfig())
 		if err != nil || again.Devices[0].Settings["password"] != dev.Settings["password"] {
 			t.Errorf("sealed anew without need: %v", err)
 		}
@@ -106,12 +121,14 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 			t.Error("the keepers write although there is nothing to do")
 		}
 
-		// A secret cannot be put elsewhere.
+		// A sealed secret cannot be moved to another device.
 		moved := map[string]string{"password": dev.Settings["password"]}
-		if _, err := ks[0].DecryptSettings("bmc2", moved); err == nil || !strings.Contains(err.Error(), "a different setting") {
+		if _, err := ks[0].DecryptSettings("bmc2", moved); err == nil ||
+			!strings.Contains(err.Error(), "a different setting") {
 			t.Errorf("a secret of another device: %v", err)
 		}
-		if _, err := ks[0].DecryptSettings("bmc1", map[string]string{"password": dev.Settings["password"] + "AAAA"}); err == nil || strings.Contains(err.Error(), plainText) {
+		damaged := map[string]string{"password": dev.Settings["password"] + "AAAA"}
+		if _, err := ks[0].DecryptSettings("bmc1", damaged); err == nil || strings.Contains(err.Error(), plainText) {
 			t.Errorf("a damaged secret: %v", err)
 		}
 	})
@@ -120,59 +137,59 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 func TestReplacementAndRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1", "w2", "w3")
-		w1, w2, w3 := c.start(t, "w1"), c.start(t, "w2"), c.start(t, "w3")
-		c.put(t, w1)
+		w1, w2, w3 := c.startKeyManager(t, "w1"), c.startKeyManager(t, "w2"), c.startKeyManager(t, "w3")
+		c.applyTestConfig(t, w1)
 		time.Sleep(time.Minute)
 
-		// w3 goes, w4 comes: it is given the key by another witness.
-		w4 := c.start(t, "w4")
+		// w4 replaces w3, and receives the key from another witness once it is a voter.
+		w4 := c.startKeyManager(t, "w4")
 		time.Sleep(time.Minute)
-		if reads(w4, "bmc1", "password", plainText) {
+		if canRead(w4, "bmc1", "password", plainText) {
 			t.Error("a witness without a vote was given the key")
 		}
 		c.SetVoters("w1", "w2", "w4")
 		time.Sleep(time.Minute)
-		if !reads(w4, "bmc1", "password", plainText) {
+		if !canRead(w4, "bmc1", "password", plainText) {
 			t.Fatal("the new witness cannot read the secrets")
 		}
 
-		// After a rotation w3 reads nothing any more, and the old key is forgotten.
+		// After a rotation, w3 can no longer decrypt the secrets, and the old key is dropped.
 		version, err := w2.Rotate(t.Context(), "anna")
 		if err != nil || version != 2 {
 			t.Fatal(version, err)
 		}
 		time.Sleep(time.Minute)
 		for _, k := range []*KeyManager{w1, w2, w4} {
-			if !reads(k, "bmc1", "password", plainText) {
+			if !canRead(k, "bmc1", "password", plainText) {
 				t.Errorf("after the rotation %s cannot read the secrets", k.node.Name())
 			}
 		}
-		if reads(w3, "bmc1", "password", plainText) {
+		if canRead(w3, "bmc1", "password", plainText) {
 			t.Error("a witness that was taken out reads secrets that were sealed later")
 		}
 		if keys := w1.node.State().DataKeys(); len(keys) != 1 || keys[0].Version != 2 {
 			t.Errorf("data keys %+v", keys)
 		}
-		if strings.Contains(c.stored(t), plainText) {
+		if strings.Contains(c.storedData(t), plainText) {
 			t.Error("a secret is in the log or in the snapshot")
 		}
 	})
 }
 
-// A data key that some secret still needs is given to a new witness too, or it
-// could neither use that secret nor, as leader, seal it anew.
+// A new witness also receives an older data key that a secret still needs. Otherwise it could
+// neither use that secret nor reseal it as the leader.
 func TestOlderKeyIsGivenToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1")
-		w1 := c.start(t, "w1")
-		c.put(t, w1)
+		w1 := c.startKeyManager(t, "w1")
+		c.applyTestConfig(t, w1)
 		time.Sleep(time.Minute)
-		c.SetLeader("w2") // w1 makes a new key, and is deposed before it has sealed anything with it
+		c.SetLeader("w2") // w1 creates a new key, but is no longer the leader, so it reseals nothing.
 		must.Get(w1.Rotate(t.Context(), "anna"))(t)
 		c.SetVoters("w1", "w2")
-		w2 := c.start(t, "w2")
+		w2 := c.startKeyManager(t, "w2")
 		time.Sleep(time.Minute)
-		if !reads(w2, "bmc1", "password", plainText) {
+		if !canRead(w2, "bmc1", "password", plainText) {
 			t.Error("the new leader cannot read a secret")
 		}
 		if keys := w1.node.State().DataKeys(); len(keys) != 1 || keys[0].Version != 2 {
@@ -181,16 +198,16 @@ func TestOlderKeyIsGivenToo(t *testing.T) {
 	})
 }
 
-// A secret that cannot be opened is told once, and not with every entry.
+// A secret that cannot be decrypted is logged once, and not with every log entry.
 func TestUnreadableSecretIsToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1")
-		var told bytes.Buffer
-		k := c.keeper(t, "w1")
-		k.log = slog.New(slog.NewTextHandler(&told, nil))
+		var logged bytes.Buffer
+		k := c.newKeyManager(t, "w1")
+		k.log = slog.New(slog.NewTextHandler(&logged, nil))
 		stop := must.Run(t, k.Run)
 		time.Sleep(time.Minute)
-		cfg := config()
+		cfg := newTestConfig()
 		cfg.Devices[0].Settings["password"] = entry.SealedPrefix + "9:bm9uZQ=="
 		c.Must(t, witness.Configure{Config: *cfg})
 		for range 20 {
@@ -198,19 +215,21 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 			c.Must(t, entry.Noop{})
 		}
 		stop()
-		// Once for the configuration as it was applied, once for that in which the other secret is sealed.
-		if n := strings.Count(told.String(), "cannot decrypt a stored secret"); n < 1 || n > 4 || !reads(k, "pdu", "community", plainText+"-too") {
-			t.Errorf("told %d times:\n%s", n, told.String())
+		// The error is logged once for the applied configuration, and once after the other secret
+		// has been sealed.
+		n := strings.Count(logged.String(), "cannot decrypt a stored secret")
+		if n < 1 || n > 4 || !canRead(k, "pdu", "community", plainText+"-too") {
+			t.Errorf("told %d times:\n%s", n, logged.String())
 		}
 	})
 }
 
-// An old installation has its secrets in clear; they are sealed when all is up.
-func TestOldClearSecretsAreSealed(t *testing.T) {
+// An old installation has plaintext secrets. They are sealed once the key managers run.
+func TestOldPlaintextSecretsAreSealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1", "w2", "w3")
-		c.Must(t, witness.Configure{Config: *config()})
-		w1, w2 := c.start(t, "w1"), c.start(t, "w2")
+		c.Must(t, witness.Configure{Config: *newTestConfig()})
+		w1, w2 := c.startKeyManager(t, "w1"), c.startKeyManager(t, "w2")
 		time.Sleep(time.Minute)
 		for _, d := range w1.node.State().Config.Devices {
 			for name, v := range d.Settings {
@@ -219,7 +238,7 @@ func TestOldClearSecretsAreSealed(t *testing.T) {
 				}
 			}
 		}
-		if !reads(w1, "pdu", "community", plainText+"-too") || !reads(w2, "pdu", "community", plainText+"-too") {
+		if !canRead(w1, "pdu", "community", plainText+"-too") || !canRead(w2, "pdu", "community", plainText+"-too") {
 			t.Error("the secrets are lost")
 		}
 		raw, err := w1.node.State().Marshal()
@@ -231,40 +250,46 @@ func TestOldClearSecretsAreSealed(t *testing.T) {
 
 func TestKeyFile(t *testing.T) {
 	dir := t.TempDir()
-	first := must.Get(loadPair(dir))(t)
+	first := must.Get(loadKeyPair(dir))(t)
 	info, err := os.Stat(filepath.Join(dir, keyFile))
 	if err != nil || info.Mode() != fs.FileMode(0o600) {
 		t.Errorf("mode %v, %v: want only the owner to read it", info.Mode(), err)
 	}
-	again, err := loadPair(dir)
+	again, err := loadKeyPair(dir)
 	if err != nil || *again != *first {
 		t.Errorf("the second start has another key: %v", err)
 	}
 	for name, text := range map[string]string{"empty": "", "short": "AAAA", "no base64": "?"} {
 		must.WriteFile(t, filepath.Join(dir, keyFile), text)
-		if _, err := loadPair(dir); err == nil {
+		if _, err := loadKeyPair(dir); err == nil {
 			t.Errorf("%s: a broken key file was taken", name)
 		}
 	}
-	// A replaced key is a fault that is told, not another identity.
+	// A replaced key file is reported as an error, and does not become a new identity.
 	c := newCluster("w1")
-	k := c.keeper(t, "w1")
-	c.Must(t, membership.NodeKey{Node: "w1", PublicKey: first.text()})
-	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "does not match its published key") {
+	k := c.newKeyManager(t, "w1")
+	c.Must(t, membership.NodeKey{Node: "w1", PublicKey: first.encodedPublicKey()})
+	if _, err := k.nextCommand(c.State()); err == nil ||
+		!strings.Contains(err.Error(), "does not match its published key") {
 		t.Errorf("a replaced key: %v", err)
 	}
 }
 
 func TestManySecretsAreSealedInSeveralEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, cfg := newCluster("w1"), config()
+		c, cfg := newCluster("w1"), newTestConfig()
 		for i := range 1000 {
-			cfg.Devices = append(cfg.Devices, host.Device{Name: strconv.Itoa(i), Driver: "x", Settings: map[string]string{"token": strings.Repeat("s", 1000)}})
+			cfg.Devices = append(cfg.Devices, host.Device{
+				Name:     strconv.Itoa(i),
+				Driver:   "x",
+				Settings: map[string]string{"token": strings.Repeat("s", 1000)},
+			})
 		}
 		c.Must(t, witness.Configure{Config: *cfg})
-		k := c.start(t, "w1")
+		k := c.startKeyManager(t, "w1")
 		time.Sleep(time.Minute)
-		if n := strings.Count(c.stored(t), `"k":"reseal"`); n != 3 || !entry.IsSealed(k.node.State().Config.Providers[0].Settings["token"]) {
+		if n := strings.Count(c.storedData(t), `"k":"reseal"`); n != 3 ||
+			!entry.IsSealed(k.node.State().Config.Providers[0].Settings["token"]) {
 			t.Errorf("%d entries, or the last secret is in clear", n)
 		}
 	})
