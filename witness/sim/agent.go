@@ -15,43 +15,46 @@ import (
 )
 
 const (
-	// watchdogDelay is how long after its deadline a guard that hangs gets the host reset.
+	// watchdogDelay is the time from the guard's deadline until the hardware watchdog resets a host
+	// whose guard hangs.
 	watchdogDelay = time.Second
 	// nextWitnessAfter is how long an agent waits for one witness before it also asks the next.
 	nextWitnessAfter = time.Second
 )
 
-// agent runs the real core of witness-agent for one service on one machine. The service, the guard
-// process and the state file around the core are modelled.
+// agent runs the real core of witness-agent for one service on one machine. The service, the state
+// file and the guard around the core are modeled. The guard is a separate process that stops the
+// service when the agent's lease is about to expire (self-fencing).
 type agent struct {
 	actor
 	w       *world
 	service *service
 	host    *machine
-	member  string // as in its configuration file, which may be wrong
+	member  string // The member name in its configuration file, which may be wrong.
 	// disabled is true while an operator keeps the agent from starting.
 	disabled bool
 
-	core     *core.Core
-	wakeAt   time.Duration
-	wakeLife int // the life of the process in which wakeAt was set
-	endpoint int // the witness that answered last
+	core            *core.Core
+	wakeAt          time.Duration
+	wakeIncarnation int // The incarnation of the process that set wakeAt.
+	endpoint        int // The index of the witness that responded last.
 
-	saved     core.Record // the state file
-	savedBoot string
+	savedRecord core.Record // The content of the state file.
+	savedBoot   string
 
-	promises     core.Promises // the promise file
+	promises     core.Promises // The content of the promise file (see failsafe.go).
 	promisesBoot string
-	diskFull     bool // the promise file cannot be written
+	diskFull     bool // The promise file cannot be written.
 	inFailsafe   bool
 
-	guard    actor
-	strikeAt time.Duration // when the guard stops the service; 0 while it is not armed
+	guard         actor
+	guardDeadline time.Duration // When the guard stops the service, or 0 if it is not armed.
 
-	role  driver.Role // of the service; it accepts writes exactly while this is driver.RolePrimary
-	unfit string
+	role             driver.Role // The service accepts writes exactly while role is driver.RolePrimary.
+	ineligibleReason string
 }
 
+// newAgent adds a stopped agent for a service to a machine.
 func (w *world) newAgent(s *service, h *machine, member string) *agent {
 	a := &agent{w: w, service: s, host: h, member: member, role: driver.RoleStopped}
 	a.down = true
@@ -60,31 +63,34 @@ func (w *world) newAgent(s *service, h *machine, member string) *agent {
 	return a
 }
 
+// String names the agent in traces and violations, and marks an agent that has the wrong member
+// name.
 func (a *agent) String() string {
-	if a.member != a.host.name && a.host != a.w.copy {
+	if a.member != a.host.name && a.host != a.w.clonedHost {
 		return fmt.Sprintf("%s/%s (misnamed) on %s", a.service.name, a.member, a.host.name)
 	}
 	return fmt.Sprintf("%s/%s on %s", a.service.name, a.member, a.host.name)
 }
 
-// start begins a new agent process, which knows only its state file.
+// start starts a new agent process, which knows only what is in its state file and its promise
+// file. It does nothing if the agent is already running or is not allowed to run.
 func (a *agent) start() {
 	if !a.down || !a.host.on {
 		return
 	}
-	if a.disabled || a.w.holdsBack(a) {
+	if a.disabled || a.w.isKeptStopped(a) {
 		return
 	}
 	a.down = false
 	a.guard.down = false
-	a.endpoint = a.w.rng.IntN(len(a.w.nodes))
+	a.endpoint = a.w.rng.IntN(len(a.w.witnesses))
 	a.core = core.New(a.now(), core.Config{
 		Lease:              a.service.name,
 		Member:             a.member,
-		SelfFencing:        a.service.guard,
+		SelfFencing:        a.service.selfFencing,
 		SelfFencingTimeout: 2,
 		JobTimeout:         10 * time.Second,
-		Previous:           a.saved,
+		Previous:           a.savedRecord,
 		Rebooted:           a.savedBoot != a.host.bootID(),
 		NewSession: func() string {
 			a.w.leaseID++
@@ -95,38 +101,42 @@ func (a *agent) start() {
 		a.core.FailsafePort = failsafePort
 	}
 	a.core.RestorePromises(a.now(), a.promises, a.promisesBoot != a.host.bootID())
-	a.turn()
+	a.runCoreStep()
 }
 
 // stop ends the agent. Its guard, or the loss of power, stops the service at the same moment.
 func (a *agent) stop() {
 	a.kill()
 	a.guard.kill()
-	a.strikeAt = 0
+	a.guardDeadline = 0
 	a.setRole(driver.RoleStopped)
 }
 
+// restartLater starts the agent after a random delay, as a service manager would.
 func (a *agent) restartLater() {
-	a.w.after(a.w.between(time.Second, 8*time.Second), nil, a.start)
+	a.w.schedule(a.w.randomDuration(time.Second, 8*time.Second), nil, a.start)
 }
 
+// setRole changes the role of the service, and checks the invariants if the service becomes
+// primary.
 func (a *agent) setRole(role driver.Role) {
 	if a.role == role {
 		return
 	}
 	a.role = role
-	a.w.trace("%s is %s", a, role)
+	a.w.tracef("%s is %s", a, role)
 	if role == driver.RolePrimary {
 		a.w.checkServicePromotion(a)
 	}
 }
 
-// turn starts whatever the core asks for, as the loop of the real agent does.
-func (a *agent) turn() {
+// runCoreStep asks the agent's core for its next step and starts the work in that step, as the loop
+// of the real agent does. It then schedules the next wake-up.
+func (a *agent) runCoreStep() {
 	w := a.w
 	a.core.LocalErr = a.core.SavePromises(a.now(), a.savePromises)
 	step := a.core.Next(a.now())
-	a.saved = a.core.Record()
+	a.savedRecord = a.core.Record()
 	a.savedBoot = a.host.bootID()
 	if step.Exit {
 		a.stop()
@@ -134,44 +144,49 @@ func (a *agent) turn() {
 		return
 	}
 	if arm := step.Arm; arm != nil {
-		w.after(time.Millisecond, &a.actor, func() {
+		w.schedule(time.Millisecond, &a.actor, func() {
 			a.armGuard(arm.Deadline)
 			a.core.HandleArmResult(a.now(), arm, nil)
-			a.turn()
+			a.runCoreStep()
 		})
 	}
 	if call := step.Call; call != nil {
-		a.call(call)
+		a.sendCall(call)
 	}
-	a.sendRequests(step.FailsafeRequests)
+	a.sendFailsafeRequests(step.FailsafeRequests)
 	if job := step.Job; job != nil {
 		finish := func() {
-			a.core.HandleJobResult(a.now(), a.work(job))
-			a.turn()
+			a.core.HandleJobResult(a.now(), a.runJob(job))
+			a.runCoreStep()
 		}
 		// Most status checks take no time, which keeps idle agents cheap.
-		if job.Kind == core.JobStatus && !w.chance(8) {
+		if job.Kind == core.JobStatus && !w.oneIn(8) {
 			finish()
 			return
 		}
-		w.after(w.between(10*time.Millisecond, 600*time.Millisecond), &a.actor, finish)
+		w.schedule(w.randomDuration(10*time.Millisecond, 600*time.Millisecond), &a.actor, finish)
 	}
-	if a.wakeAt > a.now() && a.wakeAt <= step.WakeAt && a.wakeLife == a.life {
+	isScheduledInTime := a.wakeAt > a.now() && a.wakeAt <= step.WakeAt && a.wakeIncarnation == a.incarnation
+	if isScheduledInTime {
 		return
 	}
-	a.wakeAt, a.wakeLife = step.WakeAt, a.life
-	w.after(a.until(step.WakeAt), &a.actor, func() {
+	a.wakeAt = step.WakeAt
+	a.wakeIncarnation = a.incarnation
+	w.schedule(a.timeUntil(step.WakeAt), &a.actor, func() {
 		if a.wakeAt == step.WakeAt {
-			a.turn()
+			a.runCoreStep()
 		}
 	})
 }
 
-// work does one job on the service.
-func (a *agent) work(job *core.Job) core.JobResult {
+// runJob applies a job of the core, such as a promotion, to the modeled service and returns the
+// result.
+func (a *agent) runJob(job *core.Job) core.JobResult {
 	switch job.Kind {
 	case core.JobStatus:
-		return core.JobResult{Status: driver.Status{Role: a.role, IneligibleReason: a.unfit, StartsReadOnly: true}}
+		return core.JobResult{
+			Status: driver.Status{Role: a.role, IneligibleReason: a.ineligibleReason, StartsReadOnly: true},
+		}
 	case core.JobStart:
 		if a.role == driver.RoleStopped {
 			a.setRole(driver.RoleReplica)
@@ -185,42 +200,46 @@ func (a *agent) work(job *core.Job) core.JobResult {
 		if a.role == driver.RolePrimary && job.Kind == core.JobDemote {
 			a.setRole(driver.RoleReplica)
 		}
-		a.strikeAt = 0
+		a.guardDeadline = 0
 	}
 	return core.JobResult{}
 }
 
 // armGuard sets the time at which the guard stops the service. A software guard can hang together
 // with the agent, and then only fencing stops the service. A hardware watchdog resets the host.
-func (a *agent) armGuard(strikeAt time.Duration) {
+func (a *agent) armGuard(deadline time.Duration) {
 	w := a.w
-	a.strikeAt = strikeAt
-	w.after(a.until(strikeAt), &a.guard, func() {
-		if a.strikeAt == strikeAt {
-			a.strikeAt = 0
+	a.guardDeadline = deadline
+	w.schedule(a.timeUntil(deadline), &a.guard, func() {
+		if a.guardDeadline == deadline {
+			a.guardDeadline = 0
 			a.setRole(driver.RoleStopped)
 		}
 	})
-	if a.service.guard != api.SelfFencingWatchdog {
+	if a.service.selfFencing != api.SelfFencingWatchdog {
 		return
 	}
-	w.after(a.until(strikeAt+watchdogDelay), nil, func() {
-		if a.strikeAt == strikeAt {
+	w.schedule(a.timeUntil(deadline+watchdogDelay), nil, func() {
+		if a.guardDeadline == deadline {
 			a.host.powerOff("watchdog")
-			w.after(3*time.Second, nil, func() { a.host.powerOn("watchdog") })
+			w.schedule(3*time.Second, nil, func() { a.host.powerOn("watchdog") })
 		}
 	})
 }
 
-// call sends a request to one witness after another. The first response counts, and the other
-// copies of the request may still take effect at any later time.
-func (a *agent) call(call *core.Call) {
-	w, said := a.w, a.said(call)
-	deadline, life, finished := w.now+call.Timeout, a.life, false
-	var ask func(n *node)
-	ask = func(n *node) {
+// sendCall sends a lease API request to one witness after another, until one responds or the call
+// times out. The first response counts, and the other copies of the request may still take effect
+// at any later time.
+func (a *agent) sendCall(call *core.Call) {
+	w := a.w
+	update := a.buildMemberUpdate(call)
+	deadline := w.now + call.Timeout
+	incarnation := a.incarnation
+	finished := false
+	var ask func(n *witnessNode)
+	ask = func(n *witnessNode) {
 		respond := func(answer api.LeaseResponse, err *entry.Error) {
-			if finished || a.life != life {
+			if finished || a.incarnation != incarnation {
 				return
 			}
 			finished = true
@@ -230,32 +249,32 @@ func (a *agent) call(call *core.Call) {
 			} else {
 				a.core.HandleResponse(a.now(), answer)
 			}
-			a.turn()
+			a.runCoreStep()
 		}
 		w.send(a.host.place, n.place(), &n.actor, func() {
-			n.atLeader(func(l *node, back func(func())) {
-				l.hear(said, func(answer api.LeaseResponse, err *entry.Error) {
+			n.runAtLeader(func(raftLeader *witnessNode, back func(func())) {
+				raftLeader.serveLeaseCall(update, func(answer api.LeaseResponse, err *entry.Error) {
 					back(func() { w.send(n.place(), a.host.place, &a.actor, func() { respond(answer, err) }) })
 				})
 			})
 		})
-		w.after(min(nextWitnessAfter, deadline-w.now), &a.actor, func() {
+		w.schedule(min(nextWitnessAfter, deadline-w.now), &a.actor, func() {
 			switch {
 			case finished:
 			case w.now < deadline:
-				ask(w.nodes[(n.id+1)%len(w.nodes)])
+				ask(w.witnesses[(n.id+1)%len(w.witnesses)])
 			default:
 				finished = true
 				a.core.HandleCallError(a.now(), "")
-				a.turn()
+				a.runCoreStep()
 			}
 		})
 	}
-	ask(w.nodes[a.endpoint])
+	ask(w.witnesses[a.endpoint])
 }
 
-// said turns a call into a command, as the HTTP API does.
-func (a *agent) said(call *core.Call) lease.MemberUpdate {
+// buildMemberUpdate converts a call into a command for the state machine, as the HTTP API does.
+func (a *agent) buildMemberUpdate(call *core.Call) lease.MemberUpdate {
 	body := &call.Body
 	return lease.MemberUpdate{
 		Lease:   a.service.name,
@@ -271,60 +290,61 @@ func (a *agent) said(call *core.Call) lease.MemberUpdate {
 	}
 }
 
-// hear serves a call of the lease API on the Raft leader, in the same order as httpapi does.
-func (n *node) hear(m lease.MemberUpdate, reply func(api.LeaseResponse, *entry.Error)) {
-	answer := func(ttl int64) {
-		c, notFound := m.FindCluster(&n.st.Registry)
+// serveLeaseCall serves a call of the lease API on the Raft leader, with the same order of checks
+// as httpapi. It may never call reply, for example if the witness has lost its quorum.
+func (n *witnessNode) serveLeaseCall(update lease.MemberUpdate, reply func(api.LeaseResponse, *entry.Error)) {
+	respond := func(ttl int64) {
+		c, notFound := update.FindCluster(&n.state.Registry)
 		if notFound != nil {
 			reply(api.LeaseResponse{}, notFound)
 			return
 		}
-		out := m.Response(&n.st.Registry, c, n.clock(), ttl)
-		if out.TTL == 0 && !m.Release {
-			reply(api.LeaseResponse{}, m.SessionEndedError())
+		out := update.Response(&n.state.Registry, c, n.clusterTime(), ttl)
+		if out.TTL == 0 && !update.Release {
+			reply(api.LeaseResponse{}, update.SessionEndedError())
 			return
 		}
 		lease.AddFailsafeKeys(&out, failsafeSecret)
 		reply(out, nil)
 	}
 	// A call from the wrong machine is refused before it can renew the session.
-	c, notFound := m.FindCluster(&n.st.Registry)
+	c, notFound := update.FindCluster(&n.state.Registry)
 	if notFound != nil {
 		reply(api.LeaseResponse{}, notFound)
 		return
 	}
-	if refusal := m.CheckOrigin(&n.st.Registry, c, n.clock()); refusal != nil && n.ready {
-		if m.RefusalNeedsLogEntry(c, refusal, n.clock()) {
-			n.propose(m, func(witness.Result) { reply(api.LeaseResponse{}, refusal) })
+	if refusal := update.CheckOrigin(&n.state.Registry, c, n.clusterTime()); refusal != nil && n.ready {
+		if update.RefusalNeedsLogEntry(c, refusal, n.clusterTime()) {
+			n.propose(update, func(witness.Result) { reply(api.LeaseResponse{}, refusal) })
 		} else {
 			reply(api.LeaseResponse{}, refusal)
 		}
 		return
 	}
-	n.renew(m.Session, func(ttl int64) {
-		c, refusal := m.FindCluster(&n.st.Registry)
+	n.renewLease(update.Session, func(ttl int64) {
+		c, refusal := update.FindCluster(&n.state.Registry)
 		if refusal == nil {
-			refusal = m.CheckOrigin(&n.st.Registry, c, n.clock())
+			refusal = update.CheckOrigin(&n.state.Registry, c, n.clusterTime())
 		}
-		if refusal == nil && !m.Release && !m.ReinstatesLease(&n.st.Registry, c, n.clock()) {
-			refusal = m.CheckSession(c)
+		if refusal == nil && !update.Release && !update.ReinstatesLease(&n.state.Registry, c, n.clusterTime()) {
+			refusal = update.CheckSession(c)
 		}
 		if refusal != nil {
 			reply(api.LeaseResponse{}, refusal)
 			return
 		}
-		if m.Urgency(&n.st.Registry, c, n.clock()) != lease.UrgencyImmediate {
-			answer(ttl)
+		if update.Urgency(&n.state.Registry, c, n.clusterTime()) != lease.UrgencyImmediate {
+			respond(ttl)
 			return
 		}
-		n.propose(m, func(res witness.Result) {
+		n.propose(update, func(res witness.Result) {
 			switch {
 			case res.Err != nil:
 				reply(api.LeaseResponse{}, res.Err)
-			case ttl == 0 && !m.Release:
-				n.renew(m.Session, answer)
+			case ttl == 0 && !update.Release:
+				n.renewLease(update.Session, respond)
 			default:
-				answer(ttl)
+				respond(ttl)
 			}
 		})
 	})

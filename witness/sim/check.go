@@ -9,110 +9,139 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// commit makes an entry part of the one log. The first witness that learns of
-// it applies it for all, and what it changed is compared with the truth.
-func (w *world) commit(index int, e *logEntry) {
+// commitEntry records that an entry is committed at a zero-based index of the Raft log. The first
+// witness to commit the entry applies it on behalf of all witnesses, and the resulting change is
+// checked against the real state of the model. Later calls check only that no other entry is
+// committed at the same index.
+func (w *world) commitEntry(index int, committed *logEntry) {
 	if index < len(w.committed) {
-		if w.committed[index] != e {
-			w.violation("two different entries are committed as number %d", index+1)
+		if w.committed[index] != committed {
+			w.reportViolation("two different entries are committed as number %d", index+1)
 		}
 		return
 	}
-	prev := w.prev
-	next, res, events := prev.Apply(entry.Entry{Index: uint64(index + 1), Term: e.term, Stamp: e.stamp, Cmd: e.cmd})
-	e.res = res
-	w.committed = append(w.committed, e)
+	prev := w.state
+	next, res, events := prev.Apply(entry.Entry{
+		Index: uint64(index + 1),
+		Term:  committed.term,
+		Stamp: committed.stamp,
+		Cmd:   committed.cmd,
+	})
+	committed.res = res
+	w.committed = append(w.committed, committed)
 	if w.opt.Trace != nil {
-		w.traceEntry(e, events)
+		w.traceEntry(committed, events)
 	}
 	if w.opt.OnApply != nil {
 		w.opt.OnApply(prev, next)
 	}
 	for _, v := range witness.CheckInvariants(prev, next) {
-		w.violation("%s", v)
+		w.reportViolation("%s", v)
 	}
-	if e.committed != nil && res.Err == nil {
-		e.committed(res)
+	if committed.onCommit != nil && res.Err == nil {
+		committed.onCommit(res)
 	}
 	if w.opt.Leases {
-		w.checkServices(prev, next, e)
+		w.checkServices(prev, next, committed)
 	}
 	if w.opt.Failsafe {
 		w.checkFailsafe(prev, next)
 	}
-	w.checkNeighbours(prev, next, e)
+	w.checkTenantIsolation(prev, next, committed)
 	w.checkEffects(next)
-	switch cmd := e.cmd.(type) {
-	case cluster.LeaseExpire:
-		w.checkExpiry(prev, e, cmd)
-	case cluster.DecisionCmd:
-		if res.Err == nil {
-			w.checkPlan(prev, &cmd.Decision)
-		}
-	case cluster.LeaseGrant:
-		if lease, ok := next.KV.Lease(cmd.ID); ok && res.Err == nil {
-			w.acked[lifeOfLease{cmd.ID, lease.Epoch}] = w.now
-		}
-	}
-	for _, c := range w.clusters {
+	w.checkCommand(prev, next, committed)
+	for _, c := range w.patroniClusters {
 		w.checkCluster(c, prev.Cluster(c.name), next.Cluster(c.name))
 	}
-	for _, c := range w.quorums {
+	for _, c := range w.corosyncClusters {
 		if old, now := prev.Cluster(c.name), next.Cluster(c.name); old != nil && now.Epoch > old.Epoch {
 			w.report.Promotions++
 		}
 	}
-	e.after, w.prev = next, next
+	committed.stateAfter = next
+	w.state = next
+}
+
+// checkCommand runs the checks that depend on the type of a committed command. For a lease grant,
+// it records the start of the TTL for later checks.
+func (w *world) checkCommand(prev, next *witness.State, committed *logEntry) {
+	switch cmd := committed.cmd.(type) {
+	case cluster.LeaseExpire:
+		w.checkExpiry(prev, committed, cmd)
+	case cluster.DecisionCmd:
+		if committed.res.Err == nil {
+			w.checkDecision(prev, &cmd.Decision)
+		}
+	case cluster.LeaseGrant:
+		if lease, ok := next.KV.Lease(cmd.ID); ok && committed.res.Err == nil {
+			w.renewedAt[leaseIncarnation{cmd.ID, lease.Epoch}] = w.now
+		}
+	}
 }
 
 func (w *world) traceEntry(e *logEntry, events []entry.Event) {
-	w.trace("entry %d, term %d: %s", len(w.committed), e.term, witness.CommandName(e.cmd))
+	w.tracef("entry %d, term %d: %s", len(w.committed), e.term, witness.CommandName(e.cmd))
 	if e.res.Err != nil {
-		w.trace("    %s: %s", e.res.Err.Code, e.res.Err)
+		w.tracef("    %s: %s", e.res.Err.Code, e.res.Err)
 	}
 	for _, ev := range events {
-		w.trace("    %s: %s", ev.Kind, ev.Text())
+		w.tracef("    %s: %s", ev.Kind, ev.Text())
 	}
 }
 
-// checkExpiry: a lease that was granted or renewed at t lives until t + TTL.
+// checkExpiry checks that no lease expires early: a lease that was granted or renewed at time t
+// must last until t + TTL, because its holder keeps accepting writes until then. It also records
+// which leases have expired.
 func (w *world) checkExpiry(prev *witness.State, e *logEntry, cmd cluster.LeaseExpire) {
 	if cmd.Term != e.term {
-		return // void
+		return // An expiry has no effect in another Raft term.
 	}
 	for i, id := range cmd.IDs {
 		lease, ok := prev.KV.Lease(id)
-		if !ok || i < len(cmd.Epochs) && cmd.Epochs[i] != lease.Epoch {
+		if !ok {
+			continue
+		}
+		isOtherIncarnation := i < len(cmd.Epochs) && cmd.Epochs[i] != lease.Epoch
+		if isOtherIncarnation {
 			continue
 		}
 		if lease.Dead && !prev.AwaitsExpiry(id) {
 			continue
 		}
-		key := lifeOfLease{id, lease.Epoch}
+		key := leaseIncarnation{id, lease.Epoch}
 		w.expired[key] = w.expired[key] || !lease.Dead
-		if at, ok := w.acked[key]; ok && w.now < at+time.Duration(lease.TTL)*time.Second {
-			w.violation("lease %d ends %s early", id, at+time.Duration(lease.TTL)*time.Second-w.now)
+		if at, ok := w.renewedAt[key]; ok && w.now < at+time.Duration(lease.TTL)*time.Second {
+			w.reportViolation("lease %d ends %s early", id, at+time.Duration(lease.TTL)*time.Second-w.now)
 		}
 	}
 }
 
-// checkRenewal: a renewal is acknowledged only while a majority followed the
-// witness at most one election timeout ago, and never of a lease that has ended.
-func (w *world) checkRenewal(n *node, key lifeOfLease, proven bool, start time.Duration) {
+// checkRenewal checks a lease renewal that witness n is about to acknowledge, and records its time.
+// The lease must not have expired, and a majority must have followed the witness at most one
+// election timeout ago. Otherwise another Raft leader could expire a lease that its holder believes
+// to be valid. hadMajority reports whether a majority followed the witness at the time start.
+func (w *world) checkRenewal(n *witnessNode, key leaseIncarnation, hadMajority bool, start time.Duration) {
 	switch {
 	case w.expired[key]:
-		w.violation("%s acknowledges the renewal of lease %d, which has ended", n.name, key.id)
-	case !proven:
-		w.violation("%s acknowledges the renewal of lease %d without a majority behind it", n.name, key.id)
+		w.reportViolation("%s acknowledges the renewal of lease %d, which has ended", n.name, key.id)
+	case !hadMajority:
+		w.reportViolation("%s acknowledges the renewal of lease %d without a majority behind it", n.name, key.id)
 	case w.now-start > electionTimeout:
-		w.violation("%s acknowledges the renewal of lease %d %s after it proved that it leads", n.name, key.id, w.now-start)
+		w.reportViolation("%s acknowledges the renewal of lease %d %s after it proved that it leads",
+			n.name, key.id, w.now-start)
 	}
-	w.acked[key] = w.now
+	w.renewedAt[key] = w.now
 }
 
-// checkCluster compares a release and a grant with what is really the case.
-func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
-	if old == nil || next == nil || old == next || !c.guarded {
+// checkCluster compares a change of a Patroni cluster with the members that really accept writes.
+// The former primary must have stopped when its leader key is released (deleted), and no other
+// member may accept writes at a promotion, which increases the epoch. Clusters without fencing are
+// not checked.
+func (w *world) checkCluster(c *patroniCluster, old, next *cluster.Cluster) {
+	if old == nil || next == nil {
+		return
+	}
+	if old == next || !c.protectsLeaderKey {
 		return
 	}
 	if c.sites != nil { // The commits are checked instead, because a former primary may keep running.
@@ -126,17 +155,23 @@ func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 		w.report.Promotions++
 		for _, m := range c.members {
 			if m.writing && m.name != next.Primary {
-				w.violation("%s is granted to %s with epoch %d while %s writes", c.name, next.Primary, next.Epoch, m.name)
+				w.reportViolation("%s is granted to %s with epoch %d while %s writes",
+					c.name, next.Primary, next.Epoch, m.name)
 			}
 		}
 	}
-	if next.PendingFence != nil && next.PendingFence.BlockedBy != "" && (old.PendingFence == nil || old.PendingFence.BlockedBy != next.PendingFence.BlockedBy) {
+	isBlocked := next.PendingFence != nil && next.PendingFence.BlockedBy != ""
+	if !isBlocked {
+		return
+	}
+	if old.PendingFence == nil || old.PendingFence.BlockedBy != next.PendingFence.BlockedBy {
 		w.report.BlockedFailovers++
 	}
 }
 
-// checkReleased: whoever is released does not write any more.
-func (w *world) checkReleased(c *database, r *cluster.Release) {
+// checkReleased checks that a primary whose leader key was released no longer accepts writes,
+// because a replica can now be promoted. It also counts the releases that followed a power-off.
+func (w *world) checkReleased(c *patroniCluster, r *cluster.Release) {
 	if r.Evidence == host.EvidenceObservedOff || r.Evidence == host.EvidenceFeedsOff {
 		w.report.Fences++
 	}
@@ -145,60 +180,64 @@ func (w *world) checkReleased(c *database, r *cluster.Release) {
 	}
 	for _, m := range c.members {
 		if m.name == r.Member && m.writing {
-			w.violation("%s is released from %s as %s while it writes", m.name, c.name, r.Evidence)
+			w.reportViolation("%s is released from %s as %s while it writes", m.name, c.name, r.Evidence)
 		}
 	}
 }
 
-// checkWriters: two members of a cluster never write at one time.
-func (w *world) checkWriters(c *database) {
+// checkWriters checks that no two members of a cluster accept writes at the same time
+// (split-brain). A cluster without fencing has no such guarantee.
+func (w *world) checkWriters(c *patroniCluster) {
 	var writers []string
 	for _, m := range c.members {
 		if m.writing {
 			writers = append(writers, m.name)
 		}
 	}
-	if len(writers) > 1 && c.guarded {
-		w.violation("split brain: %v of %s write at the same time", writers, c.name)
+	if len(writers) > 1 && c.protectsLeaderKey {
+		w.reportViolation("split brain: %v of %s write at the same time", writers, c.name)
 	}
 }
 
-// followed says whether a majority hears a witness and knows of no later term.
-func (w *world) followed(n *node) bool {
+// isFollowedByMajority reports whether a majority of the witnesses can communicate with n and know
+// of no later Raft term. Unlike hasQuorum, it has no side effects.
+func (w *world) isFollowedByMajority(n *witnessNode) bool {
 	count := 0
-	for _, m := range w.nodes {
-		if w.hears(n, m) && m.term <= n.term {
+	for _, m := range w.witnesses {
+		if w.canCommunicate(n, m) && m.term <= n.term {
 			count++
 		}
 	}
-	return count >= w.quorum()
+	return count >= w.quorumSize()
 }
 
-// checkEntitled: nothing is executed by a witness that a majority does not
-// follow, unless one that it follows has assigned it.
-func (w *world) checkEntitled(n *node, a *cluster.Action) {
-	if a.Executor == "" && !w.followed(n) {
-		w.violation("%s executes %s of %s without a majority behind it", n.name, a.Kind, a.Host)
+// checkExecutorHasMajority checks that a witness executes an action only while a majority follows
+// it, so that a deposed Raft leader powers nothing off. An action that the log assigns to a named
+// executor is exempt.
+func (w *world) checkExecutorHasMajority(n *witnessNode, a *cluster.Action) {
+	if a.Executor == "" && !w.isFollowedByMajority(n) {
+		w.reportViolation("%s executes %s of %s without a majority behind it", n.name, a.Kind, a.Host)
 	}
 }
 
-// settled says whether every cluster has a holder that really writes.
-func (w *world) settled() bool {
-	for _, c := range w.quorums {
-		if !c.settled() {
+// isSettled reports whether all clusters have recovered: each corosync node has the vote, and the
+// primary that the witnesses name for each other cluster really accepts writes.
+func (w *world) isSettled() bool {
+	for _, c := range w.corosyncClusters {
+		if !c.isSettled() {
 			return false
 		}
 	}
-	for _, c := range w.clusters {
-		st := w.prev.Cluster(c.name)
-		if st.Primary == "" || st.PendingFence != nil {
+	for _, c := range w.patroniClusters {
+		state := w.state.Cluster(c.name)
+		if state.Primary == "" || state.PendingFence != nil {
 			return false
 		}
 		for _, m := range c.members {
-			if m.name == st.Primary && !m.writing {
+			if m.name == state.Primary && !m.writing {
 				return false
 			}
-			if c.sites != nil && m.name != st.Primary && m.writing {
+			if c.sites != nil && m.name != state.Primary && m.writing {
 				return false
 			}
 		}
@@ -206,26 +245,29 @@ func (w *world) settled() bool {
 	return w.servicesSettled()
 }
 
-// explainUnsettled reports every cluster that has no holder long after
-// everything was healed, with what the leader says about it.
-func (w *world) explainUnsettled() {
-	l := w.leader()
-	if l == nil {
-		w.violation("%s after everything was healed no witness leads", settleTime)
+// reportUnsettled reports violations for a run that has not recovered within settleTime after all
+// faults were repaired. Each violation includes the Raft leader's diagnosis of the cluster.
+func (w *world) reportUnsettled() {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
+		w.reportViolation("%s after everything was healed no witness leads", settleTime)
 		return
 	}
-	for _, c := range w.quorums {
-		w.violation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s", settleTime, c.name, witness.Evaluate(l.view(), c.name).Summary)
+	for _, c := range w.corosyncClusters {
+		w.reportViolation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s",
+			settleTime, c.name, witness.Evaluate(raftLeader.buildView(), c.name).Summary)
 	}
 	for _, s := range w.services {
-		if w.prev.Cluster(s.name).LacksLivePrimary() || s.writer() == nil {
-			why := witness.Evaluate(l.view(), s.name).Summary
-			w.violation("outage: %s has no primary %s after everything was repaired: %s", s.name, settleTime, why)
+		if w.state.Cluster(s.name).LacksLivePrimary() || s.findWriter() == nil {
+			reason := witness.Evaluate(raftLeader.buildView(), s.name).Summary
+			w.reportViolation("outage: %s has no primary %s after everything was repaired: %s",
+				s.name, settleTime, reason)
 		}
 	}
-	for _, c := range w.clusters {
-		ver := witness.Evaluate(l.view(), c.name)
-		st := w.prev.Cluster(c.name)
-		w.violation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s", settleTime, c.name, st.Primary, st.PendingFence, ver.DecisiveRule, ver.Summary)
+	for _, c := range w.patroniClusters {
+		verdict := witness.Evaluate(raftLeader.buildView(), c.name)
+		state := w.state.Cluster(c.name)
+		w.reportViolation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s",
+			settleTime, c.name, state.Primary, state.PendingFence, verdict.DecisiveRule, verdict.Summary)
 	}
 }

@@ -12,71 +12,78 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Times of the quorum device in the simulator: shorter than in witness/cluster/corosync/qnetd, so
-// that more happens.
+// These are the timings of the simulated corosync quorum device. They are shorter than those in
+// witness/cluster/corosync/qnetd, so that more happens in each run.
 const (
-	qHeartbeat = 2 * time.Second
-	qContact   = 4*electionTimeout + time.Second
-	qReport    = time.Second
-	qAnswer    = 10 * time.Second
-	qPropose   = 3 * time.Second
+	qdeviceHeartbeat     = 2 * time.Second
+	leaderContactTimeout = 4*electionTimeout + time.Second
+	aliveReportInterval  = time.Second
+	batchTimeout         = 10 * time.Second
+	proposeRetryInterval = 3 * time.Second
 )
 
-// quorumCluster is a corosync cluster: what its nodes really count.
-type quorumCluster struct {
-	w       *world
-	name    string
-	alg     vote.Algorithm
-	sticky  bool // clients keep their ACK when they lose the witnesses
-	nodes   []*qdevice
-	seq     uint64
-	since   time.Duration // of the present groups
-	groups  string
-	forming time.Duration // until when a new ring is being adopted
+// corosyncCluster models a corosync cluster, and the votes that its nodes really count. The nodes
+// that can communicate form a ring. The witnesses act as the quorum device, and must give their
+// vote (an ACK) to at most one ring.
+type corosyncCluster struct {
+	w            *world
+	name         string
+	algorithm    vote.Algorithm
+	keepsACK     bool // Clients keep their ACK when they lose the witnesses.
+	nodes        []*qdevice
+	ringSeq      uint64
+	groupsSince  time.Duration // When the network last changed the groups of connected nodes.
+	groups       string
+	formingUntil time.Duration // The nodes are adopting a new ring until this time.
 }
 
-func (w *world) declareCorosync() witness.Config {
-	c := &quorumCluster{w: w, name: "lab", alg: pick(w, vote.FFSplit, vote.FFSplit, vote.LMS), seq: 1}
+// setUpCorosync creates a corosync cluster of two to four nodes with a random algorithm, and
+// returns its configuration.
+func (w *world) setUpCorosync() witness.Config {
+	c := &corosyncCluster{w: w, name: "lab", algorithm: pick(w, vote.FFSplit, vote.FFSplit, vote.LMS), ringSeq: 1}
 	spec := cluster.ClusterSpec{
 		Name:         c.name,
 		Kind:         corosync.Name,
 		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: pick(w, "", "no")},
 	}
 	n := pick(w, 2, 2, 3, 4)
-	if n == 2 && w.chance(6) {
-		c.alg = vote.TwoNodeLMS
+	if n == 2 && w.oneIn(6) {
+		c.algorithm = vote.TwoNodeLMS
 	}
-	c.sticky = c.alg == vote.TwoNodeLMS || c.alg == vote.LMS && spec.WaitForAll == ""
+	c.keepsACK = c.algorithm == vote.TwoNodeLMS || c.algorithm == vote.LMS && spec.WaitForAll == ""
 	var cfg witness.Config
 	for i := range n {
-		d := &qdevice{w: w, c: c, id: uint32(i + 1), place: len(w.nodes) + i}
+		d := &qdevice{w: w, cluster: c, id: uint32(i + 1), place: len(w.witnesses) + i}
 		c.nodes = append(c.nodes, d)
 		name := fmt.Sprintf("h%d", i+1)
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.1.0.%d", i+1)}})
 		spec.Members = append(spec.Members, cluster.MemberSpec{Name: fmt.Sprintf("n%d", i+1), Host: name, NodeID: d.id})
 	}
 	cfg.Clusters = []cluster.ClusterSpec{spec}
-	w.quorums = append(w.quorums, c)
+	w.corosyncClusters = append(w.corosyncClusters, c)
 	return cfg
 }
 
-func (c *quorumCluster) start() {
-	c.form()
+// start starts ring formation, and the quorum device client of each node.
+func (c *corosyncCluster) start() {
+	c.formRings()
 	for _, d := range c.nodes {
-		d.connectLater(c.w.between(0, time.Second))
-		d.beatLater()
+		d.connectLater(c.w.randomDuration(0, time.Second))
+		d.scheduleHeartbeat()
 	}
 }
 
-// group returns the nodes that a node sees, itself first known by the least id.
-func (c *quorumCluster) group(d *qdevice) []uint32 {
+// connectedGroup returns the IDs of the nodes that d can reach directly or through other nodes,
+// including d. The IDs are in ascending order, so the first one identifies the group.
+func (c *corosyncCluster) connectedGroup(d *qdevice) []uint32 {
 	seen := map[*qdevice]bool{d: true}
 	for grown := true; grown; {
 		grown = false
 		for _, a := range c.nodes {
 			for _, b := range c.nodes {
-				if seen[a] && !seen[b] && c.w.net.both(a.place, b.place) {
-					seen[b], grown = true, true
+				if seen[a] && !seen[b] && c.w.net.isConnected(a.place, b.place) {
+					seen[b] = true
+					grown = true
 				}
 			}
 		}
@@ -90,300 +97,352 @@ func (c *quorumCluster) group(d *qdevice) []uint32 {
 	return ids
 }
 
-// form lets corosync make new rings a while after the network changed, node by
-// node.
-func (c *quorumCluster) form() {
+// formRings runs periodically. When the network has been unchanged for a second, it forms a new
+// ring for each group of connected nodes whose membership is outdated. The nodes adopt the ring one
+// by one.
+func (c *corosyncCluster) formRings() {
 	w := c.w
-	now := ""
+	groups := ""
 	for _, d := range c.nodes {
-		now += fmt.Sprint(c.group(d))
+		groups += fmt.Sprint(c.connectedGroup(d))
 	}
-	if now != c.groups {
-		c.groups, c.since = now, w.now
+	if groups != c.groups {
+		c.groups = groups
+		c.groupsSince = w.now
 	}
-	if w.now-c.since >= time.Second && w.now >= c.forming {
+	if w.now-c.groupsSince >= time.Second && w.now >= c.formingUntil {
 		done := map[uint32]bool{}
 		for _, d := range c.nodes {
-			g := c.group(d)
-			if done[g[0]] {
+			group := c.connectedGroup(d)
+			if done[group[0]] {
 				continue
 			}
-			done[g[0]] = true
-			stale := func(m *qdevice) bool {
-				return slices.Contains(g, m.id) && (!slices.Equal(m.members, g) || m.ring != c.nodes[g[0]-1].ring)
+			done[group[0]] = true
+			isStale := func(m *qdevice) bool {
+				if !slices.Contains(group, m.id) {
+					return false
+				}
+				return !slices.Equal(m.members, group) || m.ring != c.nodes[group[0]-1].ring
 			}
-			if !slices.ContainsFunc(c.nodes, stale) {
+			if !slices.ContainsFunc(c.nodes, isStale) {
 				continue
 			}
-			c.seq += 4
-			ring := vote.Ring{Node: g[0], Seq: c.seq}
-			c.forming = w.now + 400*time.Millisecond
+			c.ringSeq += 4
+			ring := vote.Ring{Node: group[0], Seq: c.ringSeq}
+			c.formingUntil = w.now + 400*time.Millisecond
 			for _, m := range c.nodes {
-				if slices.Contains(g, m.id) {
-					w.after(w.between(0, 300*time.Millisecond), nil, func() { m.adopt(ring, g) })
+				if slices.Contains(group, m.id) {
+					w.schedule(w.randomDuration(0, 300*time.Millisecond), nil, func() { m.adoptRing(ring, group) })
 				}
 			}
 		}
 	}
-	w.after(250*time.Millisecond, nil, c.form)
+	w.schedule(250*time.Millisecond, nil, c.formRings)
 }
 
-// check: all nodes that count an ACK are in one ring.
-func (c *quorumCluster) check() {
-	var who *qdevice
+// checkSingleQuorateRing checks that all nodes that count an ACK are in the same ring. Otherwise
+// both sides of a partition could have quorum (split-brain).
+func (c *corosyncCluster) checkSingleQuorateRing() {
+	var quorate *qdevice
 	for _, d := range c.nodes {
-		if d.counts != vote.ACK {
+		if d.countedVote != vote.ACK {
 			continue
 		}
-		if who != nil && who.ring != d.ring {
-			c.w.violation("two sides are quorate: node %d counts an ACK in ring %s, node %d in ring %s (%s, sticky %t)", who.id, who.ring, d.id, d.ring, c.alg, c.sticky)
+		if quorate != nil && quorate.ring != d.ring {
+			c.w.reportViolation(
+				"two sides are quorate: node %d counts an ACK in ring %s, node %d in ring %s (%s, sticky %t)",
+				quorate.id, quorate.ring, d.id, d.ring, c.algorithm, c.keepsACK,
+			)
 			return
 		}
-		who = d
+		quorate = d
 	}
 }
 
-// settled: all nodes are together and have the vote.
-func (c *quorumCluster) settled() bool {
+// isSettled reports whether all nodes are in one ring and have the vote.
+func (c *corosyncCluster) isSettled() bool {
 	for _, d := range c.nodes {
-		if d.counts != vote.ACK || len(d.members) != len(c.nodes) {
+		if d.countedVote != vote.ACK || len(d.members) != len(c.nodes) {
 			return false
 		}
 	}
 	return true
 }
 
-// qdevice is one node with its corosync and its corosync-qdevice.
+// qdevice models one node with its corosync process and its corosync-qdevice client.
 type qdevice struct {
-	w       *world
-	c       *quorumCluster
-	id      uint32
-	place   int
-	ring    vote.Ring
-	members []uint32
-	counts  vote.Vote // what its corosync counts for ring; None = it waits
-	conn    *qconn
-	tries   int
-	down    bool // its qdevice was killed
+	w               *world
+	cluster         *corosyncCluster
+	id              uint32
+	place           int
+	ring            vote.Ring
+	members         []uint32
+	countedVote     vote.Vote // The vote that corosync counts for ring. vote.None means that it is waiting.
+	conn            *qnetdConn
+	connectAttempts int
+	down            bool // The corosync-qdevice process was killed.
 }
 
-// qconn is one connection: both ends of it.
-type qconn struct {
-	d        *qdevice
-	n        *node
-	life     int // of the witness
-	number   uint64
-	up, back *stream
+// qnetdConn holds both ends of a connection between a qdevice client and a witness.
+type qnetdConn struct {
+	client             *qdevice
+	server             *witnessNode
+	serverIncarnation  int // The incarnation of the witness when the client connected.
+	number             uint64
+	toServer, toClient *stream
 
-	open        bool // the client has it
-	init        bool // and an answer to its INIT
-	outstanding bool // an echo is not answered
+	open        bool // The client has not closed the connection.
+	initialized bool // The client has received the reply to its INIT message.
+	awaitsReply bool // The client is waiting for the reply to an echo or to INIT.
 
-	known, over bool // the log has it; the witness has ended it
-	born        uint64
-	op          uint64
-	sent        uint32
-	sentAs      vote.Vote
-	heard       time.Duration
+	committed    bool // The session is in the Raft log.
+	dropped      bool // The witness has ended the connection.
+	initIndex    uint64
+	lastOpNumber uint64
+	sentVoteSeq  uint32
+	sentVote     vote.Vote
+	lastHeardAt  time.Duration
 }
 
-// stream is one direction of a TCP connection: nothing is lost or reordered,
-// and what cannot be delivered is sent again for as long as it is open.
+// stream is one direction of a TCP connection. Messages are never lost or reordered, and delivery
+// is retried for as long as the stream is open.
 type stream struct {
 	w        *world
 	from, to int
-	who      *actor // who receives
+	receiver *actor
 	queue    []func()
 	busy     bool
-	dead     bool
+	closed   bool
 }
 
+// send queues a message. The function fn runs at the receiver when the message is delivered.
 func (s *stream) send(fn func()) {
-	if s.dead {
+	if s.closed {
 		return
 	}
 	s.queue = append(s.queue, fn)
-	s.pump()
+	s.deliverNext()
 }
 
-func (s *stream) pump() {
-	if s.busy || s.dead || len(s.queue) == 0 {
+// deliverNext starts the delivery of the oldest queued message, unless one is already in transit. A
+// message that the network loses is retransmitted after a delay.
+func (s *stream) deliverNext() {
+	if s.busy || s.closed || len(s.queue) == 0 {
 		return
 	}
 	s.busy = true
-	s.w.after(s.w.delay(), s.who, func() {
+	s.w.schedule(s.w.randomLatency(), s.receiver, func() {
 		s.busy = false
 		switch {
-		case s.dead:
-		case s.w.lost(s.from, s.to):
-			s.w.after(300*time.Millisecond, nil, s.pump)
+		case s.closed:
+		case s.w.isMessageLost(s.from, s.to):
+			s.w.schedule(300*time.Millisecond, nil, s.deliverNext)
 		default:
 			fn := s.queue[0]
 			s.queue = s.queue[1:]
 			fn()
-			s.pump()
+			s.deliverNext()
 		}
 	})
 }
 
-// adopt is a new membership. Its vote waits until the witnesses have answered.
-func (d *qdevice) adopt(ring vote.Ring, members []uint32) {
-	d.ring, d.members, d.counts = ring, members, vote.None
-	d.w.trace("node %d is in ring %s %v", d.id, ring, members)
-	d.tellMembers()
+// adoptRing moves the node into a new ring. The node counts no vote until a witness has responded
+// to the new membership.
+func (d *qdevice) adoptRing(ring vote.Ring, members []uint32) {
+	d.ring = ring
+	d.members = members
+	d.countedVote = vote.None
+	d.w.tracef("node %d is in ring %s %v", d.id, ring, members)
+	d.sendMembership()
 }
 
-func (d *qdevice) tellMembers() {
+// sendMembership sends the node's ring and a random heuristics result to the witness, if the
+// connection is initialized.
+func (d *qdevice) sendMembership() {
 	c := d.conn
-	if c == nil || !c.init || len(d.members) == 0 {
+	if c == nil || !c.initialized || len(d.members) == 0 {
 		return
 	}
-	c.say(corosync.QnetdOp{Kind: corosync.QnetdMembership, Ring: d.ring, Nodes: d.members, Heuristics: vote.Heuristics(d.w.rng.IntN(3))})
+	c.sendOp(corosync.QnetdOp{
+		Kind:       corosync.QnetdMembership,
+		Ring:       d.ring,
+		Nodes:      d.members,
+		Heuristics: vote.Heuristics(d.w.rng.IntN(3)),
+	})
 }
 
-// say takes a message to the witness, which puts it into the log.
-func (c *qconn) say(op corosync.QnetdOp) {
-	c.up.send(func() {
-		c.heard = c.d.w.now
-		if !c.over {
-			c.n.submit(c, op, nil)
+// sendOp sends a client's message to the witness, which proposes it to the Raft log.
+func (c *qnetdConn) sendOp(op corosync.QnetdOp) {
+	c.toServer.send(func() {
+		c.lastHeardAt = c.client.w.now
+		if !c.dropped {
+			c.server.submitOp(c, op, nil)
 		}
 	})
 }
 
-func (d *qdevice) connectLater(after time.Duration) { d.w.after(after, nil, d.connect) }
+func (d *qdevice) connectLater(after time.Duration) { d.w.schedule(after, nil, d.connect) }
 
-// connect tries one witness after the other: at once if it is refused, after a
-// time-out if nobody answers.
+// connect tries to connect to the next witness. It tries again shortly if the witness refuses the
+// connection, and after a timeout if the witness does not respond.
 func (d *qdevice) connect() {
 	if d.conn != nil || d.down {
 		return
 	}
 	w := d.w
-	d.tries++
-	n := w.nodes[(int(d.id)+d.tries)%len(w.nodes)]
+	d.connectAttempts++
+	n := w.witnesses[(int(d.id)+d.connectAttempts)%len(w.witnesses)]
 	switch {
-	case !w.net.both(d.place, n.place()) || n.paused:
-		d.connectLater(qHeartbeat)
+	case !w.net.isConnected(d.place, n.place()) || n.paused:
+		d.connectLater(qdeviceHeartbeat)
 		return
-	case n.down || n.own == nil || !n.own.listening:
-		d.connectLater(w.between(20*time.Millisecond, 400*time.Millisecond))
+	case n.down || n.qnetd == nil || !n.qnetd.listening:
+		d.connectLater(w.randomDuration(20*time.Millisecond, 400*time.Millisecond))
 		return
 	}
 	w.connSeq++
-	c := &qconn{d: d, n: n, life: n.life, number: w.connSeq, open: true, heard: w.now}
-	c.up = &stream{w: w, from: d.place, to: n.place(), who: &n.actor}
-	c.back = &stream{w: w, from: n.place(), to: d.place}
+	c := &qnetdConn{
+		client:            d,
+		server:            n,
+		serverIncarnation: n.incarnation,
+		number:            w.connSeq,
+		open:              true,
+		lastHeardAt:       w.now,
+	}
+	c.toServer = &stream{w: w, from: d.place, to: n.place(), receiver: &n.actor}
+	c.toClient = &stream{w: w, from: n.place(), to: d.place}
 	d.conn = c
-	c.up.send(func() { c.n.accept(c) })
+	c.toServer.send(func() { c.server.acceptConn(c) })
 }
 
-// lose ends the connection at the client's side.
-func (d *qdevice) lose(c *qconn, how string) {
+// loseConn ends a connection on the client's side, and schedules a new one. The node loses its vote
+// unless the cluster's algorithm lets it keep the ACK.
+func (d *qdevice) loseConn(c *qnetdConn, how string) {
 	if d.conn != c || !c.open {
 		return
 	}
-	d.w.trace("node %d loses connection %d: %s", d.id, c.number, how)
-	d.conn, c.open, c.back.dead = nil, false, true
-	if !d.c.sticky {
-		d.count(vote.NACK)
+	d.w.tracef("node %d loses connection %d: %s", d.id, c.number, how)
+	d.conn = nil
+	c.open = false
+	c.toClient.closed = true
+	if !d.cluster.keepsACK {
+		d.countVote(vote.NACK)
 	}
 	cause := corosync.EndClosed
-	c.up.send(func() { c.n.drop(c, cause) })
-	d.connectLater(d.w.between(0, qHeartbeat/2))
+	c.toServer.send(func() { c.server.dropConn(c, cause) })
+	d.connectLater(d.w.randomDuration(0, qdeviceHeartbeat/2))
 }
 
-func (d *qdevice) count(v vote.Vote) {
-	d.counts = v
-	d.c.check()
+// countVote makes the node count a vote, and checks that at most one ring is quorate.
+func (d *qdevice) countVote(v vote.Vote) {
+	d.countedVote = v
+	d.cluster.checkSingleQuorateRing()
 }
 
-func (d *qdevice) beatLater() { d.w.after(qHeartbeat, nil, d.beat) }
+func (d *qdevice) scheduleHeartbeat() { d.w.schedule(qdeviceHeartbeat, nil, d.sendHeartbeat) }
 
-// beat is the client's heartbeat: one that is not answered by the next ends the
-// connection.
-func (d *qdevice) beat() {
-	d.beatLater()
+// sendHeartbeat sends the client's periodic echo request. The client ends the connection if the
+// witness has not replied by the next heartbeat, or has crashed.
+func (d *qdevice) sendHeartbeat() {
+	d.scheduleHeartbeat()
 	c := d.conn
 	if c == nil {
 		return
 	}
 	switch {
-	case c.n.life != c.life && d.w.net.both(d.place, c.n.place()):
-		d.lose(c, "reset by the peer")
-	case !c.init:
-		if c.outstanding { // connect_timeout
-			d.lose(c, "no answer to INIT")
+	case c.server.incarnation != c.serverIncarnation && d.w.net.isConnected(d.place, c.server.place()):
+		d.loseConn(c, "reset by the peer")
+	case !c.initialized:
+		if c.awaitsReply { // This models connect_timeout.
+			d.loseConn(c, "no answer to INIT")
 		}
-		c.outstanding = true
-	case c.outstanding:
-		d.lose(c, "echo not answered")
+		c.awaitsReply = true
+	case c.awaitsReply:
+		d.loseConn(c, "echo not answered")
 	default:
-		c.outstanding = true
-		c.up.send(func() { c.n.echo(c) })
+		c.awaitsReply = true
+		c.toServer.send(func() { c.server.handleEcho(c) })
 	}
 }
 
-// heed takes a vote.
-func (d *qdevice) heed(c *qconn, seq uint32, v vote.Vote, ring vote.Ring) {
+// handleVote counts a vote from the witness if it is for the node's current ring, and confirms its
+// receipt. The witness logs the confirmation of its latest NACK, which shows that the node has
+// stopped using the vote.
+func (d *qdevice) handleVote(c *qnetdConn, seq uint32, v vote.Vote, ring vote.Ring) {
 	if !c.open {
 		return
 	}
 	if ring == d.ring {
-		d.w.trace("node %d counts %s for ring %s", d.id, v, ring)
-		d.count(v)
+		d.w.tracef("node %d counts %s for ring %s", d.id, v, ring)
+		d.countVote(v)
 	}
-	c.up.send(func() {
-		c.heard = c.d.w.now
-		if c.sent == seq && c.sentAs == vote.NACK && !c.over {
-			c.n.submit(c, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: seq}, nil)
+	c.toServer.send(func() {
+		c.lastHeardAt = c.client.w.now
+		if c.sentVoteSeq == seq && c.sentVote == vote.NACK && !c.dropped {
+			c.server.submitOp(c, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: seq}, nil)
 		}
 	})
 }
 
-// killQdevice is kill -9: corosync counts the last vote for T, the kernel resets
-// the connection. A node that is cut off when it happens is left out: its vote
-// lasts for T longer than that of a client which gives up, see docs/dev/corosync.md.
+// killQdevice models kill -9 of corosync-qdevice. The kernel resets the connection, and corosync
+// keeps counting the last vote until its quorum device timeout has passed.
+//
+// A node that is cut off from its witness is never killed, because its vote would last one such
+// timeout longer than that of a client that gives up (see docs/dev/corosync.md).
 func (d *qdevice) killQdevice() {
 	c := d.conn
-	if c == nil || d.down || c.outstanding || !d.w.net.both(d.place, c.n.place()) || !c.n.runs() {
+	if c == nil || d.down || c.awaitsReply {
 		return
 	}
-	d.w.trace("fault: the qdevice of node %d is killed", d.id)
-	d.conn, d.down, c.open, c.back.dead = nil, true, false, true
-	c.up.send(func() { c.n.drop(c, corosync.EndBroken) })
+	if !d.w.net.isConnected(d.place, c.server.place()) || !c.server.isRunning() {
+		return
+	}
+	d.w.tracef("fault: the qdevice of node %d is killed", d.id)
+	d.conn = nil
+	d.down = true
+	c.open = false
+	c.toClient.closed = true
+	c.toServer.send(func() { c.server.dropConn(c, corosync.EndBroken) })
 	ring := d.ring
-	d.w.after(qHeartbeat*5/4, nil, func() {
+	d.w.schedule(qdeviceHeartbeat*5/4, nil, func() {
 		if d.ring == ring {
-			d.count(vote.None)
+			d.countVote(vote.None)
 		}
 	})
-	d.w.after(qHeartbeat*5/4+d.w.between(time.Second, 4*time.Second), nil, func() { d.down = false; d.connect() })
+	restartDelay := qdeviceHeartbeat*5/4 + d.w.randomDuration(time.Second, 4*time.Second)
+	d.w.schedule(restartDelay, nil, func() {
+		d.down = false
+		d.connect()
+	})
 }
 
-// quorumFaults are what can happen to an installation with a corosync cluster.
-var quorumFaults = []func(*world){
-	(*world).crashNode, (*world).pauseNode, (*world).pauseNode, (*world).isolateNode, (*world).cutLinks,
-	(*world).splitRing, (*world).splitRing, (*world).splitRing, (*world).cutNode, (*world).cutNode, (*world).cutNode,
-	(*world).killSomeQdevice, (*world).badNetwork, (*world).mendNetwork,
+// corosyncFaults lists the faults of Options.Corosync. An entry that is listed twice is twice as
+// likely.
+var corosyncFaults = []func(*world){
+	(*world).crashWitness, (*world).pauseWitness, (*world).pauseWitness, (*world).isolateWitness,
+	(*world).cutCorosyncLink,
+	(*world).splitRing, (*world).splitRing, (*world).splitRing, (*world).isolateCorosyncNode,
+	(*world).isolateCorosyncNode, (*world).isolateCorosyncNode,
+	(*world).killRandomQdevice, (*world).degradeNetwork, (*world).repairNetwork,
 }
 
-func (w *world) someQdevice() *qdevice {
-	nodes := w.quorums[0].nodes
+// pickQdevice returns a random corosync node, and prefers one that has the vote.
+func (w *world) pickQdevice() *qdevice {
+	nodes := w.corosyncClusters[0].nodes
 	for _, d := range nodes {
-		if d.counts == vote.ACK && w.chance(2) {
+		if d.countedVote == vote.ACK && w.oneIn(2) {
 			return d
 		}
 	}
 	return nodes[w.rng.IntN(len(nodes))]
 }
 
-// splitRing cuts the nodes of the cluster into two sides.
+// splitRing partitions the corosync nodes into two random sides for a while.
 func (w *world) splitRing() {
-	nodes := w.quorums[0].nodes
+	nodes := w.corosyncClusters[0].nodes
 	side := make([]bool, len(nodes))
 	for i := range side {
-		side[i] = w.chance(2)
+		side[i] = w.oneIn(2)
 	}
 	side[w.rng.IntN(len(nodes))] = true
 	cut := func(on bool) {
@@ -395,33 +454,38 @@ func (w *world) splitRing() {
 			}
 		}
 	}
-	w.trace("fault: the ring is cut, one side is %v", side)
+	w.tracef("fault: the ring is cut, one side is %v", side)
 	cut(true)
-	w.mendLater(func() { cut(false) })
+	w.repairLater(func() { cut(false) })
 }
 
-// cutNode cuts a node from all witnesses, or from all but one.
-func (w *world) cutNode() {
-	d := w.someQdevice()
+// isolateCorosyncNode cuts a corosync node off from all witnesses, or from all but one, for a
+// while.
+func (w *world) isolateCorosyncNode() {
+	d := w.pickQdevice()
 	from := pick(w, 0, 0, 1)
-	w.trace("fault: node %d is cut from the witnesses but the first %d", d.id, from)
-	w.cutAll(d.place, from, len(w.nodes), true)
-	w.mendLater(func() { w.cutAll(d.place, from, len(w.nodes), false) })
+	w.tracef("fault: node %d is cut from the witnesses but the first %d", d.id, from)
+	w.setLinksCut(d.place, from, len(w.witnesses), true)
+	w.repairLater(func() { w.setLinksCut(d.place, from, len(w.witnesses), false) })
 }
 
-// cutLinks cuts one link between any two places.
-func (w *world) cutLinks() {
-	all := len(w.nodes) + len(w.quorums[0].nodes)
+// cutCorosyncLink cuts the link between two random witnesses or corosync nodes for a while, in one
+// direction or in both.
+func (w *world) cutCorosyncLink() {
+	all := len(w.witnesses) + len(w.corosyncClusters[0].nodes)
 	a, b := w.rng.IntN(all), w.rng.IntN(all)
 	if a == b {
 		return
 	}
-	w.trace("fault: the link %d-%d is cut", a, b)
+	w.tracef("fault: the link %d-%d is cut", a, b)
 	w.net.cut[a][b] = true
-	if w.chance(2) {
+	if w.oneIn(2) {
 		w.net.cut[b][a] = true
 	}
-	w.mendLater(func() { w.net.cut[a][b], w.net.cut[b][a] = false, false })
+	w.repairLater(func() {
+		w.net.cut[a][b] = false
+		w.net.cut[b][a] = false
+	})
 }
 
-func (w *world) killSomeQdevice() { w.someQdevice().killQdevice() }
+func (w *world) killRandomQdevice() { w.pickQdevice().killQdevice() }

@@ -1,17 +1,16 @@
-// Package sim runs whole installations of Quorate in one goroutine: witnesses
-// with their replicated log, Patroni and lease clusters, hosts, BMCs,
-// operators, and a network that loses, delays and cuts. Nothing in it reads a
-// clock or starts a goroutine; every choice comes from one seed, so a run can
-// be repeated bit for bit.
+// Package sim simulates whole installations of Quorate in one goroutine: witnesses with their
+// replicated log, Patroni and lease clusters, hosts, BMCs, operators, and a network with loss,
+// delays and partitions. The package reads no clock and starts no goroutine. Every choice comes
+// from one seed, so a run can be repeated exactly. Any change to the number or the order of random
+// draws changes the run that a seed produces.
 //
-// The state machine is the real one: each committed entry goes through
+// The state machine is the real one. Each committed entry goes through
 // [github.com/quorate/quorate/witness.State.Apply], each decision comes from
-// [github.com/quorate/quorate/witness/leader.Core], and deadlines are those of the real lessor. What
-// surrounds them is modelled at the level of its guarantees: see
-// docs/dev/simulator.md for what is modelled, how, and what not. Start at [Run].
+// [github.com/quorate/quorate/witness/leader.Core], and the real lessor tracks the lease deadlines.
+// The surrounding components are modeled at the level of their guarantees, as docs/dev/simulator.md
+// describes. Start reading at [Run].
 //
-// After every step the simulator compares what the witnesses believe with what
-// is really the case in the model: which hosts have power, and who really
-// accepts writes. That is what makes its checks worth more than assertions
-// inside the program.
+// After every step, the simulator compares the state of the witnesses with the facts of the model:
+// which hosts have power, and which members really accept writes. Assertions inside the product
+// cannot make this comparison.
 package sim

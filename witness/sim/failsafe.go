@@ -15,9 +15,12 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// This file carries the failsafe messages of the agents, and sets up Options.Failsafe: one lease
-// cluster with a host and a witness at each site, in which primaries lose the witnesses and are
-// replaced on every kind of evidence that rests on time.
+// This file delivers the failsafe messages of the agents, and sets up Options.Failsafe. In failsafe
+// mode, a primary keeps running without the witnesses while every standby promises not to take
+// over.
+//
+// The scenario has one lease cluster with a host and a witness at each site. Primaries lose contact
+// with the witnesses, and are replaced on each kind of evidence that depends on elapsed time.
 
 const failsafePort = 7402
 
@@ -25,18 +28,18 @@ var failsafeSecret = []byte("the data key of the simulated witnesses")
 
 // clock is the CLOCK_BOOTTIME of a machine. The zero value shows the simulated time.
 type clock struct {
-	drift  int64 // in thousandths
+	drift  int64 // The rate error, in thousandths.
 	offset time.Duration
 }
 
-// now returns what the clock of the agent's machine shows.
+// now returns the time on the clock of the agent's machine.
 func (a *agent) now() time.Duration {
 	c := a.host.clock
 	return a.w.now + a.w.now/1000*time.Duration(c.drift) + c.offset
 }
 
-// until returns the simulated time after which the agent's clock has reached an instant.
-func (a *agent) until(at time.Duration) time.Duration {
+// timeUntil returns how much simulated time passes until the agent's clock shows the time at.
+func (a *agent) timeUntil(at time.Duration) time.Duration {
 	drift := time.Duration(a.host.clock.drift)
 	if drift == 0 {
 		return at - a.now()
@@ -44,10 +47,11 @@ func (a *agent) until(at time.Duration) time.Duration {
 	return (at-a.now())*1000/(1000+drift) + time.Microsecond
 }
 
-// resetClock gives a machine that boots a clock that is unrelated to its last one.
+// resetClock gives a booting machine a new clock with a random drift and offset. It does so only
+// with Options.Failsafe.
 func (h *machine) resetClock() {
 	if h.w.opt.Failsafe {
-		h.clock = clock{drift: pick[int64](h.w, -24, 0, 24), offset: h.w.between(0, time.Hour)}
+		h.clock = clock{drift: pick[int64](h.w, -24, 0, 24), offset: h.w.randomDuration(0, time.Hour)}
 	}
 }
 
@@ -61,48 +65,55 @@ func (a *agent) savePromises(p core.Promises) error {
 	return nil
 }
 
-// sendRequests delivers failsafe requests to the agents at their addresses, and the replies back.
-func (a *agent) sendRequests(requests []core.FailsafeRequest) {
+// sendFailsafeRequests sends each failsafe request to the agents at its addresses. It also counts
+// how often the agent enters failsafe mode.
+func (a *agent) sendFailsafeRequests(requests []core.FailsafeRequest) {
 	w := a.w
 	for _, request := range requests {
 		for _, standby := range a.service.agents {
 			if standby.down || !slices.Contains(request.Addresses, standby.host.address) {
 				continue
 			}
-			w.send(a.host.place, standby.host.place, &standby.actor, func() { standby.receive(request.FailsafeMessage, a) })
+			w.send(a.host.place, standby.host.place, &standby.actor, func() {
+				standby.receiveFailsafeMessage(request.FailsafeMessage, a)
+			})
 		}
 	}
 	if a.core.InFailsafeMode() && !a.inFailsafe {
-		w.trace("%s is in failsafe mode", a)
+		w.tracef("%s is in failsafe mode", a)
 		w.report.Failsafes++
 	}
 	a.inFailsafe = a.core.InFailsafeMode()
 }
 
-func (a *agent) receive(m core.FailsafeMessage, from *agent) {
+// receiveFailsafeMessage passes a failsafe request or reply to the agent's core, and sends the
+// core's reply, if there is one, back to the sender.
+func (a *agent) receiveFailsafeMessage(m core.FailsafeMessage, from *agent) {
 	w := a.w
 	if reply := a.core.HandleFailsafeMessage(a.now(), m, a.savePromises); reply != nil {
-		w.after(a.service.replyDelay, nil, func() {
-			w.send(a.host.place, from.host.place, &from.actor, func() { from.receive(*reply, a) })
+		w.schedule(a.service.replyDelay, nil, func() {
+			w.send(a.host.place, from.host.place, &from.actor, func() { from.receiveFailsafeMessage(*reply, a) })
 		})
 	}
-	a.turn()
+	a.runCoreStep()
 }
 
-// declareFailsafe creates three hosts, of which two or three are members at first.
-func (w *world) declareFailsafe() witness.Config {
-	s := &service{name: "shop", guard: pick(w, api.SelfFencingSoftware, api.SelfFencingWatchdog), failsafe: true}
+// setUpFailsafe creates three hosts, of which two or three are members at first, and returns their
+// configuration. It chooses at random which evidence the cluster accepts that a primary has
+// stopped.
+func (w *world) setUpFailsafe() witness.Config {
+	s := &service{name: "shop", selfFencing: pick(w, api.SelfFencingSoftware, api.SelfFencingWatchdog), failsafe: true}
 	w.services = append(w.services, s)
 	spec := cluster.ClusterSpec{Name: s.name, Kind: lease.Name, FenceLimit: 1000}
 	spec.TTL = entry.Duration(pick(w, 6*time.Second, 10*time.Second, 20*time.Second))
 	spec.Fencing = pick(w, "", "", cluster.FencingSelf, cluster.FencingNone)
 	switch {
 	case spec.Fencing == cluster.FencingNone:
-	case s.guard == api.SelfFencingWatchdog:
+	case s.selfFencing == api.SelfFencingWatchdog:
 		s.guardMayHang = true
-	case spec.Fencing == "" && w.chance(2):
+	case spec.Fencing == "" && w.oneIn(2):
 		s.wrongDevices = true
-	case w.chance(2):
+	case w.oneIn(2):
 		spec.SelfFencing = string(api.SelfFencingSoftware)
 	default:
 		spec.OnUnconfirmedFencing = cluster.UnconfirmedLeaseExpiry
@@ -112,7 +123,7 @@ func (w *world) declareFailsafe() witness.Config {
 	}
 	var cfg witness.Config
 	for i := range 3 {
-		h := w.newMachine(fmt.Sprint("h", i+1), len(w.nodes)+i)
+		h := w.newMachine(fmt.Sprint("h", i+1), len(w.witnesses)+i)
 		h.site = fmt.Sprint("site", i+1)
 		h.resetClock()
 		w.hosts = append(w.hosts, h)
@@ -139,147 +150,160 @@ func (w *world) declareFailsafe() witness.Config {
 func (w *world) miswireDevices() {
 	if w.opt.Failsafe && w.services[0].wrongDevices {
 		for _, h := range w.hosts {
-			h.socket = &socket{on: true}
+			h.bmcTarget = &powerTarget{on: true}
 		}
 	}
 }
 
+// failsafeFaults lists the faults of Options.Failsafe. An entry that is listed twice is twice as
+// likely.
 var failsafeFaults = []func(*world){
-	(*world).stopWitnesses, (*world).stopWitnesses, (*world).cutOffMembers, (*world).cutOffMembers, (*world).cutOffMembers,
+	(*world).stopWitnesses, (*world).stopWitnesses, (*world).cutOffMembers, (*world).cutOffMembers,
+	(*world).cutOffMembers,
 	(*world).cutOffPrimary, (*world).cutSite, (*world).loseSite, (*world).cutHosts, (*world).hangPrimary,
 	(*world).disturbStandby, (*world).crashAgent, (*world).restartAgent, (*world).changeMembers, (*world).fillDisk,
-	(*world).pressButton, (*world).pressButton, (*world).crashNode, (*world).pauseNode,
-	(*world).badNetwork, (*world).mendNetwork, (*world).mendNetwork,
+	(*world).pressPowerButton, (*world).pressPowerButton, (*world).crashWitness, (*world).pauseWitness,
+	(*world).degradeNetwork, (*world).repairNetwork, (*world).repairNetwork,
 }
 
-// unlessCalm runs a later step of a fault, unless everything has been repaired by then.
-func (w *world) unlessCalm(after time.Duration, step func()) {
-	w.after(after, nil, func() {
-		if !w.calm {
+// scheduleFaultStep runs a later step of a fault, unless faults have been disabled by then.
+func (w *world) scheduleFaultStep(after time.Duration, step func()) {
+	w.schedule(after, nil, func() {
+		if !w.faultsDisabled {
 			step()
-			w.topology()
+			w.notifyTopologyChange()
 		}
 	})
 }
 
 // stopWitnesses stops all witnesses and starts them one by one. A site may fail in between.
 func (w *world) stopWitnesses() {
-	w.trace("fault: all witnesses stop")
-	outage := w.between(5*time.Second, 60*time.Second)
-	for _, n := range w.nodes {
+	w.tracef("fault: all witnesses stop")
+	outage := w.randomDuration(5*time.Second, 60*time.Second)
+	for _, n := range w.witnesses {
 		if !n.down {
 			n.crash()
-			w.after(outage+w.between(0, 10*time.Second), nil, func() { w.bringUp(n) })
+			w.schedule(outage+w.randomDuration(0, 10*time.Second), nil, func() { w.restartIfDown(n) })
 		}
 	}
-	w.unlessCalm(w.between(outage/2, outage+10*time.Second), pick(w, w.disturbStandby, w.cutSite, w.cutOffPrimary))
+	w.scheduleFaultStep(w.randomDuration(outage/2, outage+10*time.Second),
+		pick(w, w.disturbStandby, w.cutSite, w.cutOffPrimary))
 }
 
 // setCutOff cuts a host and its BMC off from the witnesses, or reconnects them.
 func (w *world) setCutOff(h *machine, cut bool) {
-	w.cutAll(h.place, 0, len(w.nodes), cut)
-	for _, n := range w.nodes {
+	w.setLinksCut(h.place, 0, len(w.witnesses), cut)
+	for _, n := range w.witnesses {
 		w.net.cutBMC[n.id][h.place] = cut
 	}
 }
 
+// cutOffPrimary cuts a host, usually the primary's, off from the witnesses for a while. Its BMC
+// sometimes stays reachable, and failsafe replies are sometimes delayed.
 func (w *world) cutOffPrimary() {
-	h := w.hostOfWriter()
-	w.trace("fault: %s is cut off from the witnesses", h.name)
+	h := w.pickLikelyPrimaryHost()
+	w.tracef("fault: %s is cut off from the witnesses", h.name)
 	w.setCutOff(h, true)
-	if s := w.services[0]; w.chance(2) {
+	if s := w.services[0]; w.oneIn(2) {
 		// The replies become slow just before the lease expires.
-		ttl := lease.TTL(w.prev.Cluster(s.name).Spec)
-		w.unlessCalm(w.between(ttl/2, ttl*3/4), func() { s.replyDelay = w.between(ttl/2, ttl*3/4) })
-		w.after(3*ttl, nil, func() { s.replyDelay = 0 })
+		ttl := lease.TTL(w.state.Cluster(s.name).Spec)
+		w.scheduleFaultStep(w.randomDuration(ttl/2, ttl*3/4), func() {
+			s.replyDelay = w.randomDuration(ttl/2, ttl*3/4)
+		})
+		w.schedule(3*ttl, nil, func() { s.replyDelay = 0 })
 	}
-	if w.services[0].wrongDevices || w.chance(2) {
-		for _, n := range w.nodes {
+	if w.services[0].wrongDevices || w.oneIn(2) {
+		for _, n := range w.witnesses {
 			w.net.cutBMC[n.id][h.place] = false
 		}
 	}
-	w.after(w.between(5*time.Second, 70*time.Second), nil, func() { w.setCutOff(h, false) })
+	w.schedule(w.randomDuration(5*time.Second, 70*time.Second), nil, func() { w.setCutOff(h, false) })
 }
 
-// cutOffMembers lets the lease expire while the primary runs on promises. The standbys then return
-// one by one, usually before the primary. That is the moment at which the witnesses know least.
+// cutOffMembers cuts all members off from the witnesses, so that the lease expires while the
+// primary runs on the standbys' promises. The standbys then reconnect one by one, usually before
+// the primary. The witnesses have the least information at that moment.
 func (w *world) cutOffMembers() {
-	primary := w.hostOfWriter()
-	w.trace("fault: all members are cut off from the witnesses")
-	outage := w.between(10*time.Second, 50*time.Second)
+	primary := w.pickLikelyPrimaryHost()
+	w.tracef("fault: all members are cut off from the witnesses")
+	outage := w.randomDuration(10*time.Second, 50*time.Second)
 	for _, h := range w.hosts {
 		w.setCutOff(h, true)
-		back := outage + pick(w, 0, 0, w.between(0, 30*time.Second))
-		if h == primary && !w.chance(3) {
+		back := outage + pick(w, 0, 0, w.randomDuration(0, 30*time.Second))
+		if h == primary && !w.oneIn(3) {
 			back += 40 * time.Second
 		}
-		w.after(back, nil, func() { w.setCutOff(h, false) })
+		w.schedule(back, nil, func() { w.setCutOff(h, false) })
 	}
 	for _, step := range []func(){w.disturbStandby, w.hangPrimary, w.changeMembers} {
-		if w.chance(3) {
-			w.unlessCalm(outage-w.between(0, 2*time.Second), step)
+		if w.oneIn(3) {
+			w.scheduleFaultStep(outage-w.randomDuration(0, 2*time.Second), step)
 		}
 	}
-	if s := w.services[0]; w.chance(3) {
-		w.unlessCalm(outage-8*time.Second, func() { s.replyDelay = w.between(0, 12*time.Second) })
-		w.after(outage+10*time.Second, nil, func() { s.replyDelay = 0 })
+	if s := w.services[0]; w.oneIn(3) {
+		w.scheduleFaultStep(outage-8*time.Second, func() { s.replyDelay = w.randomDuration(0, 12*time.Second) })
+		w.schedule(outage+10*time.Second, nil, func() { s.replyDelay = 0 })
 	}
 }
 
-// hangPrimary hangs the guard too, unless the cluster assumes that this cannot happen.
+// hangPrimary hangs an agent, usually the primary's. Its guard, the process that stops the service
+// when the lease expires, hangs too, unless the cluster assumes that this cannot happen.
 func (w *world) hangPrimary() {
-	a := w.someAgent()
-	a.hang(pick(w, 3*time.Second, 25*time.Second, 60*time.Second), a.service.guardMayHang)
+	a := w.pickAgent()
+	a.hangFor(pick(w, 3*time.Second, 25*time.Second, 60*time.Second), a.service.guardMayHang)
 }
 
 // disturbStandby restarts the agent of a standby at once, or reboots its host.
 func (w *world) disturbStandby() {
 	a := pick(w, w.services[0].agents...)
-	if a.acceptsWrites() || !a.runs() {
+	if a.acceptsWrites() || !a.isRunning() {
 		return
 	}
-	if w.chance(2) {
+	if w.oneIn(2) {
 		a.host.powerOff("reboot")
 		a.host.powerOn("reboot")
 		return
 	}
-	w.trace("fault: %s crashes and restarts", a)
+	w.tracef("fault: %s crashes and restarts", a)
 	a.stop()
-	w.after(w.between(100*time.Millisecond, time.Second), nil, a.start)
+	w.schedule(w.randomDuration(100*time.Millisecond, time.Second), nil, a.start)
 }
 
+// fillDisk keeps a random agent from saving its promises for a while.
 func (w *world) fillDisk() {
 	a := pick(w, w.services[0].agents...)
-	w.trace("fault: the disk of %s is full", a)
+	w.tracef("fault: the disk of %s is full", a)
 	a.diskFull = true
-	w.mendLater(func() { a.diskFull = false })
+	w.repairLater(func() { a.diskFull = false })
 }
 
 // changeMembers adds the third host to the cluster, or removes a standby.
 func (w *world) changeMembers() {
-	l := w.leader()
-	if l == nil {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
 		return
 	}
-	cfg := *l.st.Config
+	cfg := *raftLeader.state.Config
 	cfg.Clusters = slices.Clone(cfg.Clusters)
 	spec := &cfg.Clusters[0]
-	primary := l.st.Cluster(spec.Name).Primary
+	primary := raftLeader.state.Cluster(spec.Name).Primary
 	left := pick(w, w.hosts...).name
 	if left == primary || primary == "" {
 		return
 	}
 	spec.Members = nil
 	for _, h := range w.hosts {
-		if h.name != left || w.chance(2) {
+		if h.name != left || w.oneIn(2) {
 			spec.Members = append(spec.Members, cluster.MemberSpec{Name: h.name, Host: h.name})
 		}
 	}
-	w.trace("anna sets the members of %s to %v", spec.Name, spec.Members)
-	l.propose(witness.Configure{Config: cfg, By: "anna", ConfirmedLosses: []string{spec.Name}}, nil)
+	w.tracef("anna sets the members of %s to %v", spec.Name, spec.Members)
+	raftLeader.propose(witness.Configure{Config: cfg, By: "anna", ConfirmedLosses: []string{spec.Name}}, nil)
 }
 
-// checkFailsafe checks that a primary which is released without its own word has really stopped.
+// checkFailsafe checks that a primary has really stopped accepting writes if the witnesses release
+// its lease without the primary having stepped down. It also counts such releases by their
+// evidence, and reinstated leases.
 func (w *world) checkFailsafe(prev, next *witness.State) {
 	s := w.services[0]
 	old, c := prev.Cluster(s.name), next.Cluster(s.name)
@@ -303,6 +327,7 @@ func (w *world) checkFailsafe(prev, next *witness.State) {
 		return
 	}
 	if w.hostNamed(old.PrimaryHost).acceptsWrites() {
-		w.violation("%s is released from %s as %s while it accepts writes", old.Primary, s.name, c.LastRelease.Evidence)
+		w.reportViolation("%s is released from %s as %s while it accepts writes",
+			old.Primary, s.name, c.LastRelease.Evidence)
 	}
 }

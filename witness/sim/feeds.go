@@ -10,55 +10,55 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// feed is an outlet that powers a host. A host has two, each on a PDU of its
-// own, or it hangs on power that nobody switches.
+// feed is an outlet of a power distribution unit (PDU) that powers a host. A host has either two
+// feeds on separate PDUs, or power that cannot be switched.
 type feed struct {
 	on   bool
-	mode bmcMode // the PDU behaves as a BMC does
+	mode bmcMode // A PDU has the same failure modes as a BMC.
 }
 
-// fed says whether any power gets to a host.
-func (h *machine) fed() bool {
+// hasPower reports whether at least one feed of the host is on, or its power cannot be switched.
+func (h *machine) hasPower() bool {
 	return len(h.feeds) == 0 || slices.ContainsFunc(h.feeds, func(f *feed) bool { return f.on })
 }
 
-// plugIn is a person at the machine who sees to it that it has power.
+// plugIn models an operator at the machine who turns all of its feeds on.
 func (h *machine) plugIn() {
 	for _, f := range h.feeds {
 		f.on = true
 	}
 }
 
-// turnFeed switches one outlet. The machine stops with the last one.
-func (h *machine) turnFeed(i int, on bool) {
+// switchFeed switches outlet i on or off. The machine stops when its last outlet is off.
+func (h *machine) switchFeed(i int, on bool) {
 	f := h.feeds[i]
 	if f.on == on {
 		return
 	}
 	f.on = on
-	h.w.trace("feed %d of %s is on: %v", i+1, h.name, on)
-	if !h.fed() {
+	h.w.tracef("feed %d of %s is on: %v", i+1, h.name, on)
+	if !h.hasPower() {
 		h.powerOff("PDU")
-		h.hurry()
+		h.maybePowerOnByHand()
 	}
 }
 
-// order gives an outlet a command, and says whether its state can be read
-// afterwards.
-func (h *machine) order(n *node, i int, on bool) (readable bool) {
+// commandOutlet sends a command from witness n to outlet i, and reports whether the outlet's state
+// can be read afterwards. Depending on the PDU's mode, the outlet switches soon, late or never.
+func (h *machine) commandOutlet(n *witnessNode, i int, on bool) (readable bool) {
 	w, f := h.w, h.feeds[i]
 	mode := f.mode
 	if w.net.cutPDU[n.id][h.place] {
 		mode = bmcDead
 	}
-	turn := func(d time.Duration) { w.after(d, nil, func() { h.turnFeed(i, on) }) }
+	turn := func(d time.Duration) { w.schedule(d, nil, func() { h.switchFeed(i, on) }) }
 	switch mode {
 	case bmcWorks:
-		turn(w.between(200*time.Millisecond, 2*time.Second))
+		turn(w.randomDuration(200*time.Millisecond, 2*time.Second))
 	case bmcSlow:
-		turn(w.between(5*time.Second, 25*time.Second))
+		turn(w.randomDuration(5*time.Second, 25*time.Second))
 	case bmcVanishes:
-		if w.chance(2) {
+		if w.oneIn(2) {
 			turn(time.Second)
 		}
 		return false
@@ -68,70 +68,90 @@ func (h *machine) order(n *node, i int, on bool) (readable bool) {
 	return true
 }
 
-// powerFeeds is the second level: both outlets at the same time. Only both of
-// them, read off, are a proof.
-func (h *machine) powerFeeds(n *node, report func(cluster.ActionResult)) {
+// powerOffByPDU runs the second fencing level, which switches both outlets off at the same time.
+// The power-off is confirmed only if both outlets read back as off, because one feed is enough to
+// keep the host running.
+func (h *machine) powerOffByPDU(n *witnessNode, report func(cluster.ActionResult)) {
 	w := h.w
 	readable := make([]bool, len(h.feeds))
 	for i := range h.feeds {
-		readable[i] = h.order(n, i, false)
+		readable[i] = h.commandOutlet(n, i, false)
 	}
-	w.after(3*time.Second, &n.actor, func() {
-		all, any := true, false
+	w.schedule(3*time.Second, &n.actor, func() {
+		allOff := true
+		anyOff := false
 		for i, f := range h.feeds {
 			off := readable[i] && !f.on
-			all, any = all && off, any || off
+			allOff = allOff && off
+			anyOff = anyOff || off
 		}
-		if all || any && w.opt.Bugs.TrustSingleFeed {
-			report(cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceFeedsOff, Reason: "both outlets read back"})
+		if allOff || anyOff && w.opt.Bugs.TrustSingleFeed {
+			report(cluster.ActionResult{
+				Outcome:      cluster.OutcomeConfirmed,
+				EvidenceKind: host.EvidenceFeedsOff,
+				Reason:       "both outlets read back",
+			})
 			return
 		}
-		report(cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "an outlet is not proven off"})
+		report(cluster.ActionResult{
+			Outcome:      cluster.OutcomeUnknown,
+			EvidenceKind: host.EvidenceUnknown,
+			Reason:       "an outlet is not proven off",
+		})
 	})
 }
 
-// fence is an action on a host: a power-off goes to the next level when one
-// proves nothing, a power-on begins with the outlets.
-func (h *machine) fence(n *node, on bool, report func(cluster.ActionResult)) {
+// runPowerAction powers the host on or off from witness n, and passes the result to report. A
+// power-on starts with the outlets. A power-off tries the BMC first, and uses the outlets if the
+// BMC does not confirm it or is known to belong to another machine.
+func (h *machine) runPowerAction(n *witnessNode, on bool, report func(cluster.ActionResult)) {
 	if len(h.feeds) == 0 {
-		h.power(n, on, report)
+		h.switchByBMC(n, on, report)
 		return
 	}
 	if on {
 		for i := range h.feeds {
-			h.order(n, i, true)
+			h.commandOutlet(n, i, true)
 		}
-		h.w.after(3*time.Second, &n.actor, func() { h.power(n, true, report) })
+		h.w.schedule(3*time.Second, &n.actor, func() { h.switchByBMC(n, true, report) })
 		return
 	}
-	if n.st.LevelHasWrongDevice(h.name, 1) {
-		h.powerFeeds(n, report)
+	if n.state.LevelHasWrongDevice(h.name, 1) {
+		h.powerOffByPDU(n, report)
 		return
 	}
-	h.power(n, false, func(f cluster.ActionResult) {
-		if f.Outcome == cluster.OutcomeConfirmed {
-			report(f)
+	h.switchByBMC(n, false, func(result cluster.ActionResult) {
+		if result.Outcome == cluster.OutcomeConfirmed {
+			report(result)
 			return
 		}
-		h.powerFeeds(n, report)
+		h.powerOffByPDU(n, report)
 	})
 }
 
-// checkPaths is what a witness finds out about the devices of the hosts; it
-// reports what is new.
-func (n *node) checkPaths(items []host.Observation) []host.Observation {
+// observeFencePaths checks whether this witness can use the fence devices of each host. It appends
+// the findings that are not yet in the state to items, and returns the result.
+func (n *witnessNode) observeFencePaths(items []host.Observation) []host.Observation {
 	for _, h := range n.w.hosts {
 		if n.w.hasWrongDevices() {
-			items = n.comparePower(h, items)
+			items = n.observePowerState(h, items)
 		}
-		paths := n.st.Host(h.name).FencePaths
+		paths := n.state.Host(h.name).FencePaths
 		check := func(device string, mode bmcMode, reached bool) {
 			ready := mode != bmcDead && mode != bmcRefuses && reached
-			if !slices.ContainsFunc(paths, func(p host.FencePath) bool { return p.Witness == n.name && p.Device == device && p.Ready == ready }) {
-				items = append(items, host.Observation{Host: h.name, Kind: host.SignalFence, Device: device, Down: !ready})
+			isRecorded := slices.ContainsFunc(paths, func(p host.FencePath) bool {
+				return p.Witness == n.name && p.Device == device && p.Ready == ready
+			})
+			if !isRecorded {
+				items = append(items, host.Observation{
+					Host:   h.name,
+					Kind:   host.SignalFence,
+					Device: device,
+					Down:   !ready,
+				})
 			}
 		}
-		check("bmc-"+h.name, h.bmc, !n.w.net.cutBMC[n.id][h.place] && h.fed())
+		check("bmc-"+h.name, h.bmc, !n.w.net.cutBMC[n.id][h.place] && h.hasPower())
 		for i, f := range h.feeds {
 			check(pduName(h, i), f.mode, !n.w.net.cutPDU[n.id][h.place])
 		}
@@ -141,84 +161,108 @@ func (n *node) checkPaths(items []host.Observation) []host.Observation {
 
 func pduName(h *machine, i int) string { return "pdu-" + string(rune('a'+i)) + "-" + h.name }
 
+// breakPDU gives the PDUs of a host random behaviors.
 func (w *world) breakPDU() {
-	h := w.hostOfWriter()
+	h := w.pickLikelyPrimaryHost()
 	for _, f := range h.feeds {
-		if w.chance(2) {
+		if w.oneIn(2) {
 			f.mode = pick(w, bmcWorks, bmcWorks, bmcSlow, bmcDead, bmcIgnores, bmcVanishes, bmcRefuses)
 		}
 	}
-	if len(h.feeds) > 0 && w.chance(2) { // one feed stays on whatever is done: the case that fools agents
+	// One feed stays on despite all commands. This case misleads fence agents.
+	if len(h.feeds) > 0 && w.oneIn(2) {
 		h.bmc = pick(w, bmcDead, bmcIgnores, bmcVanishes)
 		h.feeds[1].mode = pick(w, bmcDead, bmcIgnores)
 	}
-	w.trace("fault: the PDUs of %s", h.name)
+	w.tracef("fault: the PDUs of %s", h.name)
 }
 
+// cutPDU makes the PDUs of a host unreachable from one witness for a while.
 func (w *world) cutPDU() {
-	n, h := w.someNode(), w.hostOfWriter()
-	w.trace("fault: %s cannot reach the PDUs of %s", n.name, h.name)
+	n, h := w.pickWitness(), w.pickLikelyPrimaryHost()
+	w.tracef("fault: %s cannot reach the PDUs of %s", n.name, h.name)
 	w.net.cutPDU[n.id][h.place] = true
-	w.mendLater(func() { w.net.cutPDU[n.id][h.place] = false })
+	w.repairLater(func() { w.net.cutPDU[n.id][h.place] = false })
 }
 
-// askReboot is a person who wants a machine off and on.
-func (w *world) askReboot() {
-	r := cluster.Request{Kind: cluster.RequestReboot, Host: w.someHost().name}
-	if w.chance(3) {
+// proposeReboot models an operator who requests the reboot of a random host.
+func (w *world) proposeReboot() {
+	r := cluster.Request{Kind: cluster.RequestReboot, Host: w.pickHost().name}
+	if w.oneIn(3) {
 		r.Override = []string{"fence.primary", "fence.blast-radius", "reboot.kept-off"}
 	}
-	w.ask(r)
+	w.proposeRequest(r)
 }
 
-// askAsMember is a program on a host that wants another one off, as cluster
-// managers do; it may have lost the vote long ago.
-func (w *world) askAsMember() {
-	c := w.clusters[w.rng.IntN(len(w.clusters))]
-	from, to := c.members[w.rng.IntN(len(c.members))], c.members[w.rng.IntN(len(c.members))]
-	w.ask(cluster.Request{
-		Kind: cluster.RequestFenceOff, Host: to.host.name, Requester: pick(w, from.name, from.host.name),
-		Override: pick(w, nil, []string{"fence.primary", "fence.vote", "fence.blast-radius"}), Timeout: pick(w, 0, 20*time.Second),
+// proposePowerOffAsMember models a program on one host that requests the power-off of another, as
+// cluster managers do. The requesting member may have lost its role as primary long ago.
+func (w *world) proposePowerOffAsMember() {
+	c := w.patroniClusters[w.rng.IntN(len(w.patroniClusters))]
+	from := c.members[w.rng.IntN(len(c.members))]
+	to := c.members[w.rng.IntN(len(c.members))]
+	w.proposeRequest(cluster.Request{
+		Kind:      cluster.RequestFenceOff,
+		Host:      to.host.name,
+		Requester: pick(w, from.name, from.host.name),
+		Override:  pick(w, nil, []string{"fence.primary", "fence.vote", "fence.blast-radius"}),
+		Timeout:   pick(w, 0, 20*time.Second),
 	})
 }
 
-// approve is a second person who answers what waits, or the first one again.
-func (w *world) approve() {
-	l := w.leader()
-	if l == nil {
+// answerApprovals approves or denies each request that is waiting for approval. The response
+// usually comes from a second operator, and sometimes from the author of the request.
+func (w *world) answerApprovals() {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
 		return
 	}
-	for id, r := range l.st.Requests() {
+	for id, r := range raftLeader.state.Requests() {
 		if r.Status == cluster.StatusAwaitingApproval {
-			l.propose(cluster.Approve{Request: id, By: pick(w, "bert", "bert", "bert", "anna"), Reason: "simulated", Deny: w.chance(4)}, nil)
+			raftLeader.propose(cluster.Approve{
+				Request: id,
+				By:      pick(w, "bert", "bert", "bert", "anna"),
+				Reason:  "simulated",
+				Deny:    w.oneIn(4),
+			}, nil)
 		}
 	}
 }
 
-// cancel is somebody who takes back all orders that are not over.
-func (w *world) cancel() {
-	if l := w.leader(); l != nil {
-		for id, r := range l.st.Requests() {
+// cancelOpenRequests models an operator who cancels all unfinished requests.
+func (w *world) cancelOpenRequests() {
+	if raftLeader := w.findLeader(); raftLeader != nil {
+		for id, r := range raftLeader.state.Requests() {
 			if r.IsOpen() {
-				l.propose(cluster.CancelRequest{Request: id, By: "anna", Reason: "simulated"}, nil)
+				raftLeader.propose(cluster.CancelRequest{Request: id, By: "anna", Reason: "simulated"}, nil)
 			}
 		}
 	}
 }
 
-// checkEffects compares what orders say of themselves with what the devices were told.
+// checkEffects checks that no request reports its effect as none or pending after a fence device
+// has received a command for it. A client could otherwise conclude that the host's power is
+// untouched.
 func (w *world) checkEffects(s *witness.State) {
-	for id, action := range w.told {
-		if r := s.Request(id); r != nil && r.Deadline != 0 && (r.Effect() == api.EffectNone || r.Effect() == api.EffectPending) {
-			w.violation("request %d says that its effect is %s, and a device was told by action %s", id, r.Effect(), action)
+	for id, action := range w.commandedActions {
+		r := s.Request(id)
+		if r == nil || r.Deadline == 0 {
+			continue
+		}
+		if r.Effect() == api.EffectNone || r.Effect() == api.EffectPending {
+			w.reportViolation("request %d says that its effect is %s, and a device was told by action %s",
+				id, r.Effect(), action)
 		}
 	}
 }
 
-// checkPlan compares a plan that was taken with who may ask for what.
-func (w *world) checkPlan(prev *witness.State, p *cluster.Decision) {
-	r := prev.Request(p.Request)
-	if r == nil || len(p.Actions) == 0 || p.Actions[0].Replaces != "" {
+// checkDecision checks an accepted decision that acts on a request for a power action:
+//
+//   - A member that requests a power-off must be the primary, with no fence pending.
+//   - Where the cluster requires two people, a second operator must have approved.
+//   - A reboot powers the host on only after its power-off was confirmed.
+func (w *world) checkDecision(prev *witness.State, decision *cluster.Decision) {
+	r := prev.Request(decision.Request)
+	if r == nil || len(decision.Actions) == 0 || decision.Actions[0].Replaces != "" {
 		return
 	}
 	w.report.PowerRequests++
@@ -227,17 +271,22 @@ func (w *world) checkPlan(prev *witness.State, p *cluster.Decision) {
 		return
 	}
 	c := prev.Cluster(name)
-	if r.Requester != "" && (c.PrimaryHost != r.Requester && c.Primary != r.Requester || c.PendingFence != nil) {
-		w.violation("%s has %s powered off on behalf of %s, which does not hold %s", r.By, r.Host, r.Requester, c.Name)
+	requesterIsPrimary := c.PrimaryHost == r.Requester || c.Primary == r.Requester
+	if r.Requester != "" && (!requesterIsPrimary || c.PendingFence != nil) {
+		w.reportViolation("%s has %s powered off on behalf of %s, which does not hold %s",
+			r.By, r.Host, r.Requester, c.Name)
 	}
-	if c.Spec.Approval == cluster.ApprovalTwoPerson && r.Requester == "" && (r.Kind == cluster.RequestFenceOff || r.Kind == cluster.RequestReboot) {
+	powersOff := r.Kind == cluster.RequestFenceOff || r.Kind == cluster.RequestReboot
+	if c.Spec.Approval == cluster.ApprovalTwoPerson && r.Requester == "" && powersOff {
 		if len(r.Approvals) == 0 || r.Approvals[0].By == r.By {
-			w.violation("%s of %s is done without a second person", r.Kind, r.Host)
+			w.reportViolation("%s of %s is done without a second person", r.Kind, r.Host)
 		}
 	}
-	if act := p.Actions[0]; r.Kind == cluster.RequestReboot && act.Kind == cluster.ActionFenceOn {
-		if off := prev.Action(r.PowerOffAction); off == nil || off.Outcome != cluster.OutcomeConfirmed || off.Host != act.Host {
-			w.violation("a reboot of %s switches it on before its off is proven", act.Host)
+	if act := decision.Actions[0]; r.Kind == cluster.RequestReboot && act.Kind == cluster.ActionFenceOn {
+		off := prev.Action(r.PowerOffAction)
+		isConfirmedOff := off != nil && off.Outcome == cluster.OutcomeConfirmed && off.Host == act.Host
+		if !isConfirmedOff {
+			w.reportViolation("a reboot of %s switches it on before its off is proven", act.Host)
 		}
 		w.report.Reboots++
 	}

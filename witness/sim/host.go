@@ -9,41 +9,42 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// machine is a machine with a BMC. It runs one Patroni member, or the agents of several leases.
+// machine models a database host with its baseboard management controller (BMC). It runs one
+// Patroni member, or the agents of several lease clusters.
 type machine struct {
 	w       *world
 	name    string
 	place   int
-	cluster *database
-	member  *member
+	cluster *patroniCluster
+	member  *patroniMember
 	agents  []*agent
 	site    string
 	address string
 	// machineID is on the disk, so a copy of the machine usually has the same one.
-	machineID string
-	on        bool
-	boots     int
-	clock     clock
-	bmc       bmcMode
-	socket    *socket // what its declared BMC really switches
-	feeds     []*feed // two, or none that can be switched
-	vouched   bool    // a person is on the way to confirm that it is off
+	machineID           string
+	on                  bool
+	boots               int
+	clock               clock
+	bmc                 bmcMode
+	bmcTarget           *powerTarget // What the BMC that is configured for this host really switches.
+	feeds               []*feed      // Two feeds, or none if the power cannot be switched.
+	confirmationPending bool         // An operator's confirmation that the host is off is not yet recorded.
 
-	crowded bool          // the witnesses have no place for it
-	excused time.Duration // until when they remember that
+	rejected      bool          // The witnesses are overloaded, and reject the host's requests.
+	rejectedUntil time.Duration // The witnesses remember the last rejection until this time.
 }
 
-// bmcMode is how a BMC behaves. Its readings are always true: a BMC whose
-// readings lie defeats any system.
+// bmcMode is the behavior of a BMC or a PDU. Its readings are always true, because no system can
+// tolerate a BMC that reports a false power state.
 type bmcMode string
 
 const (
 	bmcWorks    bmcMode = "works"
-	bmcSlow     bmcMode = "slow"     // does it long after the answer is due
-	bmcDead     bmcMode = "dead"     // does not answer
-	bmcIgnores  bmcMode = "ignores"  // accepts the order and does nothing
-	bmcVanishes bmcMode = "vanishes" // no answer after the order, which may have worked
-	bmcRefuses  bmcMode = "refuses"  // wrong password
+	bmcSlow     bmcMode = "slow"     // It switches long after the response was due.
+	bmcDead     bmcMode = "dead"     // It does not respond.
+	bmcIgnores  bmcMode = "ignores"  // It accepts the command and does nothing.
+	bmcVanishes bmcMode = "vanishes" // It stops responding after the command, which may have worked.
+	bmcRefuses  bmcMode = "refuses"  // It rejects the password.
 )
 
 func (w *world) hostNamed(name string) *machine {
@@ -55,11 +56,12 @@ func (w *world) hostNamed(name string) *machine {
 	return nil
 }
 
-func (h *machine) powerOff(why string) {
+// powerOff turns the machine off, which stops all of its processes at once.
+func (h *machine) powerOff(reason string) {
 	if !h.on {
 		return
 	}
-	h.w.trace("%s is off (%s)", h.name, why)
+	h.w.tracef("%s is off (%s)", h.name, reason)
 	h.on = false
 	if h.member != nil {
 		h.member.stop()
@@ -90,82 +92,100 @@ func (h *machine) hasClients() bool {
 	return h.member != nil && !h.member.down || slices.ContainsFunc(h.agents, func(a *agent) bool { return !a.down })
 }
 
-func (h *machine) powerOn(why string) {
-	if why == "button" {
+// powerOn turns the machine on if it has power, and starts its services after a boot time. The
+// reason "button" stands for an operator at the machine, who also turns its feeds on.
+func (h *machine) powerOn(reason string) {
+	if reason == "button" {
 		h.plugIn()
 	}
-	if h.on || !h.fed() {
+	if h.on || !h.hasPower() {
 		return
 	}
 	h.on = true
 	h.boots++
 	h.resetClock()
 	boot := h.boots
-	h.w.trace("%s is on (%s)", h.name, why)
-	h.w.after(h.w.between(3*time.Second, 12*time.Second), nil, func() {
+	h.w.tracef("%s is on (%s)", h.name, reason)
+	h.w.schedule(h.w.randomDuration(3*time.Second, 12*time.Second), nil, func() {
 		if h.on && h.boots == boot {
 			h.startServices()
 		}
 	})
 }
 
-// hurry is somebody beside the machine who cannot see it off.
-func (h *machine) hurry() {
-	if h.w.calm || !h.w.chance(4) {
+// maybePowerOnByHand sometimes models an operator who notices that the machine is off and powers it
+// on a few seconds later, without telling the witnesses.
+func (h *machine) maybePowerOnByHand() {
+	if h.w.faultsDisabled || !h.w.oneIn(4) {
 		return
 	}
-	h.w.after(h.w.between(time.Second, 8*time.Second), nil, func() {
-		if !h.vouched {
+	h.w.schedule(h.w.randomDuration(time.Second, 8*time.Second), nil, func() {
+		if !h.confirmationPending {
 			h.powerOn("button")
 		}
 	})
 }
 
-// power switches a host by its BMC and reports, on witness n, what came of it.
-func (h *machine) power(n *node, on bool, report func(cluster.ActionResult)) {
+// switchByBMC powers the host on or off through its BMC, and calls report with the result on
+// witness n. The result is confirmed only if the power state reads back as requested.
+func (h *machine) switchByBMC(n *witnessNode, on bool, report func(cluster.ActionResult)) {
 	w := h.w
-	unknown := cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "no answer"}
+	unknown := cluster.ActionResult{
+		Outcome:      cluster.OutcomeUnknown,
+		EvidenceKind: host.EvidenceUnknown,
+		Reason:       "no answer",
+	}
 	if w.opt.Bugs.TrustFenceTimeouts {
-		unknown.Outcome, unknown.EvidenceKind = cluster.OutcomeConfirmed, host.EvidenceObservedOff
+		unknown.Outcome = cluster.OutcomeConfirmed
+		unknown.EvidenceKind = host.EvidenceObservedOff
 	}
 	mode := h.bmc
-	if w.net.cutBMC[n.id][h.place] || !h.fed() { // it lives on the machine's own power
+	if w.net.cutBMC[n.id][h.place] || !h.hasPower() { // The BMC depends on the machine's own power supply.
 		mode = bmcDead
 	}
-	socket := h.socket
+	target := h.bmcTarget
 	turn := func(d time.Duration) {
-		w.after(d, nil, func() { socket.turn(on) })
+		w.schedule(d, nil, func() { target.setPower(on) })
 	}
 	switch mode {
 	case bmcDead:
-		w.after(5*time.Second, &n.actor, func() { report(unknown) })
+		w.schedule(5*time.Second, &n.actor, func() { report(unknown) })
 		return
 	case bmcRefuses:
-		w.after(time.Second, &n.actor, func() {
-			report(cluster.ActionResult{Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown, Reason: "401"})
+		w.schedule(time.Second, &n.actor, func() {
+			report(cluster.ActionResult{
+				Outcome:      cluster.OutcomeRefused,
+				EvidenceKind: host.EvidenceUnknown,
+				Reason:       "401",
+			})
 		})
 		return
 	case bmcVanishes:
-		if w.chance(2) {
+		if w.oneIn(2) {
 			turn(time.Second)
 		}
-		w.after(5*time.Second, &n.actor, func() { report(unknown) })
+		w.schedule(5*time.Second, &n.actor, func() { report(unknown) })
 		return
 	case bmcWorks:
-		turn(w.between(500*time.Millisecond, 3*time.Second))
+		turn(w.randomDuration(500*time.Millisecond, 3*time.Second))
 	case bmcSlow:
-		turn(w.between(5*time.Second, 25*time.Second))
+		turn(w.randomDuration(5*time.Second, 25*time.Second))
 	}
-	w.after(4*time.Second, &n.actor, func() {
-		if socket.reads() != on {
+	w.schedule(4*time.Second, &n.actor, func() {
+		if target.isOn() != on {
 			report(unknown)
 			return
 		}
-		proof := cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff, Reason: "read back"}
-		late := w.delay()
-		if !w.calm && w.chance(6) {
-			late = w.between(time.Second, 100*time.Second) // an old proof
+		confirmed := cluster.ActionResult{
+			Outcome:      cluster.OutcomeConfirmed,
+			EvidenceKind: host.EvidenceObservedOff,
+			Reason:       "read back",
 		}
-		w.after(late, &n.actor, func() { report(proof) })
+		reportDelay := w.randomLatency()
+		if !w.faultsDisabled && w.oneIn(6) {
+			// The confirmation is outdated when it arrives.
+			reportDelay = w.randomDuration(time.Second, 100*time.Second)
+		}
+		w.schedule(reportDelay, &n.actor, func() { report(confirmed) })
 	})
 }

@@ -8,68 +8,79 @@ import (
 	"github.com/quorate/quorate/witness/consensus/lessor"
 )
 
-// leases is what witness/consensus does around the lessor of a leader: it gives it the time, proves
-// leadership and commits. It is woken at the next deadline instead of at each tick.
-type leases struct {
-	lessor *lessor.Lessor
-	due    time.Duration // of the next look
+// leaseTimers models the code in witness/consensus around the lessor, which tracks lease deadlines
+// on the Raft leader. That code supplies the time, verifies leadership and commits the lessor's
+// results. The model wakes at the next deadline instead of at each tick.
+type leaseTimers struct {
+	lessor      *lessor.Lessor
+	nextCheckAt time.Duration // When checkLeases is scheduled to run next.
 }
 
-// longestGap is how late a look may come before that counts as a pause.
-const longestGap = electionTimeout
+// pauseThreshold is how late a check may run before the Raft leader concludes that it was paused.
+const pauseThreshold = electionTimeout
 
-// leaseClock is what the lessor takes for the time.
-func (n *node) leaseClock() time.Time {
+// leaseClock returns the time that is passed to the lessor. The injected bug ExpireEarly makes this
+// clock run too fast.
+func (n *witnessNode) leaseClock() time.Time {
 	if n.w.opt.Bugs.ExpireEarly {
-		return instant(n.w.now * 3 / 2)
+		return toTime(n.w.now * 3 / 2)
 	}
-	return instant(n.w.now)
+	return toTime(n.w.now)
 }
 
-func (n *node) armLeases() {
+// startLessor creates the lessor of a new Raft leader, which starts all lease deadlines again.
+func (n *witnessNode) startLessor() {
 	since := n.leaseClock()
 	if n.w.opt.Bugs.InheritDeadlines {
 		since = since.Add(-ttl*2/3 - electionTimeout)
 	}
-	n.leases = leases{lessor: lessor.New(electionTimeout), due: n.w.now}
-	n.lessor.Promote(since, n.st)
-	n.keepLeases()
+	n.leaseTimers = leaseTimers{lessor: lessor.New(electionTimeout), nextCheckAt: n.w.now}
+	n.lessor.Promote(since, n.state)
+	n.checkLeases()
 }
 
-// keepLeases starts the end of the leases whose deadline has passed, and records how long those have
-// left that were not renewed for a while.
-func (n *node) keepLeases() {
-	w, deadlines, now := n.w, n.lessor, n.leaseClock()
-	if w.now-n.due > longestGap && !w.opt.Bugs.IgnorePauses {
-		deadlines.Resume(now, n.st) // paused: renewals were not served either
+// checkLeases starts the expiry of leases whose deadline has passed. It also proposes checkpoints,
+// which record the remaining time of leases that have not been renewed for a while. It then
+// schedules the next check.
+func (n *witnessNode) checkLeases() {
+	w := n.w
+	deadlines := n.lessor
+	now := n.leaseClock()
+	if w.now-n.nextCheckAt > pauseThreshold && !w.opt.Bugs.IgnorePauses {
+		deadlines.Resume(now, n.state) // The leader was paused, so it has not served renewals either.
 	}
-	if ids, epochs := deadlines.StartExpiry(now, n.st); len(ids) > 0 {
-		n.expire(cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: n.term})
+	if ids, epochs := deadlines.StartExpiry(now, n.state); len(ids) > 0 {
+		n.expireLeases(cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: n.term})
 	}
-	if rests := deadlines.StartCheckpoints(now, n.st); len(rests) > 0 {
+	if remaining := deadlines.StartCheckpoints(now, n.state); len(remaining) > 0 {
 		w.report.LeaseCheckpoints++
-		n.propose(cluster.LeaseCheckpoint{Remaining: rests, Term: n.term}, func(witness.Result) { deadlines.FinishCheckpoints(rests) })
+		n.propose(cluster.LeaseCheckpoint{Remaining: remaining, Term: n.term}, func(witness.Result) {
+			deadlines.FinishCheckpoints(remaining)
+		})
 	}
 	due := w.now + max(deadlines.NextWait(now, ttl), lessor.TickInterval)
-	if n.due > w.now && n.due <= due {
-		return // a look comes in time
+	if n.nextCheckAt > w.now && n.nextCheckAt <= due {
+		return // A check is already scheduled early enough.
 	}
-	n.due = due
-	w.after(due-w.now, &n.actor, func() {
-		if n.lessor == deadlines && n.due == due {
-			n.keepLeases()
+	n.nextCheckAt = due
+	w.schedule(due-w.now, &n.actor, func() {
+		if n.lessor == deadlines && n.nextCheckAt == due {
+			n.checkLeases()
 		}
 	})
 }
 
-// expire verifies leadership, then commits the end of leases on this very node.
-func (n *node) expire(cmd cluster.LeaseExpire) {
-	seen, deadlines := n.w.now, n.lessor
+// expireLeases verifies leadership and then proposes the expiry on this witness. The expiry is
+// abandoned after a pause or a change of leader, and is never forwarded, because the lease may have
+// been renewed in the meantime.
+func (n *witnessNode) expireLeases(cmd cluster.LeaseExpire) {
+	startedAt := n.w.now
+	deadlines := n.lessor
 	if n.w.opt.Bugs.ExpireWithoutEpoch {
 		cmd.Epochs = nil
 	}
-	n.w.after(n.w.delay(), &n.actor, func() {
-		late := n.w.now-seen > longestGap && !n.w.opt.Bugs.IgnorePauses
+	n.w.schedule(n.w.randomLatency(), &n.actor, func() {
+		late := n.w.now-startedAt > pauseThreshold && !n.w.opt.Bugs.IgnorePauses
 		if n.lessor != deadlines || late || !n.hasQuorum() {
 			deadlines.FinishExpiry(cmd.IDs)
 			return
@@ -78,35 +89,41 @@ func (n *node) expire(cmd cluster.LeaseExpire) {
 	})
 }
 
-// renew answers a keep-alive with the TTL in seconds, 0 if the lease is gone,
-// or not at all if this node cannot prove that it leads.
-func (n *node) renew(id int64, reply func(ttl int64)) {
+// renewLease serves a keep-alive request. It calls reply with the TTL in seconds, or with 0 if the
+// lease is gone. It never calls reply if this witness cannot verify that it is the Raft leader,
+// because another leader could expire the lease.
+func (n *witnessNode) renewLease(id int64, reply func(ttl int64)) {
 	if !n.ready || !n.w.opt.Bugs.RenewWithoutQuorum && !n.hasQuorum() {
 		return
 	}
-	start, deadlines, proven := n.w.now, n.lessor, n.w.followed(n)
-	again := func() { n.renew(id, reply) }
-	n.w.after(n.w.delay(), &n.actor, func() {
+	start := n.w.now
+	deadlines := n.lessor
+	hadMajority := n.w.isFollowedByMajority(n)
+	retry := func() { n.renewLease(id, reply) }
+	n.w.schedule(n.w.randomLatency(), &n.actor, func() {
 		if n.lessor != deadlines {
 			return
 		}
 		if n.w.now-start > electionTimeout && !n.w.opt.Bugs.IgnorePauses {
-			again()
+			retry()
 			return
 		}
-		switch got := deadlines.Renew(n.leaseClock(), n.st, id); {
-		case got.Wait != nil:
-			n.w.after(lessor.TickInterval, &n.actor, again)
-		case got.CheckpointReset != nil && !n.w.opt.Bugs.RenewDespiteCheckpoint:
-			n.propose(cluster.LeaseCheckpoint{Term: n.term, Remaining: []cluster.RemainingTTL{got.CheckpointReset.RemainingTTL}}, func(witness.Result) {
-				deadlines.FinishCheckpointResets([]lessor.CheckpointReset{*got.CheckpointReset})
-				again()
+		switch renewal := deadlines.Renew(n.leaseClock(), n.state, id); {
+		case renewal.Wait != nil:
+			n.w.schedule(lessor.TickInterval, &n.actor, retry)
+		case renewal.CheckpointReset != nil && !n.w.opt.Bugs.RenewDespiteCheckpoint:
+			n.propose(cluster.LeaseCheckpoint{
+				Term:      n.term,
+				Remaining: []cluster.RemainingTTL{renewal.CheckpointReset.RemainingTTL},
+			}, func(witness.Result) {
+				deadlines.FinishCheckpointResets([]lessor.CheckpointReset{*renewal.CheckpointReset})
+				retry()
 			})
-		case got.CheckpointReset == nil && got.TTL == 0:
+		case renewal.CheckpointReset == nil && renewal.TTL == 0:
 			reply(0)
 		default:
-			renewed, _ := n.st.KV.Lease(id)
-			n.w.checkRenewal(n, lifeOfLease{id, renewed.Epoch}, proven, start)
+			renewed, _ := n.state.KV.Lease(id)
+			n.w.checkRenewal(n, leaseIncarnation{id, renewed.Epoch}, hadMajority, start)
 			reply(renewed.TTL)
 		}
 	})

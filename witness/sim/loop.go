@@ -10,165 +10,193 @@ import (
 	"github.com/quorate/quorate/witness/leader"
 )
 
-// loop is what [leader.Loop] does around its core, with events in place of goroutines: each step can
-// be cut short by a pause or a crash.
-type loop struct {
-	core     *leader.Core
-	waking   bool
-	deciding bool
-	driving  int // proposals of drivePlans that are not applied yet
+// leaderLoop models the code of [leader.Loop] around the real leader.Core. It uses events instead
+// of goroutines, so a pause or a crash can interrupt it at each step.
+type leaderLoop struct {
+	core          *leader.Core
+	wakeScheduled bool
+	deciding      bool
+	planProposals int // The number of proposals of drivePlans that are not yet applied.
 }
 
-func (n *node) startLoop() {
-	n.loop = loop{core: &leader.Core{Name: n.name, SinceRenewal: func(id int64) (time.Duration, bool) {
-		_, since, ok := n.lessor.Info(n.leaseClock(), n.st, id)
+// startLoop gives the witness a new leader.Core, which reads renewal times from the witness's
+// lessor.
+func (n *witnessNode) startLoop() {
+	n.leaderLoop = leaderLoop{core: &leader.Core{Name: n.name, SinceRenewal: func(id int64) (time.Duration, bool) {
+		_, since, ok := n.lessor.Info(n.leaseClock(), n.state, id)
 		return since, ok
 	}}}
 	n.core.LastRenewal = func(id int64) (time.Duration, bool) { return n.lessor.LastRenewal(n.leaseClock(), id) }
 }
 
-func (n *node) wakeLoop(d time.Duration) {
-	if n.waking {
+// wakeLoop schedules a pass of the loop after d, unless one is already scheduled.
+func (n *witnessNode) wakeLoop(d time.Duration) {
+	if n.wakeScheduled {
 		return
 	}
-	n.waking = true
-	n.w.after(d, &n.actor, func() {
-		n.waking = false
-		n.look()
+	n.wakeScheduled = true
+	n.w.schedule(d, &n.actor, func() {
+		n.wakeScheduled = false
+		n.runLoopPass()
 	})
 }
 
-func (n *node) look() {
+// runLoopPass proposes decisions if this witness is the Raft leader, and starts the actions that
+// this witness has to execute. It schedules another pass while work is pending.
+func (n *witnessNode) runLoopPass() {
 	if n.ready && !n.deciding {
-		n.decide(leader.Round{})
+		n.proposeRound(leader.Round{})
 	}
 	if !n.w.opt.Bugs.NeverFence {
-		for _, a := range n.core.ClaimActions(n.st, n.ready) {
-			n.execute(a)
+		for _, a := range n.core.ClaimActions(n.state, n.ready) {
+			n.executeAction(a)
 		}
 	}
-	busy := n.st.HasPendingWork()
-	if n.w.opt.Leases && len(n.st.OpenExecutions()) > 0 {
+	busy := n.state.HasPendingWork()
+	if n.w.opt.Leases && len(n.state.OpenExecutions()) > 0 {
 		n.drivePlans()
 		busy = true
 	}
 	if busy && (n.ready || n.core.RunningCount() > 0) {
-		n.wakeLoop(n.w.between(500*time.Millisecond, 1500*time.Millisecond))
+		n.wakeLoop(n.w.randomDuration(500*time.Millisecond, 1500*time.Millisecond))
 	}
 }
 
-func (n *node) view() witness.View {
-	v := witness.View{State: n.st, Presence: host.Presence{Now: n.clock(), Alive: []string{n.name}}}
-	for _, m := range n.w.nodes {
+// buildView returns the input for decisions: the witness's state, the cluster time, and the
+// witnesses that it can reach.
+func (n *witnessNode) buildView() witness.View {
+	v := witness.View{State: n.state, Presence: host.Presence{Now: n.clusterTime(), Alive: []string{n.name}}}
+	for _, m := range n.w.witnesses {
 		v.Voters = append(v.Voters, m.name)
-		if m != n && n.w.hears(n, m) {
+		if m != n && n.w.canCommunicate(n, m) {
 			v.Alive = append(v.Alive, m.name)
 		}
 	}
 	return v
 }
 
-// decide proposes the round after last, and goes on when all of it is applied.
-func (n *node) decide(last leader.Round) {
-	round := n.core.NextRound(n.view(), last)
-	open := len(round.Commands)
-	n.deciding = open > 0
+// proposeRound proposes the round of commands that follows last. When all of them are applied, it
+// continues with the next round, until a round is empty.
+func (n *witnessNode) proposeRound(last leader.Round) {
+	round := n.core.NextRound(n.buildView(), last)
+	unapplied := len(round.Commands)
+	n.deciding = unapplied > 0
 	for _, cmd := range round.Commands {
 		n.propose(cmd, func(res witness.Result) {
 			round.Accepted = round.Accepted || res.Err == nil
-			if open--; open == 0 {
-				n.decide(round)
+			unapplied--
+			if unapplied == 0 {
+				n.proposeRound(round)
 			}
 		})
 	}
 }
 
-// execute carries out an action of which this witness is the executor.
-func (n *node) execute(a *cluster.Action) {
-	if !n.entitled(a) {
-		n.core.ReleaseAction(a.ID)
+// executeAction executes a power action that this witness has claimed, and reports its result. The
+// witness first confirms that it has contact with a quorum, and that the action is still wanted.
+func (n *witnessNode) executeAction(action *cluster.Action) {
+	if !n.mayExecute(action) {
+		n.core.ReleaseAction(action.ID)
 		return
 	}
-	n.w.checkEntitled(n, a)
-	h := n.w.hostNamed(a.Host)
-	n.w.after(n.w.delay(), &n.actor, func() {
-		switch execute, instead := n.core.AdmitAction(n.st, a); {
+	n.w.checkExecutorHasMajority(n, action)
+	h := n.w.hostNamed(action.Host)
+	n.w.schedule(n.w.randomLatency(), &n.actor, func() {
+		switch execute, instead := n.core.AdmitAction(n.state, action); {
 		case instead != nil:
-			n.finish(*instead)
+			n.reportResult(*instead)
 			return
 		case !execute:
-			n.core.ReleaseAction(a.ID)
+			n.core.ReleaseAction(action.ID)
 			return
 		}
-		if a = n.st.Action(a.ID); a.Cancelable && !n.w.opt.Bugs.ExecuteBeforeCommit { // it looks again when that may be committed
-			n.forward(cluster.StartAction{Action: a.ID})
-			n.w.after(50*time.Millisecond, &n.actor, func() { n.execute(a) })
+		action = n.state.Action(action.ID)
+		if action.Cancelable && !n.w.opt.Bugs.ExecuteBeforeCommit {
+			// The start must be in the log before the device receives a command, so that the action
+			// can no longer be canceled. Try again when that entry may have been committed.
+			n.forwardToLeader(cluster.StartAction{Action: action.ID})
+			n.w.schedule(50*time.Millisecond, &n.actor, func() { n.executeAction(action) })
 			return
 		}
-		if n.defers(a, h) {
-			n.finish(cluster.ActionResult{Action: a.ID, Executor: n.name, Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown, Deferred: true})
+		if n.shouldDefer(action, h) {
+			n.reportResult(cluster.ActionResult{
+				Action:       action.ID,
+				Executor:     n.name,
+				Outcome:      cluster.OutcomeRefused,
+				EvidenceKind: host.EvidenceUnknown,
+				Deferred:     true,
+			})
 			return
 		}
-		n.w.told[a.Request] = a.ID
-		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
-		heard := n.heard(h)
-		h.fence(n, a.Kind == cluster.ActionFenceOn, func(f cluster.ActionResult) {
-			if n.w.hasWrongDevices() && a.Kind == cluster.ActionFenceOff {
-				f = n.believe(h, f, heard)
+		n.w.commandedActions[action.Request] = action.ID
+		n.w.tracef("%s executes %s of %s, BMC %s", n.name, action.Kind, action.Host, h.bmc)
+		wasReachable := n.isHostReachable(h)
+		h.runPowerAction(n, action.Kind == cluster.ActionFenceOn, func(result cluster.ActionResult) {
+			if n.w.hasWrongDevices() && action.Kind == cluster.ActionFenceOff {
+				result = n.verifyPowerOff(h, result, wasReachable)
 			}
-			f.Action, f.Executor = a.ID, n.name
-			n.finish(f)
+			result.Action = action.ID
+			result.Executor = n.name
+			n.reportResult(result)
 		})
 	})
 }
 
-// entitled confirms that this witness may touch a device now.
-func (n *node) entitled(a *cluster.Action) bool {
+// mayExecute reports whether this witness may send a command to a fence device now. An action
+// without a named executor needs a Raft leader with a quorum. A named executor must reach such a
+// leader and have applied the same entries. This keeps a witness from powering a host off on an
+// outdated decision.
+func (n *witnessNode) mayExecute(a *cluster.Action) bool {
 	switch {
 	case n.w.opt.Bugs.ExecuteUnverified:
 		return true
 	case a.Executor == "":
 		return n.ready && n.hasQuorum()
 	}
-	l := n.leaderOf()
-	return l != nil && l.ready && l.hasQuorum() && n.applied == l.applied
+	raftLeader := n.reachableLeader()
+	if raftLeader == nil || !raftLeader.ready {
+		return false
+	}
+	return raftLeader.hasQuorum() && n.applied == raftLeader.applied
 }
 
-// finish reports an outcome until the action is pending no more.
-func (n *node) finish(f cluster.ActionResult) {
-	if !leader.IsPending(n.st, f.Action) {
-		n.core.ReleaseAction(f.Action)
+// reportResult proposes the result of an action repeatedly, until the action is no longer pending.
+func (n *witnessNode) reportResult(result cluster.ActionResult) {
+	if !leader.IsPending(n.state, result.Action) {
+		n.core.ReleaseAction(result.Action)
 		return
 	}
-	n.forward(f)
-	n.w.after(n.w.between(500*time.Millisecond, 2*time.Second), &n.actor, func() { n.finish(f) })
+	n.forwardToLeader(result)
+	n.w.schedule(n.w.randomDuration(500*time.Millisecond, 2*time.Second), &n.actor, func() { n.reportResult(result) })
 }
 
-// atLeader runs a function on the witness that n believes to be the Raft leader, unless a message is
-// lost. The function can use back to run another function on n again.
-func (n *node) atLeader(do func(l *node, back func(func()))) {
+// runAtLeader runs do on the witness that n believes to be the Raft leader, unless the message is
+// lost. The function do can call back to run another function on n again.
+func (n *witnessNode) runAtLeader(do func(raftLeader *witnessNode, back func(func()))) {
 	if n.ready {
 		do(n, func(then func()) { then() })
 		return
 	}
-	if n.known < 0 || n.known == n.id {
+	if n.knownLeader < 0 || n.knownLeader == n.id {
 		return
 	}
-	w, l := n.w, n.w.nodes[n.known]
-	w.send(n.place(), l.place(), &l.actor, func() {
-		do(l, func(then func()) { w.send(l.place(), n.place(), &n.actor, then) })
+	w := n.w
+	raftLeader := w.witnesses[n.knownLeader]
+	w.send(n.place(), raftLeader.place(), &raftLeader.actor, func() {
+		do(raftLeader, func(then func()) { w.send(raftLeader.place(), n.place(), &n.actor, then) })
 	})
 }
 
-// forward proposes a command through whoever leads, once.
-func (n *node) forward(cmd entry.Command) {
-	if n.leads {
+// forwardToLeader proposes a command through the witness that n believes to be the Raft leader. It
+// does not retry, so the command may be lost.
+func (n *witnessNode) forwardToLeader(cmd entry.Command) {
+	if n.isLeader {
 		n.propose(cmd, nil)
 		return
 	}
-	if n.known < 0 {
+	if n.knownLeader < 0 {
 		return
 	}
-	l := n.w.nodes[n.known]
-	n.w.send(n.place(), l.place(), &l.actor, func() { l.propose(cmd, nil) })
+	raftLeader := n.w.witnesses[n.knownLeader]
+	n.w.send(n.place(), raftLeader.place(), &raftLeader.actor, func() { raftLeader.propose(cmd, nil) })
 }

@@ -2,37 +2,39 @@ package sim
 
 import "time"
 
-// maxPlaces bounds witnesses and hosts together.
+// maxPlaces is the maximum number of witnesses and hosts together.
 const maxPlaces = 16
 
-// network connects places: the witnesses first, then the hosts. Cuts have a
-// direction.
+// network models the links between places. A place is the index of a witness or a host, and the
+// witnesses come first. Each direction of a link can be cut separately.
 type network struct {
-	cut    [maxPlaces][maxPlaces]bool
-	cutBMC [maxPlaces][maxPlaces]bool // witness, host
-	cutPDU [maxPlaces][maxPlaces]bool // witness, host
-	loss   int                        // one message in loss is lost; 0 = none
-	slow   int                        // one message in slow is late by seconds; 0 = none
+	cut       [maxPlaces][maxPlaces]bool
+	cutBMC    [maxPlaces][maxPlaces]bool // The indexes are the places of the witness and of the host.
+	cutPDU    [maxPlaces][maxPlaces]bool // The indexes are the places of the witness and of the host.
+	lossOneIn int                        // One in this many messages is lost. Zero means none.
+	slowOneIn int                        // One in this many messages is late by up to seconds. Zero means none.
 }
 
-// both says whether two places reach each other in both directions.
-func (n *network) both(a, b int) bool { return !n.cut[a][b] && !n.cut[b][a] }
+// isConnected reports whether two places reach each other in both directions.
+func (n *network) isConnected(a, b int) bool { return !n.cut[a][b] && !n.cut[b][a] }
 
-// lost decides the fate of one message.
-func (w *world) lost(from, to int) bool {
-	return w.net.cut[from][to] || w.net.loss > 0 && w.chance(w.net.loss)
+// isMessageLost decides whether one message is lost, because its link is cut or by chance.
+func (w *world) isMessageLost(from, to int) bool {
+	return w.net.cut[from][to] || w.net.lossOneIn > 0 && w.oneIn(w.net.lossOneIn)
 }
 
-func (w *world) delay() time.Duration {
-	if w.net.slow > 0 && w.chance(w.net.slow) {
-		return w.between(200*time.Millisecond, 4*time.Second)
+// randomLatency returns the transit time of one message, which is occasionally long on a degraded
+// network.
+func (w *world) randomLatency() time.Duration {
+	if w.net.slowOneIn > 0 && w.oneIn(w.net.slowOneIn) {
+		return w.randomDuration(200*time.Millisecond, 4*time.Second)
 	}
-	return w.between(time.Millisecond, 30*time.Millisecond)
+	return w.randomDuration(time.Millisecond, 30*time.Millisecond)
 }
 
-// send carries a message to an actor, or loses it.
-func (w *world) send(from, to int, who *actor, fn func()) {
-	if !w.lost(from, to) {
-		w.after(w.delay(), who, fn)
+// send runs fn as an event of the receiver after the network latency, unless the message is lost.
+func (w *world) send(from, to int, receiver *actor, fn func()) {
+	if !w.isMessageLost(from, to) {
+		w.schedule(w.randomLatency(), receiver, fn)
 	}
 }

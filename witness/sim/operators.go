@@ -11,10 +11,11 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// operator is a person with the roles operator and fencer.
+// operator models a user who has the roles operator and fencer.
 type operator struct {
 	name string
-	// scope is the cluster for which the committed principal has these roles, everything or nothing.
+	// scope is the cluster for which the committed state gives the user these roles, or scopeAll,
+	// or scopeNone.
 	scope string
 }
 
@@ -26,9 +27,9 @@ const (
 
 func (o *operator) mayChange(s *service) bool { return o.scope == scopeAll || o.scope == s.name }
 
-// declareOperators returns the commands that create the principals. The first operator always has
-// the roles for everything.
-func (w *world) declareOperators() []entry.Command {
+// setUpOperators creates the operators, and returns the commands that create their principals (user
+// accounts). The first operator always has the roles for all clusters.
+func (w *world) setUpOperators() []entry.Command {
 	w.operators = []*operator{{"ann", scopeAll}, {"eve", scopeAll}, {"olga", w.services[0].name}}
 	commands := []entry.Command{
 		setPrincipal("root", 0, access.Grant{Role: access.RoleAdmin}),
@@ -40,11 +41,15 @@ func (w *world) declareOperators() []entry.Command {
 	return commands
 }
 
+// setPrincipal returns the command that creates or updates a user with the given roles. base is the
+// version of the principal that the command replaces.
 func setPrincipal(name string, base uint64, roles ...access.Grant) access.SetPrincipal {
 	principal := access.Principal{Name: name, Kind: access.KindUser, Roles: roles}
 	return access.SetPrincipal{Principal: principal, BaseVersion: base, By: "root"}
 }
 
+// rolesFor returns the roles of an operator with the given scope. An operator with scopeNone is
+// only a viewer.
 func rolesFor(scope string) []access.Grant {
 	switch scope {
 	case scopeNone:
@@ -57,31 +62,32 @@ func rolesFor(scope string) []access.Grant {
 
 // proposeThen proposes a command, and calls committed if it is committed without an error. That may
 // happen under another Raft leader.
-func (n *node) proposeThen(cmd entry.Command, committed func(witness.Result)) {
+func (n *witnessNode) proposeThen(cmd entry.Command, committed func(witness.Result)) {
 	if n.propose(cmd, nil) {
-		n.log[len(n.log)-1].committed = committed
+		n.log[len(n.log)-1].onCommit = committed
 	}
 }
 
 // changeRights revokes, narrows or restores the roles of an operator.
 func (w *world) changeRights() {
-	l := w.leader()
-	if l == nil {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
 		return
 	}
-	o, scope := pick(w, w.operators[1:]...), pick(w, scopeAll, scopeNone, pick(w, w.services...).name)
-	w.trace("root sets the scope of %s to %s", o.name, scope)
-	cmd := setPrincipal(o.name, l.st.Principal(o.name).Version, rolesFor(scope)...)
-	l.proposeThen(cmd, func(witness.Result) { o.scope = scope })
+	o := pick(w, w.operators[1:]...)
+	scope := pick(w, scopeAll, scopeNone, pick(w, w.services...).name)
+	w.tracef("root sets the scope of %s to %s", o.name, scope)
+	cmd := setPrincipal(o.name, raftLeader.state.Principal(o.name).Version, rolesFor(scope)...)
+	raftLeader.proposeThen(cmd, func(witness.Result) { o.scope = scope })
 }
 
-// changeFreeze freezes one service, or ends the freeze.
+// changeFreeze starts a change freeze for one service, or ends the existing freeze.
 func (w *world) changeFreeze() {
-	l := w.leader()
-	if l == nil {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
 		return
 	}
-	cfg := *l.st.Config
+	cfg := *raftLeader.state.Config
 	var frozen *service
 	if len(cfg.Freezes) == 0 {
 		frozen = pick(w, w.services...)
@@ -90,52 +96,58 @@ func (w *world) changeFreeze() {
 	} else {
 		cfg.Freezes = nil
 	}
-	w.trace("root sets the freezes to %v", cfg.Freezes)
-	l.proposeThen(witness.Configure{Config: cfg, By: "root"}, func(witness.Result) {
+	w.tracef("root sets the freezes to %v", cfg.Freezes)
+	raftLeader.proposeThen(witness.Configure{Config: cfg, By: "root"}, func(witness.Result) {
 		for _, s := range w.services {
 			s.frozen = s == frozen
 		}
 	})
 }
 
-// intend returns what an operator knows when making a request at a witness.
-func (w *world) intend(l *node, o *operator, override []string) *intent {
+// newIntent records what an operator sees and asks for when making a request, for comparison with
+// the later effect. The epoch of each service identifies its current primary.
+func (w *world) newIntent(raftLeader *witnessNode, o *operator, override []string) *intent {
 	in := &intent{operator: o, override: override, epochs: map[*service]uint64{}}
 	for _, s := range w.services {
-		in.epochs[s] = l.st.Cluster(s.name).Epoch
+		in.epochs[s] = raftLeader.state.Cluster(s.name).Epoch
 	}
 	return in
 }
 
-// submit makes a request if the HTTP API would authorize it. Operators try whatever they like.
-func (w *world) submit(o *operator, r cluster.Request) {
-	l := w.leader()
-	if l == nil {
+// submitRequest proposes a request if the HTTP API would authorize it. Operators also try requests
+// outside their scope, and those are only counted.
+func (w *world) submitRequest(o *operator, r cluster.Request) {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
 		return
 	}
-	r.By, r.Principal, r.Reason = o.name, o.name, "simulated"
-	if !o.isAuthorized(l.st, l.st.RequiredPermissions(&r)) {
+	r.By = o.name
+	r.Principal = o.name
+	r.Reason = "simulated"
+	if !o.isAuthorized(raftLeader.state, raftLeader.state.RequiredPermissions(&r)) {
 		w.report.Forbidden++
 		return
 	}
-	w.trace("%s requests %s of %s%s %v", o.name, r.Kind, r.Host, r.Cluster, r.Override)
-	in := w.intend(l, o, r.Override)
-	cmd := cluster.RequestCmd{Request: r, ArrivedAt: l.clock().Add(l.st.Leaderless)}
-	l.proposeThen(cmd, func(res witness.Result) { w.intents[res.ID] = in })
+	w.tracef("%s requests %s of %s%s %v", o.name, r.Kind, r.Host, r.Cluster, r.Override)
+	in := w.newIntent(raftLeader, o, r.Override)
+	cmd := cluster.RequestCmd{Request: r, ArrivedAt: raftLeader.clusterTime().Add(raftLeader.state.Leaderless)}
+	raftLeader.proposeThen(cmd, func(res witness.Result) { w.intents[res.ID] = in })
 }
 
+// requestPower lets a random operator request a power-off, a reboot or a power-on, usually for the
+// host of a primary.
 func (w *world) requestPower() {
-	r := cluster.Request{Host: w.hostOfWriter().name}
+	r := cluster.Request{Host: w.pickLikelyPrimaryHost().name}
 	r.Kind = pick(w, cluster.RequestFenceOff, cluster.RequestReboot, cluster.RequestFenceOn)
-	if r.Kind != cluster.RequestFenceOn && w.chance(2) {
+	if r.Kind != cluster.RequestFenceOn && w.oneIn(2) {
 		r.Override = []string{"fence.primary"}
 	}
-	w.submit(pick(w, w.operators...), r)
+	w.submitRequest(pick(w, w.operators...), r)
 }
 
 func (w *world) requestSwitchover() {
 	r := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: pick(w, w.services...).name}
-	w.submit(pick(w, w.operators...), r)
+	w.submitRequest(pick(w, w.operators...), r)
 }
 
 // confirmOff confirms that some host is off, whether it is or not. A true confirmation becomes
@@ -144,38 +156,41 @@ func (w *world) requestSwitchover() {
 // A false confirmation about a primary is made only while the witnesses can know better, because
 // its lease is alive. fakePowerOff covers a primary whose lease has ended.
 func (w *world) confirmOff() {
-	h, l := pick(w, w.hostOfWriter(), w.someHost()), w.leader()
-	if l == nil || l.applied < len(l.log) {
+	h := pick(w, w.pickLikelyPrimaryHost(), w.pickHost())
+	raftLeader := w.findLeader()
+	if raftLeader == nil || raftLeader.applied < len(raftLeader.log) {
 		return
 	}
 	for _, a := range h.agents {
-		c := l.st.Cluster(a.service.name)
+		c := raftLeader.state.Cluster(a.service.name)
 		if a.acceptsWrites() && (c.LacksLivePrimary() || c.PrimaryHost != h.name) {
 			return
 		}
 	}
-	w.submit(pick(w, w.operators...), cluster.Request{Kind: cluster.RequestConfirmOff, Host: h.name})
+	w.submitRequest(pick(w, w.operators...), cluster.Request{Kind: cluster.RequestConfirmOff, Host: h.name})
 }
 
-// approveWaiting approves everything that waits, however old it is.
+// approveWaiting approves every request and every plan step that is waiting for approval, however
+// old it is.
 func (w *world) approveWaiting() {
-	l := w.leader()
-	if l == nil {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
 		return
 	}
-	for id, r := range l.st.Requests() {
+	for id, r := range raftLeader.state.Requests() {
 		if r.Status == cluster.StatusAwaitingApproval {
-			w.trace("%s approves request %d", approver, id)
-			l.propose(cluster.Approve{Request: id, By: approver, Principal: approver, Reason: "simulated"}, nil)
+			w.tracef("%s approves request %d", approver, id)
+			raftLeader.propose(cluster.Approve{Request: id, By: approver, Principal: approver, Reason: "simulated"},
+				nil)
 		}
 	}
-	for _, e := range l.st.OpenExecutions() {
-		for _, gate := range e.PendingApprovalSteps() {
-			w.trace("%s approves execution %d", approver, e.ID)
+	for _, e := range raftLeader.state.OpenExecutions() {
+		for _, step := range e.PendingApprovalSteps() {
+			w.tracef("%s approves execution %d", approver, e.ID)
 			who := entry.Attribution{By: approver, Principal: approver, Reason: "simulated"}
-			l.propose(recovery.SubmitApproval{
+			raftLeader.propose(recovery.SubmitApproval{
 				Execution: e.ID,
-				Step:      gate,
+				Step:      step,
 				Approval:  recovery.Approval{Who: who, Hash: e.Hash},
 				Roles:     []string{access.RoleApprover},
 			}, nil)
@@ -183,50 +198,52 @@ func (w *world) approveWaiting() {
 	}
 }
 
+// startPlan lets a random operator start a random recovery plan, which sometimes overrides a
+// freeze.
 func (w *world) startPlan() {
 	name := pick(w, w.services...).name
-	wish := pick(w,
+	request := pick(w,
 		recovery.StartRequest{Plan: name},
 		recovery.StartRequest{Plan: name, Mode: recovery.ModeFailover},
 		recovery.StartRequest{Plan: "rescue-" + name, Mode: recovery.ModeFailover},
 		recovery.StartRequest{Plan: "move-" + name},
 		recovery.StartRequest{Plan: "repair-" + name},
 	)
-	if len(w.prev.Config.Freezes) > 0 && w.chance(4) {
-		wish.Override = []string{"freeze." + freezeName}
+	if len(w.state.Config.Freezes) > 0 && w.oneIn(4) {
+		request.Override = []string{"freeze." + freezeName}
 	}
-	w.execute(pick(w, w.operators...), wish)
+	w.startExecution(pick(w, w.operators...), request)
 }
 
 // startTwoPlans moves two services to one site at about the same time.
 func (w *world) startTwoPlans() {
 	site := pick(w, homeSite, remoteSite)
 	for i, s := range w.services[:2] {
-		w.after(w.between(0, time.Second), nil, func() {
-			w.execute(w.operators[i], recovery.StartRequest{Plan: s.name, To: site})
+		w.schedule(w.randomDuration(0, time.Second), nil, func() {
+			w.startExecution(w.operators[i], recovery.StartRequest{Plan: s.name, To: site})
 		})
 	}
 }
 
-// execute composes an execution and starts it if the HTTP API would.
-func (w *world) execute(o *operator, wish recovery.StartRequest) {
-	l := w.leader()
-	if l == nil {
+// startExecution builds an execution of a recovery plan, and starts it if the HTTP API would.
+func (w *world) startExecution(o *operator, request recovery.StartRequest) {
+	raftLeader := w.findLeader()
+	if raftLeader == nil {
 		return
 	}
-	wish.Who = entry.Attribution{By: o.name, Principal: o.name, Reason: "simulated"}
-	e, refusal := l.view().Recovery(w.wallClock()).BuildExecution(wish)
+	request.Who = entry.Attribution{By: o.name, Principal: o.name, Reason: "simulated"}
+	e, refusal := raftLeader.buildView().Recovery(w.wallClock()).BuildExecution(request)
 	if refusal != nil {
-		w.trace("%s cannot start plan %s: %s", o.name, wish.Plan, refusal)
+		w.tracef("%s cannot start plan %s: %s", o.name, request.Plan, refusal)
 		return
 	}
-	if !o.isAuthorized(l.st, l.st.State.ExecutionPermissions(e)) {
+	if !o.isAuthorized(raftLeader.state, raftLeader.state.State.ExecutionPermissions(e)) {
 		w.report.Forbidden++
 		return
 	}
-	in := w.intend(l, o, wish.Override)
-	cmd := recovery.StartCommand{Execution: *e, ComposedAt: l.clock().Add(l.st.Leaderless)}
-	l.proposeThen(cmd, func(res witness.Result) {
+	in := w.newIntent(raftLeader, o, request.Override)
+	cmd := recovery.StartCommand{Execution: *e, ComposedAt: raftLeader.clusterTime().Add(raftLeader.state.Leaderless)}
+	raftLeader.proposeThen(cmd, func(res witness.Result) {
 		w.report.Executions++
 		w.intents[res.ID] = in
 	})

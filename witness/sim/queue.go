@@ -2,44 +2,50 @@ package sim
 
 import "time"
 
-// actor is a process that can be paused, crashed and started again. Events of
-// an earlier life are void; those of a paused actor wait.
+// actor is a simulated process that can be paused, killed and started again. Each kill starts a new
+// incarnation. Events of an earlier incarnation are discarded, and those of a paused actor wait
+// until it resumes.
 type actor struct {
-	life    int
-	down    bool
-	paused  bool
-	waiting []event
+	incarnation int
+	down        bool
+	paused      bool
+	waiting     []event
 }
 
+// event is a function that runs at a simulated time.
 type event struct {
-	at   time.Duration
-	seq  uint64
-	who  *actor // nil = the world itself
-	life int
-	fn   func()
+	at          time.Duration
+	seq         uint64
+	actor       *actor // It is nil for an event that belongs to no process.
+	incarnation int
+	fn          func()
 }
 
-// instant is a moment of the simulation for those who count in time.Time.
-func instant(at time.Duration) time.Time { return time.Unix(0, int64(at)) }
+// toTime converts a simulated time for components that use time.Time.
+func toTime(at time.Duration) time.Time { return time.Unix(0, int64(at)) }
 
-// after schedules fn in the life of an actor as it is now.
-func (w *world) after(d time.Duration, who *actor, fn func()) {
+// schedule runs fn after the simulated duration d. If owner is not nil, the event belongs to the
+// current incarnation of that process, and is discarded if the process is killed.
+func (w *world) schedule(d time.Duration, owner *actor, fn func()) {
 	w.seq++
-	ev := event{at: w.now + d, seq: w.seq, who: who, fn: fn}
-	if who != nil {
-		ev.life = who.life
+	ev := event{at: w.now + d, seq: w.seq, actor: owner, fn: fn}
+	if owner != nil {
+		ev.incarnation = owner.incarnation
 	}
 	w.queue.push(ev)
 }
 
-func (a *actor) runs() bool { return !a.down && !a.paused }
+func (a *actor) isRunning() bool { return !a.down && !a.paused }
 
+// kill stops the process, and invalidates all of its scheduled events.
 func (a *actor) kill() {
-	a.life++
-	a.down, a.paused, a.waiting = true, false, nil
+	a.incarnation++
+	a.down = true
+	a.paused = false
+	a.waiting = nil
 }
 
-// resume lets everything happen that waited, in its order.
+// resume ends the pause of an actor, and queues its waiting events again in their original order.
 func (w *world) resume(a *actor) {
 	if !a.paused {
 		return
@@ -52,17 +58,17 @@ func (w *world) resume(a *actor) {
 	a.waiting = nil
 }
 
-// queue is a binary heap of events by time, then by the order of scheduling.
+// queue is a binary min-heap of events, ordered by time and then by the order of scheduling.
 type queue struct{ heap []event }
 
-func before(a, b *event) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
+func isEarlier(a, b *event) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
 
 func (q *queue) push(ev event) {
 	q.heap = append(q.heap, ev)
 	i := len(q.heap) - 1
 	for i > 0 {
 		up := (i - 1) / 2
-		if !before(&q.heap[i], &q.heap[up]) {
+		if !isEarlier(&q.heap[i], &q.heap[up]) {
 			break
 		}
 		q.heap[i], q.heap[up] = q.heap[up], q.heap[i]
@@ -70,6 +76,7 @@ func (q *queue) push(ev event) {
 	}
 }
 
+// pop removes and returns the earliest event. It returns false if the queue is empty.
 func (q *queue) pop() (event, bool) {
 	if len(q.heap) == 0 {
 		return event{}, false
@@ -80,12 +87,14 @@ func (q *queue) pop() (event, bool) {
 	q.heap[last] = event{}
 	q.heap = q.heap[:last]
 	for i := 0; ; {
-		least, l, r := i, 2*i+1, 2*i+2
-		if l < last && before(&q.heap[l], &q.heap[least]) {
-			least = l
+		least := i
+		left := 2*i + 1
+		right := 2*i + 2
+		if left < last && isEarlier(&q.heap[left], &q.heap[least]) {
+			least = left
 		}
-		if r < last && before(&q.heap[r], &q.heap[least]) {
-			least = r
+		if right < last && isEarlier(&q.heap[right], &q.heap[least]) {
+			least = right
 		}
 		if least == i {
 			return top, true

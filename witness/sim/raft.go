@@ -7,26 +7,25 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// electionTimeout is that of every witness.
+// electionTimeout is the Raft election timeout of every witness.
 const electionTimeout = time.Second
 
-// logEntry is one place in a log. Two logs hold the same entry when they hold the
-// same pointer.
+// logEntry is an entry in a Raft log. Two logs hold the same entry if they hold the same pointer.
 type logEntry struct {
-	term  uint64
-	stamp entry.Stamp
-	cmd   entry.Command
-	after *witness.State // set when it is committed
-	res   witness.Result
-	harm  bool // of the wild neighbour
+	term              uint64
+	stamp             entry.Stamp
+	cmd               entry.Command
+	stateAfter        *witness.State // It is set when the entry is committed.
+	res               witness.Result
+	fromHostileTenant bool // The hostile tenant has proposed the entry.
 
-	// committed updates the simulator's own records if the entry is committed without an error.
-	committed func(witness.Result)
+	// onCommit updates the simulator's own records if the entry is committed without an error.
+	onCommit func(witness.Result)
 }
 
-// node is one witness. The log, the term and the applied state survive a
-// crash; the rest is memory.
-type node struct {
+// witnessNode models one witness. This file models the guarantees of Raft, and not its messages.
+// The log, the term and the applied state survive a crash, and the other fields are in memory only.
+type witnessNode struct {
 	actor
 	w    *world
 	id   int
@@ -35,40 +34,44 @@ type node struct {
 	term    uint64
 	log     []*logEntry
 	applied int
-	st      *witness.State
+	state   *witness.State
 
-	leads       bool
-	ready       bool // the barrier of its term is applied
-	known       int  // who it believes to lead; -1 = nobody
+	isLeader    bool
+	ready       bool // It leads, and has applied the first entry of its term.
+	knownLeader int  // The ID of the witness that it believes to lead, or -1.
 	replicating bool
 	pending     map[*logEntry]func(witness.Result)
-	base        entry.Time
-	baseAt      time.Duration
+	clockBase   entry.Time
+	clockBaseAt time.Duration
 
-	leases
-	loop
+	leaseTimers
+	leaderLoop
 	prober
-	own *owner // nil without corosync clusters, and while it is down
+	qnetd *qnetdServer // It is nil without corosync clusters, and while the witness is down.
 }
 
-func (n *node) place() int { return n.id }
+// place returns the index of the witness in the simulated network.
+func (n *witnessNode) place() int { return n.id }
 
-// hears says whether two witnesses could exchange a message just now.
-func (w *world) hears(a, b *node) bool {
-	return a == b || a.runs() && b.runs() && w.net.both(a.place(), b.place())
+// canCommunicate reports whether two witnesses could exchange messages now.
+func (w *world) canCommunicate(a, b *witnessNode) bool {
+	if a == b {
+		return true
+	}
+	return a.isRunning() && b.isRunning() && w.net.isConnected(a.place(), b.place())
 }
 
-func (w *world) quorum() int { return len(w.nodes)/2 + 1 }
+func (w *world) quorumSize() int { return len(w.witnesses)/2 + 1 }
 
-// hasQuorum says whether a majority follows n now. It makes n step down when
-// it meets a later term.
-func (n *node) hasQuorum() bool {
-	if !n.leads {
+// hasQuorum reports whether n is the Raft leader and a majority follows it now. As a side effect, n
+// steps down if it reaches a witness with a later term.
+func (n *witnessNode) hasQuorum() bool {
+	if !n.isLeader {
 		return false
 	}
 	count := 0
-	for _, m := range n.w.nodes {
-		if !n.w.hears(n, m) {
+	for _, m := range n.w.witnesses {
+		if !n.w.canCommunicate(n, m) {
 			continue
 		}
 		if m.term > n.term {
@@ -77,125 +80,142 @@ func (n *node) hasQuorum() bool {
 		}
 		count++
 	}
-	return count >= n.w.quorum()
+	return count >= n.w.quorumSize()
 }
 
-// topology lets every witness look whether it still has a leader. It is called
-// when something may have changed; while all is well nobody sends heartbeats.
-func (w *world) topology() {
-	for _, n := range w.nodes {
-		n.watchLater()
+// notifyTopologyChange makes every witness check whether it still has a Raft leader. The model has
+// no heartbeats, so this must be called whenever connectivity may have changed.
+func (w *world) notifyTopologyChange() {
+	for _, n := range w.witnesses {
+		n.scheduleLeadershipCheck()
 	}
 }
 
-func (n *node) watchLater() {
-	n.w.after(n.w.between(electionTimeout, 2*electionTimeout), &n.actor, n.watch)
+func (n *witnessNode) scheduleLeadershipCheck() {
+	n.w.schedule(n.w.randomDuration(electionTimeout, 2*electionTimeout), &n.actor, n.checkLeadership)
 }
 
-func (n *node) watch() {
-	if n.leads {
+// checkLeadership models an election timeout. A leader steps down if it has lost its quorum. Any
+// other witness follows a reachable leader, or starts an election if there is none. The check
+// repeats until there is a leader.
+func (n *witnessNode) checkLeadership() {
+	if n.isLeader {
 		if n.hasQuorum() {
 			n.replicateLater()
 			return
 		}
-		if n.leads {
+		if n.isLeader {
 			n.stepDown(n.term)
 		}
-		n.watchLater()
+		n.scheduleLeadershipCheck()
 		return
 	}
-	if l := n.leaderOf(); l != nil {
-		n.term, n.known = l.term, l.id
-		l.replicateLater()
+	if raftLeader := n.reachableLeader(); raftLeader != nil {
+		n.term = raftLeader.term
+		n.knownLeader = raftLeader.id
+		raftLeader.replicateLater()
 		return
 	}
-	n.known = -1
-	if !n.elect() {
-		n.watchLater()
+	n.knownLeader = -1
+	if !n.runElection() {
+		n.scheduleLeadershipCheck()
 	}
 }
 
-// leaderOf returns the leader that n hears, if any.
-func (n *node) leaderOf() *node {
-	for _, l := range n.w.nodes {
-		if l.leads && l.term >= n.term && n.w.hears(n, l) {
-			return l
+// reachableLeader returns a Raft leader that n can reach and whose term is at least that of n, or
+// nil.
+func (n *witnessNode) reachableLeader() *witnessNode {
+	for _, raftLeader := range n.w.witnesses {
+		if raftLeader.isLeader && raftLeader.term >= n.term && n.w.canCommunicate(n, raftLeader) {
+			return raftLeader
 		}
 	}
 	return nil
 }
 
-// elect makes n the leader if a majority votes for it: those that it reaches,
-// that have no leader, and whose log is not newer.
-func (n *node) elect() bool {
-	var voters []*node
+// runElection makes n the Raft leader if a majority votes for it, and reports whether it has won. A
+// witness votes for n if it is reachable, has no leader, and its log is not newer than that of n.
+func (n *witnessNode) runElection() bool {
+	var voters []*witnessNode
 	term := n.term
-	for _, v := range n.w.nodes {
-		if !n.w.hears(n, v) {
+	for _, voter := range n.w.witnesses {
+		if !n.w.canCommunicate(n, voter) {
 			continue
 		}
-		term = max(term, v.term)
-		if v == n || v.leaderOf() == nil && !newer(v.log, n.log) {
-			voters = append(voters, v)
+		term = max(term, voter.term)
+		if voter == n || voter.reachableLeader() == nil && !isLogNewer(voter.log, n.log) {
+			voters = append(voters, voter)
 		}
 	}
-	if len(voters) < n.w.quorum() {
+	if len(voters) < n.w.quorumSize() {
 		return false
 	}
-	for _, v := range voters {
-		v.stepDown(term + 1)
-		v.known = n.id
+	for _, voter := range voters {
+		voter.stepDown(term + 1)
+		voter.knownLeader = n.id
 	}
-	n.leads, n.pending = true, map[*logEntry]func(witness.Result){}
+	n.isLeader = true
+	n.pending = map[*logEntry]func(witness.Result){}
 	n.w.report.Elections++
-	n.w.trace("%s leads term %d", n.name, n.term)
-	n.append(entry.Noop{}, entry.Stamp{}, func(witness.Result) { n.becomeReady() })
+	n.w.tracef("%s leads term %d", n.name, n.term)
+	n.appendEntry(entry.Noop{}, entry.Stamp{}, func(witness.Result) { n.becomeReady() })
 	return true
 }
 
-// newer says whether log a is more up to date than b.
-func newer(a, b []*logEntry) bool {
+// isLogNewer reports whether log a is more up to date than log b: its last entry has a later term,
+// or the terms are equal and a is longer.
+func isLogNewer(a, b []*logEntry) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return len(a) > len(b)
 	}
-	x, y := a[len(a)-1].term, b[len(b)-1].term
-	return x > y || x == y && len(a) > len(b)
+	termA := a[len(a)-1].term
+	termB := b[len(b)-1].term
+	return termA > termB || termA == termB && len(a) > len(b)
 }
 
-// becomeReady follows the barrier of a new term: all earlier entries are applied.
-func (n *node) becomeReady() {
+// becomeReady starts the work of a new Raft leader. It runs when the first entry of the term has
+// been applied, which implies that all earlier entries are applied too.
+func (n *witnessNode) becomeReady() {
 	n.ready = true
-	n.base, n.baseAt = n.st.Now, n.w.now
-	n.armLeases()
-	n.armConns()
+	n.clockBase = n.state.Now
+	n.clockBaseAt = n.w.now
+	n.startLessor()
+	n.startSessionExpiry()
 	n.wakeLoop(0)
 }
 
-func (n *node) stepDown(term uint64) {
+// stepDown makes n a follower in at least the given term, and discards the state that only a leader
+// has.
+func (n *witnessNode) stepDown(term uint64) {
 	n.term = max(n.term, term)
-	if n.leads {
-		n.w.trace("%s leads no more", n.name)
+	if n.isLeader {
+		n.w.tracef("%s leads no more", n.name)
 	}
-	n.leads, n.ready, n.pending = false, false, nil
-	n.replicating, n.deciding = false, false
-	n.driving = 0
+	n.isLeader = false
+	n.ready = false
+	n.pending = nil
+	n.replicating = false
+	n.deciding = false
+	n.planProposals = 0
 	n.lessor = nil
 }
 
-// clock is the cluster time that a ready leader stamps.
-func (n *node) clock() entry.Time { return n.base.Add(n.w.now - n.baseAt) }
+// clusterTime returns the time with which a ready leader stamps entries. It continues from the time
+// of the last entry before the leader became ready.
+func (n *witnessNode) clusterTime() entry.Time { return n.clockBase.Add(n.w.now - n.clockBaseAt) }
 
-// propose appends a command on a ready leader. then is called when it is
-// applied there, and never if it is not; that says nothing about its fate.
-func (n *node) propose(cmd entry.Command, then func(witness.Result)) bool {
+// propose appends a command to the log, or returns false if n is not a ready leader. If then is not
+// nil, it is called when n applies the entry. If n loses its leadership first, then is never
+// called, but the entry may still be committed.
+func (n *witnessNode) propose(cmd entry.Command, then func(witness.Result)) bool {
 	if !n.ready {
 		return false
 	}
-	n.append(cmd, entry.Stamp{Time: n.clock(), Wall: n.w.wallClock().UnixMilli()}, then)
+	n.appendEntry(cmd, entry.Stamp{Time: n.clusterTime(), Wall: n.w.wallClock().UnixMilli()}, then)
 	return true
 }
 
-func (n *node) append(cmd entry.Command, stamp entry.Stamp, then func(witness.Result)) {
+func (n *witnessNode) appendEntry(cmd entry.Command, stamp entry.Stamp, then func(witness.Result)) {
 	e := &logEntry{term: n.term, stamp: stamp, cmd: cmd}
 	n.log = append(n.log, e)
 	if then != nil {
@@ -204,140 +224,151 @@ func (n *node) append(cmd entry.Command, stamp entry.Stamp, then func(witness.Re
 	n.replicateLater()
 }
 
-func (n *node) replicateLater() {
-	if n.replicating || !n.leads {
+// replicateLater schedules a round of replication, unless one is already scheduled or n is not the
+// leader.
+func (n *witnessNode) replicateLater() {
+	if n.replicating || !n.isLeader {
 		return
 	}
 	n.replicating = true
 	term := n.term
-	n.w.after(n.w.delay(), &n.actor, func() {
-		if n.leads && n.term == term {
+	n.w.schedule(n.w.randomLatency(), &n.actor, func() {
+		if n.isLeader && n.term == term {
 			n.replicating = false
-			n.replicate()
+			n.replicateLog()
 		}
 	})
 }
 
-// replicate is one round of the leader to all followers.
-func (n *node) replicate() {
+// replicateLog copies the leader's log to all reachable followers. If a majority has the log, its
+// entries are committed and applied. Otherwise the leader tries again later.
+func (n *witnessNode) replicateLog() {
 	w := n.w
-	reached := make([]*node, 0, len(w.nodes))
-	for _, m := range w.nodes {
-		if m == n || !w.hears(n, m) || w.net.loss > 0 && w.chance(w.net.loss) {
+	reached := make([]*witnessNode, 0, len(w.witnesses))
+	for _, follower := range w.witnesses {
+		if follower == n || !w.canCommunicate(n, follower) {
 			continue
 		}
-		if m.term > n.term {
-			n.stepDown(m.term)
-			n.watchLater()
+		if w.net.lossOneIn > 0 && w.oneIn(w.net.lossOneIn) {
+			continue
+		}
+		if follower.term > n.term {
+			n.stepDown(follower.term)
+			n.scheduleLeadershipCheck()
 			return
 		}
-		m.follow(n)
-		reached = append(reached, m)
+		follower.copyLogFrom(n)
+		reached = append(reached, follower)
 	}
-	if len(reached)+1 < w.quorum() && !w.opt.Bugs.CommitWithoutQuorum {
-		w.after(w.between(200*time.Millisecond, 600*time.Millisecond), &n.actor, n.replicateLater)
+	if len(reached)+1 < w.quorumSize() && !w.opt.Bugs.CommitWithoutQuorum {
+		w.schedule(w.randomDuration(200*time.Millisecond, 600*time.Millisecond), &n.actor, n.replicateLater)
 		return
 	}
-	to := len(n.log)
-	if n.log[to-1].term != n.term {
-		return // entries of earlier terms are committed by one of this term only
+	logLength := len(n.log)
+	if n.log[logLength-1].term != n.term {
+		return // Entries of earlier terms are committed only together with an entry of this term.
 	}
-	last := n.log[to-1]
-	n.applyTo(to)
-	for _, m := range reached {
-		w.after(w.delay(), &m.actor, func() {
-			if len(m.log) >= to && m.log[to-1] == last {
-				m.applyTo(to)
+	last := n.log[logLength-1]
+	n.applyTo(logLength)
+	for _, follower := range reached {
+		w.schedule(w.randomLatency(), &follower.actor, func() {
+			if len(follower.log) >= logLength && follower.log[logLength-1] == last {
+				follower.applyTo(logLength)
 			}
 		})
 	}
 }
 
-// follow makes the log of m that of the leader.
-func (m *node) follow(l *node) {
-	if m.leads || m.term < l.term {
-		m.stepDown(l.term)
+// copyLogFrom makes n a follower of raftLeader, and replaces the part of its log that differs from
+// the leader's. It reports a violation if that would undo an applied entry.
+func (n *witnessNode) copyLogFrom(raftLeader *witnessNode) {
+	if n.isLeader || n.term < raftLeader.term {
+		n.stepDown(raftLeader.term)
 	}
-	m.known = l.id
-	i := min(len(m.log), len(l.log))
-	for i > 0 && m.log[i-1] != l.log[i-1] {
+	n.knownLeader = raftLeader.id
+	i := min(len(n.log), len(raftLeader.log))
+	for i > 0 && n.log[i-1] != raftLeader.log[i-1] {
 		i--
 	}
-	if i < m.applied && i < len(l.log) {
-		m.w.violation("%s must take back entry %d, which it has applied", m.name, i+1)
+	if i < n.applied && i < len(raftLeader.log) {
+		n.w.reportViolation("%s must take back entry %d, which it has applied", n.name, i+1)
 		return
 	}
-	if i < len(l.log) || len(m.log) > len(l.log) {
-		m.log = append(m.log[:i:i], l.log[i:]...)
+	if i < len(raftLeader.log) || len(n.log) > len(raftLeader.log) {
+		n.log = append(n.log[:i:i], raftLeader.log[i:]...)
 	}
 }
 
-// applyTo applies committed entries.
-func (n *node) applyTo(to int) {
-	for n.applied < to && !n.w.broken() {
+// applyTo applies committed entries until the witness has applied count entries, or a violation is
+// found. Without Options.Verify, all witnesses share the state that was computed at the commit.
+func (n *witnessNode) applyTo(count int) {
+	for n.applied < count && !n.w.hasViolations() {
 		e := n.log[n.applied]
-		n.w.commit(n.applied, e)
-		if e.after == nil {
-			return // a violation
+		n.w.commitEntry(n.applied, e)
+		if e.stateAfter == nil {
+			return // commitEntry has reported a violation.
 		}
 		if n.w.opt.Verify {
-			n.applySelf(e)
+			n.applyAndVerify(e)
 		} else {
-			n.st = e.after
+			n.state = e.stateAfter
 		}
 		n.applied++
 		if then := n.pending[e]; then != nil {
 			delete(n.pending, e)
 			then(e.res)
 		}
-		n.noticed()
+		n.handleNewState()
 	}
 }
 
-// applySelf applies an entry on the witness's own state, which must end as
-// that of all others.
-func (n *node) applySelf(e *logEntry) {
-	n.st, _, _ = n.st.Apply(entry.Entry{Index: uint64(n.applied + 1), Term: e.term, Stamp: e.stamp, Cmd: e.cmd})
-	if n.st.Digest() != e.after.Digest() {
-		n.w.violation("%s has digest %x after entry %d, others have %x", n.name, n.st.Digest(), n.applied+1, e.after.Digest())
+// applyAndVerify applies an entry to the witness's own state, and checks that the digest equals
+// that of the shared state. A difference means that the state machine is not deterministic.
+func (n *witnessNode) applyAndVerify(e *logEntry) {
+	n.state, _, _ = n.state.Apply(entry.Entry{Index: uint64(n.applied + 1), Term: e.term, Stamp: e.stamp, Cmd: e.cmd})
+	if n.state.Digest() != e.stateAfter.Digest() {
+		n.w.reportViolation("%s has digest %x after entry %d, others have %x",
+			n.name, n.state.Digest(), n.applied+1, e.stateAfter.Digest())
 	}
 }
 
-// noticed lets the loops of a witness see a new state.
-func (n *node) noticed() {
-	n.lookConns()
+// handleNewState notifies the components of a witness that it has applied an entry.
+func (n *witnessNode) handleNewState() {
+	n.sendVotes()
 	if n.ready {
-		n.keepLeases()
+		n.checkLeases()
 	}
-	if n.ready || n.core.RunningCount() > 0 || n.st.HasPendingWork() {
-		n.wakeLoop(n.w.delay())
+	if n.ready || n.core.RunningCount() > 0 || n.state.HasPendingWork() {
+		n.wakeLoop(n.w.randomLatency())
 	}
 }
 
-// crash loses the memory of a witness; restart brings it back, from a snapshot
-// when digests are verified.
-func (n *node) crash() {
+// crash stops the witness, which loses its leadership and its client connections.
+func (n *witnessNode) crash() {
 	n.stepDown(n.term)
 	n.kill()
-	n.known, n.own = -1, nil
+	n.knownLeader = -1
+	n.qnetd = nil
 }
 
-func (n *node) restart() {
+// restart starts a crashed witness again. With Options.Verify, the state goes through a snapshot,
+// so that the digests reveal anything that a snapshot loses.
+func (n *witnessNode) restart() {
 	n.down = false
 	n.startLoop()
 	if n.w.opt.Verify {
-		raw, err := n.st.Marshal()
+		raw, err := n.state.Marshal()
 		if err != nil {
-			n.w.violation("state cannot be written: %v", err)
+			n.w.reportViolation("state cannot be written: %v", err)
 			return
 		}
-		if n.st, err = witness.Unmarshal(raw); err != nil {
-			n.w.violation("state cannot be read: %v", err)
+		if n.state, err = witness.Unmarshal(raw); err != nil {
+			n.w.reportViolation("state cannot be read: %v", err)
 			return
 		}
 	}
 	n.probeLater()
-	n.wakeLoop(n.w.delay())
-	n.watchLater()
-	n.startOwner()
+	n.wakeLoop(n.w.randomLatency())
+	n.scheduleLeadershipCheck()
+	n.startQnetd()
 }

@@ -12,53 +12,62 @@ import (
 // sleepAfterRelease is how long Patroni waits after a release before it starts PostgreSQL again.
 const sleepAfterRelease = 2 * time.Second
 
-// giveUp stops PostgreSQL and then deletes the leader key if that is unchanged. If the request
-// fails, a later loop finds that the member still has the key, and promotes PostgreSQL again.
-func (m *member) giveUp(revision int64) {
-	w, key := m.w, []byte(m.cluster().prefix+"leader")
+// releaseLeaderKey models a primary that steps down for a switchover. It stops PostgreSQL, and then
+// deletes the leader key if the key still has the given revision. If the request fails, a later
+// loop finds that the member still has the key, and promotes PostgreSQL again.
+func (m *patroniMember) releaseLeaderKey(revision int64) {
+	w := m.w
+	key := []byte(m.cluster().prefix + "leader")
 	req := kv.TxnRequest{
 		Compare: []kv.Compare{{Key: key, Target: kv.CompareMod, Number: revision}},
 		Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
 	}
-	serve := func(n *node, isOpen func() bool, respond func(answer)) { n.serveRelease(req, isOpen, respond) }
+	serve := func(n *witnessNode, isOpen func() bool, respond func(rpcResponse)) {
+		n.serveRelease(req, isOpen, respond)
+	}
 	m.demoting = true
-	w.after(w.between(100*time.Millisecond, 2*time.Second), &m.actor, func() {
+	w.schedule(w.randomDuration(100*time.Millisecond, 2*time.Second), &m.actor, func() {
 		m.demote("switchover")
 		m.deleting = true
 		m.hasReleased = true
 		w.disturbRelease(m)
-		m.attempt(3, serve, func(answer, bool) {
+		m.callWithRetries(3, serve, func(rpcResponse, bool) {
 			m.deleting = false
-			w.after(sleepAfterRelease, &m.actor, func() { m.demoting = false })
+			w.schedule(sleepAfterRelease, &m.actor, func() { m.demoting = false })
 		})
 	})
 }
 
-// disturbRelease often adds a fault during a release, which random faults would rarely hit.
-func (w *world) disturbRelease(m *member) {
-	if w.calm || w.opt.MisconfigureDevice || w.chance(2) {
+// disturbRelease often pauses witnesses while a member deletes its leader key, because random
+// faults would rarely hit that moment.
+func (w *world) disturbRelease(m *patroniMember) {
+	if w.faultsDisabled || w.opt.MisconfigureDevice || w.oneIn(2) {
 		return
 	}
-	w.after(w.between(0, 100*time.Millisecond), nil, func() {
-		if w.calm {
+	w.schedule(w.randomDuration(0, 100*time.Millisecond), nil, func() {
+		if w.faultsDisabled {
 			return
 		}
-		w.trace("fault: the release of %s is disturbed", m.name)
-		if !w.chance(3) {
-			w.stall(w.nodes[m.endpoint], w.between(time.Second, 14*time.Second))
+		w.tracef("fault: the release of %s is disturbed", m.name)
+		if !w.oneIn(3) {
+			w.pauseWitnessFor(w.witnesses[m.endpoint], w.randomDuration(time.Second, 14*time.Second))
 		}
-		for _, n := range w.nodes {
-			if !w.chance(3) {
-				w.stall(n, w.between(time.Second, 8*time.Second))
+		for _, n := range w.witnesses {
+			if !w.oneIn(3) {
+				w.pauseWitnessFor(n, w.randomDuration(time.Second, 8*time.Second))
 			}
 		}
-		w.topology()
+		w.notifyTopologyChange()
 	})
 }
 
-// serveRelease proposes the entries of a release, as etcdapi.RaftBackend.Txn does.
-func (n *node) serveRelease(req kv.TxnRequest, isOpen func() bool, respond func(answer)) {
-	w, arrived := n.w, n.w.now
+// serveRelease serves a client's deletion of its leader key (a release), as etcdapi.RaftBackend.Txn
+// does. The release takes up to three entries: an announcement, the deletion, and its completion.
+// The witness continues only while the client is connected and cluster.ReleaseTimeout has not
+// passed, because a client that has given up may have promoted PostgreSQL again.
+func (n *witnessNode) serveRelease(req kv.TxnRequest, isOpen func() bool, respond func(rpcResponse)) {
+	w := n.w
+	arrived := w.now
 	isPrompt := func() bool {
 		prompt := isOpen() && w.now-arrived <= cluster.ReleaseTimeout
 		if !prompt {
@@ -66,15 +75,15 @@ func (n *node) serveRelease(req kv.TxnRequest, isOpen func() bool, respond func(
 		}
 		return prompt
 	}
-	propose := func(cmd entry.Command, then func(answer)) {
-		n.atLeader(func(l *node, back func(func())) {
-			l.propose(cmd, func(res witness.Result) {
-				a := answer{res: res, st: l.st}
+	propose := func(cmd entry.Command, then func(rpcResponse)) {
+		n.runAtLeader(func(raftLeader *witnessNode, back func(func())) {
+			raftLeader.propose(cmd, func(res witness.Result) {
+				a := rpcResponse{res: res, state: raftLeader.state}
 				back(func() { then(a) })
 			})
 		})
 	}
-	propose(cluster.Txn{Req: req, Remote: true}, func(first answer) {
+	propose(cluster.Txn{Req: req, Remote: true}, func(first rpcResponse) {
 		if first.res.Err == nil || first.res.Err.Rule != cluster.RuleReleaseAnnounced {
 			respond(first)
 			return
@@ -82,12 +91,12 @@ func (n *node) serveRelease(req kv.TxnRequest, isOpen func() bool, respond func(
 		if !isPrompt() {
 			return
 		}
-		propose(cluster.Txn{Req: req, Remote: true, AnnouncedIndex: first.res.Index}, func(second answer) {
+		propose(cluster.Txn{Req: req, Remote: true, AnnouncedIndex: first.res.Index}, func(second rpcResponse) {
 			if second.res.Err != nil || !isPrompt() {
 				respond(second)
 				return
 			}
-			propose(cluster.ReleaseDone{Index: second.res.Index}, func(answer) { respond(second) })
+			propose(cluster.ReleaseDone{Index: second.res.Index}, func(rpcResponse) { respond(second) })
 		})
 	})
 }

@@ -25,17 +25,17 @@ const (
 	ruleName   = "one-stays"
 )
 
-// service is one lease cluster as it really is.
+// service holds the real state of one lease cluster, as opposed to what the witnesses believe.
 type service struct {
-	name   string
-	hosts  []*machine
-	agents []*agent // including copied and misnamed agents
-	guard  api.SelfFencingMethod
+	name        string
+	hosts       []*machine
+	agents      []*agent // This includes copied and misnamed agents.
+	selfFencing api.SelfFencingMethod
 
-	failsafe     bool          // its agents take part in failsafe mode
-	replyDelay   time.Duration // is added to each failsafe reply
-	guardMayHang bool          // the cluster's evidence does not depend on the guard process
-	wrongDevices bool          // see miswireDevices
+	failsafe     bool          // Its agents take part in failsafe mode.
+	replyDelay   time.Duration // This delay is added to each failsafe reply.
+	guardMayHang bool          // The cluster's safety does not depend on the self-fencing process.
+	wrongDevices bool          // See miswireDevices.
 
 	// The following fields track the committed configuration and the effects of plans.
 	frozen bool
@@ -45,8 +45,8 @@ type service struct {
 	plannedExit *machine
 }
 
-// writer returns the machine on which the service accepts writes, or nil.
-func (s *service) writer() *machine {
+// findWriter returns the machine on which the service accepts writes, or nil.
+func (s *service) findWriter() *machine {
 	for _, a := range s.agents {
 		if a.role == driver.RolePrimary {
 			return a.host
@@ -55,8 +55,8 @@ func (s *service) writer() *machine {
 	return nil
 }
 
-// hostAt returns a random host of the service at a site.
-func (s *service) hostAt(w *world, site string) *machine {
+// pickHostAt returns a random host of the service at a site.
+func (s *service) pickHostAt(w *world, site string) *machine {
 	return pick(w, slices.DeleteFunc(slices.Clone(s.hosts), func(h *machine) bool { return h.site != site })...)
 }
 
@@ -69,11 +69,12 @@ func (w *world) serviceNamed(name string) *service {
 	return nil
 }
 
-// declareLeases creates the hosts and the services, and returns their configuration.
-func (w *world) declareLeases() witness.Config {
+// setUpLeases creates the hosts and the services, and returns their configuration. Some runs also
+// get a placement rule or a misnamed agent.
+func (w *world) setUpLeases() witness.Config {
 	cfg := witness.Config{Sites: []host.Site{{Name: homeSite}, {Name: remoteSite}}}
 	for i := range 3 + w.rng.IntN(2) {
-		h := w.newMachine(fmt.Sprint("h", i+1), len(w.nodes)+i)
+		h := w.newMachine(fmt.Sprint("h", i+1), len(w.witnesses)+i)
 		h.site = []string{homeSite, remoteSite}[i%2]
 		w.hosts = append(w.hosts, h)
 		cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + h.name, Driver: "simulated"})
@@ -86,12 +87,12 @@ func (w *world) declareLeases() witness.Config {
 	}
 	approval := pick(w, "", "", cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
 	for _, name := range []string{"cache", "orders", "shop"}[:2+w.rng.IntN(2)] {
-		spec := w.declareService(name)
+		spec := w.setUpService(name)
 		spec.Approval = approval
 		cfg.Clusters = append(cfg.Clusters, spec)
-		cfg.Plans = append(cfg.Plans, plansOf(w, w.serviceNamed(name))...)
+		cfg.Plans = append(cfg.Plans, buildPlans(w, w.serviceNamed(name))...)
 	}
-	if w.chance(2) {
+	if w.oneIn(2) {
 		rule := recovery.RuleSpec{Name: ruleName, Invariant: recovery.ConditionAtSite, Site: homeSite, AtLeast: 1}
 		for _, s := range w.services[:2] {
 			s.underRule = true
@@ -99,23 +100,29 @@ func (w *world) declareLeases() witness.Config {
 		}
 		cfg.Rules = append(cfg.Rules, rule)
 	}
-	if w.chance(5) {
+	if w.oneIn(5) {
 		w.misnameAgent()
 	}
 	return cfg
 }
 
+// newMachine returns a machine that is powered on and has a working BMC, at the given place in the
+// network.
 func (w *world) newMachine(name string, place int) *machine {
 	address := fmt.Sprint("10.0.0.", place)
 	return &machine{w: w, name: name, place: place, address: address, machineID: name, on: true, bmc: bmcWorks}
 }
 
-// declareService creates a service on two or three hosts, with at least one at each site.
-func (w *world) declareService(name string) cluster.ClusterSpec {
-	s := &service{name: name, hosts: w.hosts, guard: pick(w, api.SelfFencingSoftware, api.SelfFencingSoftware, api.SelfFencingWatchdog)}
-	s.failsafe = w.chance(2)
-	hosts := []*machine{s.hostAt(w, homeSite), s.hostAt(w, remoteSite)}
-	if third := w.someHost(); !slices.Contains(hosts, third) {
+// setUpService creates a service on two or three hosts, with at least one at each site.
+func (w *world) setUpService(name string) cluster.ClusterSpec {
+	s := &service{
+		name:        name,
+		hosts:       w.hosts,
+		selfFencing: pick(w, api.SelfFencingSoftware, api.SelfFencingSoftware, api.SelfFencingWatchdog),
+	}
+	s.failsafe = w.oneIn(2)
+	hosts := []*machine{s.pickHostAt(w, homeSite), s.pickHostAt(w, remoteSite)}
+	if third := w.pickHost(); !slices.Contains(hosts, third) {
 		hosts = append(hosts, third)
 	}
 	s.hosts = hosts
@@ -125,7 +132,10 @@ func (w *world) declareService(name string) cluster.ClusterSpec {
 		Kind:         lease.Name,
 		FastFailover: pick(w, cluster.FastFailoverOn, cluster.FastFailoverOff),
 		FenceLimit:   1000,
-		LeaseSpec:    cluster.LeaseSpec{TTL: entry.Duration(pick(w, 6*time.Second, 10*time.Second)), PreferredSite: homeSite},
+		LeaseSpec: cluster.LeaseSpec{
+			TTL:           entry.Duration(pick(w, 6*time.Second, 10*time.Second)),
+			PreferredSite: homeSite,
+		},
 	}
 	for _, h := range s.hosts {
 		spec.Members = append(spec.Members, cluster.MemberSpec{Name: h.name, Host: h.name})
@@ -134,8 +144,9 @@ func (w *world) declareService(name string) cluster.ClusterSpec {
 	return spec
 }
 
-// plansOf returns plans that wait before they act, so that the cluster can change in the meantime.
-func plansOf(w *world, s *service) []recovery.PlanSpec {
+// buildPlans returns a failover plan, a switchover plan and a power-off plan for a service. Each
+// waits for an approval or a delay before it acts, so that the cluster can change in the meantime.
+func buildPlans(w *world, s *service) []recovery.PlanSpec {
 	gate := recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove}
 	wait := recovery.StepSpec{ID: "wait", Kind: recovery.StepWait, Duration: entry.Duration(20 * time.Second)}
 	plan := func(name string, step recovery.StepSpec) recovery.PlanSpec {
@@ -146,17 +157,22 @@ func plansOf(w *world, s *service) []recovery.PlanSpec {
 	return []recovery.PlanSpec{
 		plan("rescue", recovery.StepSpec{Kind: recovery.StepFailover, Cluster: s.name}),
 		plan("move", recovery.StepSpec{Kind: recovery.StepSwitchover, Cluster: s.name}),
-		plan("repair", recovery.StepSpec{Kind: recovery.StepFence, Action: recovery.FenceOff, Host: pick(w, s.hosts...).name}),
+		plan("repair", recovery.StepSpec{
+			Kind:   recovery.StepFence,
+			Action: recovery.FenceOff,
+			Host:   pick(w, s.hosts...).name,
+		}),
 	}
 }
 
-// drivePlans proposes what is due for the open executions, as the runner does on the Raft leader.
-func (n *node) drivePlans() {
-	if !n.ready || n.driving > 0 {
+// drivePlans proposes the commands that are due for the open plan executions, as the runner does on
+// the Raft leader. It waits until its earlier proposals are applied.
+func (n *witnessNode) drivePlans() {
+	if !n.ready || n.planProposals > 0 {
 		return
 	}
-	for _, cmd := range n.view().Recovery(n.w.wallClock()).DueCommands() {
-		n.driving++
-		n.propose(cmd, func(witness.Result) { n.driving-- })
+	for _, cmd := range n.buildView().Recovery(n.w.wallClock()).DueCommands() {
+		n.planProposals++
+		n.propose(cmd, func(witness.Result) { n.planProposals-- })
 	}
 }

@@ -19,8 +19,9 @@ var (
 	trace     = flag.Bool("trace", false, "with -seed: print one line for each event")
 )
 
-// chosen returns the seeds from 1 to n, or the one of -seed, and where a trace goes.
-func chosen(n int) (seeds []uint64, to io.Writer) {
+// selectSeeds returns the seeds from 1 to n, or only that of the -seed flag. It also returns the
+// destination of the trace, which is nil unless both -seed and -trace are set.
+func selectSeeds(n int) (seeds []uint64, traceOut io.Writer) {
 	if *seed == 0 {
 		for s := range uint64(n) {
 			seeds = append(seeds, s+1)
@@ -28,21 +29,25 @@ func chosen(n int) (seeds []uint64, to io.Writer) {
 		return seeds, nil
 	}
 	if *trace {
-		to = os.Stdout
+		traceOut = os.Stdout
 	}
-	return []uint64{*seed}, to
+	return []uint64{*seed}, traceOut
 }
 
-// campaign runs n schedules. In one of so many as verify says, each witness applies the log itself.
-func campaign(t *testing.T, n int, verify uint64, opt Options, enough func(Summary) bool) {
+// runCampaign runs n schedules, and fails the test on any violation. It also fails if enough
+// reports that the schedules have exercised too little. Seeds that are multiples of verifyEvery run
+// with Options.Verify.
+func runCampaign(t *testing.T, n int, verifyEvery uint64, opt Options, enough func(Summary) bool) {
 	var sum Summary
-	seeds, to := chosen(n)
+	seeds, traceOut := selectSeeds(n)
 	for _, s := range seeds {
-		opt.Verify, opt.Trace = s%verify == 0, to
+		opt.Verify = s%verifyEvery == 0
+		opt.Trace = traceOut
 		r := Run(s, opt)
 		sum.Add(r)
 		if len(r.Violations) > 0 {
-			t.Errorf("%v\nreplay: go test ./witness/sim -run '%s$' -v -args -seed %d -steps %d -trace", r.Violations, t.Name(), s, *steps)
+			t.Errorf("%v\nreplay: go test ./witness/sim -run '%s$' -v -args -seed %d -steps %d -trace",
+				r.Violations, t.Name(), s, *steps)
 		}
 	}
 	t.Log(sum)
@@ -54,31 +59,39 @@ func campaign(t *testing.T, n int, verify uint64, opt Options, enough func(Summa
 // TestSimulate runs a small campaign; `go run ./witness/sim/simulate` runs a large one.
 func TestSimulate(t *testing.T) {
 	n := *schedules
-	campaign(t, n, 4, Options{Steps: *steps}, func(sum Summary) bool {
-		return sum.Promotions >= n && sum.Fences >= n/4 && sum.Elections >= n && min(sum.BlockedFailovers, sum.FencesByPDU, sum.PowerRequests, sum.Reboots) > 0
+	runCampaign(t, n, 4, Options{Steps: *steps}, func(sum Summary) bool {
+		hasCommonEvents := sum.Promotions >= n && sum.Fences >= n/4 && sum.Elections >= n
+		hasRareEvents := min(sum.BlockedFailovers, sum.FencesByPDU, sum.PowerRequests, sum.Reboots) > 0
+		return hasCommonEvents && hasRareEvents
 	})
 }
 
 // TestSimulateLeases runs lease clusters on shared hosts, with plans and mistaken operators.
 func TestSimulateLeases(t *testing.T) {
 	n := *schedules / 20
-	campaign(t, n, 8, Options{Steps: *steps, Leases: true}, func(sum Summary) bool {
+	runCampaign(t, n, 8, Options{Steps: *steps, Leases: true}, func(sum Summary) bool {
 		return min(sum.Fences, sum.Executions, sum.Forbidden, sum.ClonedHosts, sum.FoundRunning) > 0
 	})
 }
 
-// TestSimulateCorosync plays the quorum device: clients, witnesses that own their
-// sessions, leaders that watch the owners.
+// TestSimulateCorosync simulates the quorum device: its clients, the witnesses that own their
+// sessions, and the Raft leaders that monitor those witnesses.
 func TestSimulateCorosync(t *testing.T) {
 	n := *schedules / 2
-	campaign(t, n, 8, Options{Steps: *steps, Corosync: true}, func(sum Summary) bool { return sum.Promotions >= 3*n && sum.Elections >= n })
+	runCampaign(t, n, 8, Options{Steps: *steps, Corosync: true}, func(sum Summary) bool {
+		return sum.Promotions >= 3*n && sum.Elections >= n
+	})
 }
 
-// TestSlips: one mistake in an otherwise right declaration of 400 installations is known while all is well, if a reading can
-// show it, and leads to no second writer whatever happens afterwards.
-func TestSlips(t *testing.T) {
-	kinds, fences := map[string]int{}, 0
-	for s := uint64(1); s <= 400; s++ { // enough to find two writers without the rule: see TestTeethProven
+// TestMisconfiguredDevices runs 400 installations with one wrong fence device each. The mistake
+// must be detected before any fault if a power reading can reveal it, and must never lead to two
+// primaries.
+func TestMisconfiguredDevices(t *testing.T) {
+	kinds := map[string]int{}
+	fences := 0
+	// This many seeds find two primaries without the rule (see
+	// TestTrustInUntestedDevicesIsDetected).
+	for s := uint64(1); s <= 400; s++ {
 		r := Run(s, Options{MisconfigureDevice: true})
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d: %v", s, r.Violations)
@@ -92,13 +105,13 @@ func TestSlips(t *testing.T) {
 	}
 }
 
-// TestCuts: 200 cuts of 20 to 40 s between a healthy primary and the witnesses. Wherever a power-off
-// would leave the cluster without a writer there is none.
-func TestCuts(t *testing.T) {
-	seeds, to := chosen(200)
+// TestPartitions runs 200 partitions of 20 to 40 s between a healthy primary and the witnesses. The
+// primary must not be powered off if that would leave the cluster without a primary.
+func TestPartitions(t *testing.T) {
+	seeds, traceOut := selectSeeds(200)
 	spared, replaced := 0, 0
 	for _, s := range seeds {
-		cut := RunPartition(s, Options{Trace: to})
+		cut := RunPartition(s, Options{Trace: traceOut})
 		for _, fault := range cut.Violations {
 			t.Errorf("seed %d: %s", s, fault)
 		}
@@ -109,13 +122,14 @@ func TestCuts(t *testing.T) {
 			spared++
 		}
 	}
-	t.Logf("%d cuts: %d times nobody could follow and the primary was spared, %d times it was powered off and replaced", len(seeds), spared, replaced)
+	t.Logf("%d cuts: %d times nobody could follow and the primary was spared, %d times it was powered off and replaced",
+		len(seeds), spared, replaced)
 	if *seed == 0 && (spared < 30 || replaced < 30) {
 		t.Error("too little happens in these cuts to prove anything")
 	}
 }
 
-// TestReplay: the same seed gives the same run, event by event.
+// TestReplay checks that the same seed gives the same run, event by event, with or without a trace.
 func TestReplay(t *testing.T) {
 	for s := uint64(1); s <= 20; s++ {
 		var a, b bytes.Buffer
@@ -134,16 +148,16 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// tooth is a rule that is broken on purpose.
-type tooth struct {
+// injectedBugCase is a test case that breaks one safety rule on purpose.
+type injectedBugCase struct {
 	name         string
-	br           InjectedBugs
-	first, seeds uint64 // see noticed
+	bugs         InjectedBugs
+	first, seeds uint64 // See requireViolation.
 }
 
-// noticed looks for a schedule that shows a broken rule among so many, beginning with the one that did when it was
-// looked for last.
-func noticed(t *testing.T, first, seeds uint64, opt Options) {
+// requireViolation fails the test unless one of the seeds from 1 to seeds causes a violation. The
+// search starts at first, which is the seed that caused one last time.
+func requireViolation(t *testing.T, first, seeds uint64, opt Options) {
 	t.Helper()
 	for i := range seeds {
 		s := (first-1+i)%seeds + 1
@@ -155,10 +169,10 @@ func noticed(t *testing.T, first, seeds uint64, opt Options) {
 	t.Errorf("not noticed in %d schedules", seeds)
 }
 
-// TestTeeth breaks one rule at a time. A simulator that does not notice would
-// prove nothing by being content with the program.
-func TestTeeth(t *testing.T) {
-	for _, c := range []tooth{
+// TestInjectedBugsAreDetected breaks one safety rule at a time. If the simulator missed such a bug,
+// its passing runs would prove nothing.
+func TestInjectedBugsAreDetected(t *testing.T) {
+	for _, c := range []injectedBugCase{
 		{"believe timeouts", InjectedBugs{TrustFenceTimeouts: true}, 118, 300},
 		{"expire early", InjectedBugs{ExpireEarly: true}, 1, 300},
 		{"expire without mark", InjectedBugs{ExpireWithoutEpoch: true}, 44, 3000},
@@ -174,19 +188,21 @@ func TestTeeth(t *testing.T) {
 		{"never fence", InjectedBugs{NeverFence: true}, 1, 300},
 		{"believe one feed", InjectedBugs{TrustSingleFeed: true}, 869, 3000},
 	} {
-		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Bugs: c.br}) })
+		t.Run(c.name, func(t *testing.T) { requireViolation(t, c.first, c.seeds, Options{Bugs: c.bugs}) })
 	}
 }
 
-// TestTeethSlips: without signs of life a wrong device makes two writers.
-func TestTeethSlips(t *testing.T) {
-	noticed(t, 35, 200, Options{MisconfigureDevice: true, Bugs: InjectedBugs{IgnoreLiveness: true}})
+// TestIgnoredLivenessIsDetected checks that a wrong fence device causes a violation if the
+// witnesses ignore that the host still responds.
+func TestIgnoredLivenessIsDetected(t *testing.T) {
+	requireViolation(t, 35, 200, Options{MisconfigureDevice: true, Bugs: InjectedBugs{IgnoreLiveness: true}})
 }
 
-// TestTeethProven: if devices that were never seen to follow their hosts counted as proven, a wrong one would make two writers.
-func TestTeethProven(t *testing.T) {
+// TestTrustInUntestedDevicesIsDetected checks that a wrong fence device leads to two primaries if
+// devices count as tested without ever having switched their host off.
+func TestTrustInUntestedDevicesIsDetected(t *testing.T) {
 	for i := range uint64(1000) {
-		s := (350+i)%1000 + 1 // beginning with the one that showed it last
+		s := (350+i)%1000 + 1 // The search starts at the seed that showed the bug last time.
 		r := Run(s, Options{MisconfigureDevice: true, Bugs: InjectedBugs{TrustUntestedDevices: true}})
 		if at := slices.IndexFunc(r.Violations, func(v string) bool { return strings.Contains(v, "write") }); at >= 0 {
 			t.Logf("seed %d, %s: %s", s, r.Misconfiguration, r.Violations[at])
@@ -196,16 +212,18 @@ func TestTeethProven(t *testing.T) {
 	t.Error("no two writers in 1000 schedules")
 }
 
-// TestTeethCorosync is TestTeeth for the rules of the quorum device.
-func TestTeethCorosync(t *testing.T) {
-	for _, c := range []tooth{
+// TestCorosyncBugsAreDetected breaks one safety rule of the quorum device at a time.
+func TestCorosyncBugsAreDetected(t *testing.T) {
+	for _, c := range []injectedBugCase{
 		{"echo blindly", InjectedBugs{EchoWithoutLeader: true}, 155, 3000},
 		{"peer early", InjectedBugs{ExpireQdeviceEarly: true}, 19, 3000},
 		{"owner early", InjectedBugs{ExpireSessionsEarly: true}, 2643, 3000},
 		{"inherit sessions", InjectedBugs{InheritSessions: true}, 69, 3000},
 		{"void early", InjectedBugs{RevokeVoteEarly: true}, 11, 3000},
 	} {
-		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Corosync: true, Bugs: c.br}) })
+		t.Run(c.name, func(t *testing.T) {
+			requireViolation(t, c.first, c.seeds, Options{Corosync: true, Bugs: c.bugs})
+		})
 	}
 }
 

@@ -2,14 +2,14 @@ package sim
 
 import "fmt"
 
-// Summary adds reports up.
+// Summary holds the totals of several reports.
 type Summary struct {
 	Report
 	Schedules   int
-	FailedSeeds []uint64 // seeds
+	FailedSeeds []uint64 // The seeds of the runs that had violations.
 }
 
-// counter is one figure of a report, with the words that follow it in a summary.
+// counter is one number in a report, with the label that follows it in a summary.
 type counter struct {
 	value *int
 	label string
@@ -41,7 +41,7 @@ func (r *Report) counters() []counter {
 	}
 }
 
-// Add takes one report into the sum.
+// Add adds a report to the totals.
 func (s *Summary) Add(r Report) {
 	s.Schedules++
 	s.Steps += r.Steps
@@ -55,7 +55,7 @@ func (s *Summary) Add(r Report) {
 	}
 }
 
-// String returns the summary in one line, without the figures that are zero.
+// String returns the summary in one line, without the counters that are zero.
 func (s Summary) String() string {
 	text := fmt.Sprintf("%d schedules, %d steps, %.0f h simulated:", s.Schedules, s.Steps, s.Time.Hours())
 	for _, c := range s.counters() {

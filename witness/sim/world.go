@@ -13,182 +13,232 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// database is one PostgreSQL cluster under Patroni.
-type database struct {
-	name     string
-	prefix   string
-	fast     string
-	unproven string
-	guarded  bool
-	sites    *siteSetup // nil without Options.Sites
-	members  []*member
+// patroniCluster models one PostgreSQL cluster under Patroni.
+type patroniCluster struct {
+	name                 string
+	prefix               string
+	fastFailover         string
+	onUnconfirmedFencing string
+	// The leader key outlives its lease until the old primary has stopped.
+	protectsLeaderKey bool
+	sites             *siteSetup // It is nil without Options.Sites.
+	members           []*patroniMember
 }
 
-// Patroni's settings: loop_wait + 2 x retry_timeout <= ttl.
+// These are Patroni's settings. They must satisfy loop_wait + 2 * retry_timeout <= ttl.
 const (
 	ttl          = 15 * time.Second
 	loopWait     = 5 * time.Second
 	retryTimeout = 4 * time.Second
-	watchdogTime = 3 * time.Second // a host under a watchdog is reset so long after the TTL without contact
-	releaseAfter = watchdogTime + 2*time.Second
+	// A watchdog resets its host this long after the TTL has passed without a renewal.
+	watchdogTime      = 3 * time.Second
+	selfFencingMargin = watchdogTime + 2*time.Second
 )
 
+// newWorld creates three or five witnesses and the clusters of the selected scenario, and schedules
+// their first events. It injects no faults yet.
 func newWorld(seed uint64, opt Options) *world {
-	w := &world{opt: opt, rng: rand.New(rand.NewPCG(seed, 0x51)), prev: witness.New(), acked: map[lifeOfLease]time.Duration{}, expired: map[lifeOfLease]bool{}, told: map[uint64]string{}}
+	w := &world{
+		opt:              opt,
+		rng:              rand.New(rand.NewPCG(seed, 0x51)),
+		state:            witness.New(),
+		renewedAt:        map[leaseIncarnation]time.Duration{},
+		expired:          map[leaseIncarnation]bool{},
+		commandedActions: map[uint64]string{},
+	}
 	w.report.Seed = seed
 	w.intents = map[uint64]*intent{}
 	nodes := 3
-	if w.chance(6) {
+	if w.oneIn(6) {
 		nodes = 5
 	}
 	for i := range nodes {
-		n := &node{w: w, id: i, name: fmt.Sprintf("w%d", i+1), st: witness.New(), known: -1}
+		n := &witnessNode{w: w, id: i, name: fmt.Sprintf("w%d", i+1), state: witness.New(), knownLeader: -1}
 		n.startLoop()
-		w.nodes = append(w.nodes, n)
+		w.witnesses = append(w.witnesses, n)
 	}
 	switch {
 	case opt.Corosync:
-		w.bootstrap(w.declareCorosync())
+		w.bootstrap(w.setUpCorosync())
 	case opt.Sites:
-		w.bootstrap(w.declareSites())
+		w.bootstrap(w.setUpSites())
 	case opt.Leases:
-		w.bootstrap(w.declareLeases())
+		w.bootstrap(w.setUpLeases())
 	case opt.Failsafe:
-		w.bootstrap(w.declareFailsafe())
+		w.bootstrap(w.setUpFailsafe())
 	default:
-		w.bootstrap(w.declare())
+		w.bootstrap(w.setUpPatroni())
 	}
 	for _, h := range w.hosts {
-		h.socket = &socket{host: h}
+		h.bmcTarget = &powerTarget{host: h}
 	}
 	w.miswireDevices()
-	for _, n := range w.nodes {
+	for _, n := range w.witnesses {
 		n.probeLater()
-		n.watchLater()
-		n.startOwner()
+		n.scheduleLeadershipCheck()
+		n.startQnetd()
 	}
-	for _, c := range w.quorums {
+	for _, c := range w.corosyncClusters {
 		c.start()
 	}
 	for _, h := range w.hosts {
-		w.after(w.between(2*time.Second, 6*time.Second), nil, h.startServices)
+		w.schedule(w.randomDuration(2*time.Second, 6*time.Second), nil, h.startServices)
 	}
-	w.after(time.Second, nil, w.proveDevices)
-	if len(w.clusters) > 0 {
-		w.tool = &tool{w: w}
-		w.tool.later()
+	w.schedule(time.Second, nil, w.reportTestedDevices)
+	if len(w.patroniClusters) > 0 {
+		w.leaseReuser = &leaseReuser{w: w}
+		w.leaseReuser.scheduleReuse()
 	}
 	return w
 }
 
-// declare makes clusters and hosts and the configuration that names them.
-func (w *world) declare() witness.Config {
+// setUpPatroni creates one or two Patroni clusters with random settings, and their hosts. It
+// returns their configuration.
+func (w *world) setUpPatroni() witness.Config {
 	var cfg witness.Config
 	clusters := 1
-	if w.chance(3) {
+	if w.oneIn(3) {
 		clusters = 2
 	}
 	for i := range clusters {
-		c := &database{
-			name: fmt.Sprintf("c%d", i+1), fast: pick(w, cluster.FastFailoverOff, cluster.FastFailoverObserve, cluster.FastFailoverOn, cluster.FastFailoverOn),
-			unproven: pick(w, cluster.UnconfirmedBlock, cluster.UnconfirmedBlock, cluster.UnconfirmedLeaseExpiry), guarded: !w.chance(12),
+		c := &patroniCluster{
+			name: fmt.Sprintf("c%d", i+1),
+			fastFailover: pick(w, cluster.FastFailoverOff, cluster.FastFailoverObserve, cluster.FastFailoverOn,
+				cluster.FastFailoverOn),
+			onUnconfirmedFencing: pick(w, cluster.UnconfirmedBlock, cluster.UnconfirmedBlock,
+				cluster.UnconfirmedLeaseExpiry),
+			protectsLeaderKey: !w.oneIn(12),
 		}
-		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, FastFailover: c.fast, FenceLimit: 1000}
-		if c.unproven == cluster.UnconfirmedLeaseExpiry && c.guarded && !w.opt.Bugs.NoLeaderKeyProtection {
-			spec.OnUnconfirmedFencing = c.unproven
-			spec.SelfFencingMargin = entry.Duration(releaseAfter)
+		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, FastFailover: c.fastFailover, FenceLimit: 1000}
+		usesFencing := c.protectsLeaderKey && !w.opt.Bugs.NoLeaderKeyProtection
+		if c.onUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry && usesFencing {
+			spec.OnUnconfirmedFencing = c.onUnconfirmedFencing
+			spec.SelfFencingMargin = entry.Duration(selfFencingMargin)
 		}
 		spec.Approval = pick(w, "", "", cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
-		if c.unproven == cluster.UnconfirmedBlock && c.guarded {
-			spec.AcceptedEvidence = pick(w, nil, nil, []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff}, []host.Evidence{host.EvidenceFeedsOff, host.EvidenceObservedOff, host.EvidenceOperator})
+		if c.onUnconfirmedFencing == cluster.UnconfirmedBlock && c.protectsLeaderKey {
+			spec.AcceptedEvidence = pick(w, nil, nil,
+				[]host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff},
+				[]host.Evidence{host.EvidenceFeedsOff, host.EvidenceObservedOff, host.EvidenceOperator})
 		}
-		if !c.guarded || w.opt.Bugs.NoLeaderKeyProtection {
+		if !usesFencing {
 			spec.AcceptedEvidence = nil
-			c.fast, spec.FastFailover, spec.Fencing = cluster.FastFailoverOff, cluster.FastFailoverOff, cluster.FencingNone
+			c.fastFailover = cluster.FastFailoverOff
+			spec.FastFailover = cluster.FastFailoverOff
+			spec.Fencing = cluster.FencingNone
 		}
 		for j := range 2 + w.rng.IntN(2) {
-			h := &machine{w: w, name: fmt.Sprintf("%sh%d", c.name, j+1), place: len(w.nodes) + len(w.hosts), cluster: c, on: true, bmc: bmcWorks}
+			h := &machine{
+				w:       w,
+				name:    fmt.Sprintf("%sh%d", c.name, j+1),
+				place:   len(w.witnesses) + len(w.hosts),
+				cluster: c,
+				on:      true,
+				bmc:     bmcWorks,
+			}
 			h.member = newMember(h, fmt.Sprintf("%sm%d", c.name, j+1))
 			c.members = append(c.members, h.member)
 			w.hosts = append(w.hosts, h)
 			spec.Members = append(spec.Members, cluster.MemberSpec{Name: h.member.name, Host: h.name})
-			cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + h.name, Driver: "simulated"})
-			spec := host.Host{
-				Name: h.name, Addresses: []string{fmt.Sprintf("10.0.%d.%d", i, j+1)}, Fence: []host.FenceStep{{Level: 1, Device: "bmc-" + h.name}},
-			}
-			if w.chance(2) {
-				for f := range 2 {
-					h.feeds = append(h.feeds, &feed{on: true, mode: bmcWorks})
-					cfg.Devices = append(cfg.Devices, host.Device{Name: pduName(h, f), Driver: "simulated"})
-					spec.Fence = append(spec.Fence, host.FenceStep{Level: 2, Device: pduName(h, f)})
-				}
-			}
-			cfg.Hosts = append(cfg.Hosts, spec)
+			w.configureHost(&cfg, h, fmt.Sprintf("10.0.%d.%d", i, j+1))
 		}
 		c.prefix = spec.Prefix()
-		w.clusters = append(w.clusters, c)
+		w.patroniClusters = append(w.patroniClusters, c)
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}
 	if w.opt.HostileTenant {
-		w.declareWild(&cfg)
+		w.setUpHostileTenant(&cfg)
 	}
 	return cfg
 }
 
-// bootstrap gives every witness the same first entries, as a new installation has.
+// configureHost adds a host and its BMC to the configuration. Half of the hosts also get two PDU
+// outlets as a second fencing level.
+func (w *world) configureHost(cfg *witness.Config, h *machine, address string) {
+	cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + h.name, Driver: "simulated"})
+	spec := host.Host{
+		Name:      h.name,
+		Addresses: []string{address},
+		Fence:     []host.FenceStep{{Level: 1, Device: "bmc-" + h.name}},
+	}
+	if w.oneIn(2) {
+		for i := range 2 {
+			h.feeds = append(h.feeds, &feed{on: true, mode: bmcWorks})
+			cfg.Devices = append(cfg.Devices, host.Device{Name: pduName(h, i), Driver: "simulated"})
+			spec.Fence = append(spec.Fence, host.FenceStep{Level: 2, Device: pduName(h, i)})
+		}
+	}
+	cfg.Hosts = append(cfg.Hosts, spec)
+}
+
+// bootstrap gives every witness the same first log entries, as in a new installation, and applies
+// them. It reports a violation if the state machine refuses any of them.
 func (w *world) bootstrap(cfg witness.Config) {
-	first := []entry.Command{entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg, By: "anna"}}
-	for _, c := range w.clusters { // by which the leader knows when a renewal is late
+	first := []entry.Command{
+		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
+		witness.Configure{Config: cfg, By: "anna"},
+	}
+	// The Raft leader needs Patroni's settings to know when a renewal is late.
+	for _, c := range w.patroniClusters {
 		settings := fmt.Appendf(nil, `{"loop_wait":%d}`, loopWait/time.Second)
 		if c.sites != nil {
-			settings = c.sites.config()
+			settings = c.sites.patroniConfig()
 		}
-		first = append(first, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: settings})})
+		first = append(first, cluster.Txn{
+			Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: settings}),
+		})
 	}
 	if w.opt.Leases {
-		first = append(first, w.declareOperators()...)
+		first = append(first, w.setUpOperators()...)
 	}
 	for _, cmd := range first {
 		e := &logEntry{cmd: cmd}
-		for _, n := range w.nodes {
+		for _, n := range w.witnesses {
 			n.log = append(n.log, e)
 		}
 	}
-	for _, n := range w.nodes {
+	for _, n := range w.witnesses {
 		n.applyTo(len(n.log))
 	}
 	for _, e := range w.committed {
 		if e.res.Err != nil {
-			w.violation("the simulated installation is not valid: %s", e.res.Err)
+			w.reportViolation("the simulated installation is not valid: %s", e.res.Err)
 		}
 	}
 }
 
+// pick returns one of its arguments at random. A value that is listed twice is twice as likely.
 func pick[T any](w *world, of ...T) T { return of[w.rng.IntN(len(of))] }
 
-// tool is a client that uses its own lease numbers, and uses them again.
-type tool struct {
+// leaseReuser models an etcd client that chooses its own lease ID and uses it repeatedly. An expiry
+// for an earlier grant must not end a later lease with the same ID.
+type leaseReuser struct {
 	w *world
 }
 
-const toolLease = 7
+const reusedLeaseID = 7
 
-func (t *tool) later() { t.w.after(t.w.between(6*time.Second, 14*time.Second), nil, t.act) }
-
-func (t *tool) act() {
-	if l := t.w.leader(); l != nil {
-		if _, ok := l.st.KV.Lease(toolLease); ok {
-			l.propose(cluster.LeaseRevoke{ID: toolLease}, nil)
-		}
-		l.propose(cluster.LeaseGrant{ID: toolLease, TTL: 6}, nil)
-	}
-	t.later()
+func (t *leaseReuser) scheduleReuse() {
+	t.w.schedule(t.w.randomDuration(6*time.Second, 14*time.Second), nil, t.reuseLease)
 }
 
-// leader returns a witness that leads and can prove it.
-func (w *world) leader() *node {
-	for _, n := range w.nodes {
-		if n.ready && n.runs() && n.hasQuorum() {
+// reuseLease revokes the client's lease if it exists, requests a new one with the same ID, and
+// schedules the next repetition.
+func (t *leaseReuser) reuseLease() {
+	if raftLeader := t.w.findLeader(); raftLeader != nil {
+		if _, ok := raftLeader.state.KV.Lease(reusedLeaseID); ok {
+			raftLeader.propose(cluster.LeaseRevoke{ID: reusedLeaseID}, nil)
+		}
+		raftLeader.propose(cluster.LeaseGrant{ID: reusedLeaseID, TTL: 6}, nil)
+	}
+	t.scheduleReuse()
+}
+
+// findLeader returns a running Raft leader that is ready and has a quorum, or nil. As a side effect
+// of hasQuorum, an outdated leader may step down.
+func (w *world) findLeader() *witnessNode {
+	for _, n := range w.witnesses {
+		if n.ready && n.isRunning() && n.hasQuorum() {
 			return n
 		}
 	}

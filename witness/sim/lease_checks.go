@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// This file has the invariants of Options.Leases. They are about the machines that accept writes,
-// and they use the simulator's own records of rights, freezes and intentions.
+// This file checks the invariants of Options.Leases. The checks are about the machines that accept
+// writes, and use the simulator's own records of permissions, change freezes and the operators'
+// intentions.
 
 // intent is what an operator knew and asked for when making a request or starting a plan.
 type intent struct {
@@ -25,6 +26,7 @@ type intent struct {
 
 func (in *intent) overridesFreeze() bool { return slices.Contains(in.override, "freeze."+freezeName) }
 
+// intentOf returns the intent behind a request, or behind the plan execution that made the request.
 func (w *world) intentOf(r *cluster.Request) *intent {
 	if r.Execution != 0 {
 		return w.intents[r.Execution]
@@ -34,28 +36,31 @@ func (w *world) intentOf(r *cluster.Request) *intent {
 
 func (a *agent) acceptsWrites() bool { return a.role == driver.RolePrimary }
 
-// checkServicePromotion checks the moment at which a service starts to accept writes.
+// checkServicePromotion runs when a service starts to accept writes. It checks that no other agent
+// of the service accepts writes (split-brain), and that plans have not moved all services under the
+// placement rule away from the home site.
 func (w *world) checkServicePromotion(promoted *agent) {
 	w.report.Promotions++
 	s := promoted.service
 	for _, other := range s.agents {
 		if other != promoted && other.acceptsWrites() {
-			w.violation("split-brain: %s accepts writes while %s does", promoted, other)
+			w.reportViolation("split-brain: %s accepts writes while %s does", promoted, other)
 		}
 	}
 	if s.plannedExit != promoted.host {
 		s.plannedExit = nil
 	}
 	mayBeHome := func(s *service) bool {
-		return s.underRule && (s.plannedExit == nil || s.writer() != s.plannedExit)
+		return s.underRule && (s.plannedExit == nil || s.findWriter() != s.plannedExit)
 	}
 	if s.underRule && !slices.ContainsFunc(w.services, mayBeHome) {
-		w.violation("broken rule: plans have moved both %s and %s away from %s",
+		w.reportViolation("broken rule: plans have moved both %s and %s away from %s",
 			w.services[0].name, w.services[1].name, homeSite)
 	}
 }
 
-// checkServices checks a committed entry that makes something happen to the services.
+// checkServices checks a committed entry that starts a power-off or a switchover, and updates the
+// simulator's records for other entries that affect the services.
 func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 	if e.res.Err != nil {
 		return
@@ -87,16 +92,18 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 	}
 }
 
-// checkSwitchover checks a switchover at the entry that tells the primary to step down.
+// checkSwitchover runs at the entry that tells the primary to step down. It checks that the
+// operator still has permission and that no freeze forbids the switchover. It also records a move
+// away from the home site.
 func (w *world) checkSwitchover(r *cluster.Request, to *machine) {
 	s, in := w.serviceNamed(r.Cluster), w.intentOf(r)
 	switch {
 	case !in.operator.mayChange(s):
-		w.violation("no permission: %s is moved for %s", s.name, in.operator.name)
+		w.reportViolation("no permission: %s is moved for %s", s.name, in.operator.name)
 	case s.frozen && !in.overridesFreeze():
-		w.violation("broken freeze: %s is moved for %s", s.name, in.operator.name)
+		w.reportViolation("broken freeze: %s is moved for %s", s.name, in.operator.name)
 	}
-	from := s.writer()
+	from := s.findWriter()
 	if from != nil && from.site == homeSite && to.site != homeSite {
 		s.plannedExit = to
 	}
@@ -110,19 +117,21 @@ func (w *world) checkRequestedPowerOff(state *witness.State, action *cluster.Act
 		if r.Action != action.ID || !r.IsOpen() {
 			continue
 		}
-		objection := w.objectToPowerOff(state, w.hostNamed(action.Host), r)
+		objection := w.checkPowerOffJustified(state, w.hostNamed(action.Host), r)
 		if objection == nil {
 			return
 		}
 		objections = append(objections, objection)
 	}
 	if len(objections) > 0 {
-		w.violation("%v", errors.Join(objections...))
+		w.reportViolation("%v", errors.Join(objections...))
 	}
 }
 
-// objectToPowerOff returns an error if a request does not justify what a power-off would do now.
-func (w *world) objectToPowerOff(state *witness.State, h *machine, r *cluster.Request) error {
+// checkPowerOffJustified returns an error if a request does not justify powering the host off now.
+// For each primary on the host, the operator must have permission, no freeze may apply, and the
+// epoch (the count of promotions) must be the one that the operator saw.
+func (w *world) checkPowerOffJustified(state *witness.State, h *machine, r *cluster.Request) error {
 	in := w.intentOf(r)
 	what := fmt.Sprintf("%s is powered off for request %d of %s", h.name, r.ID, in.operator.name)
 	if in.operator.scope == scopeNone {
@@ -149,7 +158,7 @@ func (w *world) objectToPowerOff(state *witness.State, h *machine, r *cluster.Re
 // servicesSettled reports whether each service accepts writes on the host that the witnesses name.
 func (w *world) servicesSettled() bool {
 	for _, s := range w.services {
-		c, writer := w.prev.Cluster(s.name), s.writer()
+		c, writer := w.state.Cluster(s.name), s.findWriter()
 		if c.LacksLivePrimary() || writer == nil || writer.name != c.PrimaryHost {
 			return false
 		}
