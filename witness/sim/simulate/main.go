@@ -35,12 +35,13 @@ var scenarios = []scenario{
 }
 
 var (
-	only     = flag.String("scenario", "", "leases, failsafe, patroni, sites, slips or corosync (default all of them)")
-	total    = flag.Float64("steps", 1e6, "run schedules until they have this many steps in all")
-	seed     = flag.Uint64("seed", 1, "first seed")
-	workers  = flag.Int("workers", runtime.GOMAXPROCS(0), "schedules that run at the same time")
-	trace    = flag.Bool("trace", false, "run only the first seed of -scenario, and print every event")
-	digests  = flag.Bool("digests", false, "print the digest and the state hash of each schedule, to compare two builds")
+	only    = flag.String("scenario", "", "leases, failsafe, patroni, sites, slips or corosync (default all of them)")
+	total   = flag.Float64("steps", 1e6, "run schedules until they have this many steps in all")
+	seed    = flag.Uint64("seed", 1, "first seed")
+	workers = flag.Int("workers", runtime.GOMAXPROCS(0), "schedules that run at the same time")
+	trace   = flag.Bool("trace", false, "run only the first seed of -scenario, and print every event")
+	digests = flag.Bool("digests", false,
+		"print the digest and the state hash of each schedule, to compare two builds")
 	stopWhen = flag.String("stop", "", "stop at the first violation that contains this text")
 )
 
@@ -48,22 +49,25 @@ func main() {
 	flag.Parse()
 	chosen := slices.DeleteFunc(scenarios, func(s scenario) bool { return *only != "" && s.name != *only })
 	if len(chosen) == 0 || *trace && len(chosen) > 1 {
-		fmt.Fprintln(os.Stderr, "Nothing was simulated. Set -scenario to leases, failsafe, patroni, sites, slips or corosync.")
+		fmt.Fprintln(os.Stderr,
+			"Nothing was simulated. Set -scenario to leases, failsafe, patroni, sites, slips or corosync.")
 		os.Exit(2)
 	}
 	if *trace {
-		report := run(chosen[0], *seed, os.Stdout)
+		report := runSchedule(chosen[0], *seed, os.Stdout)
 		fmt.Printf("%+v\n", report)
 		os.Exit(min(len(report.Violations), 1))
 	}
 	debug.SetGCPercent(2000) // The live heap is a few megabytes, so the default collects far too often.
 
-	began, steps, failed := time.Now(), 0, 0
+	began := time.Now()
+	steps := 0
+	failed := 0
 	for _, s := range chosen {
 		if len(chosen) == 1 {
 			s.percent = 100
 		}
-		sum := campaign(s, int(*total)*s.percent/100)
+		sum := runCampaign(s, int(*total)*s.percent/100)
 		fmt.Printf("%s: %s\n", s.name, sum)
 		if len(sum.FailedSeeds) > 0 {
 			fmt.Printf("replay: make sim SCENARIO=%s SEED=%d\n", s.name, slices.Min(sum.FailedSeeds))
@@ -71,16 +75,21 @@ func main() {
 		steps += sum.Steps
 		failed += len(sum.FailedSeeds)
 	}
-	fmt.Printf("total: %d steps in %s, %d schedules with violations\n", steps, time.Since(began).Round(time.Second), failed)
+	fmt.Printf("total: %d steps in %s, %d schedules with violations\n",
+		steps, time.Since(began).Round(time.Second), failed)
 	os.Exit(min(failed, 1))
 }
 
-// run simulates one schedule. In every eighth, each witness applies the log itself. A panic of the
-// state machine is reported as a violation, so that its seed is known.
-func run(s scenario, seed uint64, trace io.Writer) (report sim.Report) {
+// runSchedule simulates the schedule of one seed. For every eighth seed, each witness applies the
+// log itself. A panic of the state machine is reported as a violation, so that its seed is known.
+func runSchedule(s scenario, seed uint64, trace io.Writer) (report sim.Report) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			report = sim.Report{Seed: seed, Steps: 1, Violations: []string{fmt.Sprintf("panic: %v\n%s", cause, debug.Stack())}}
+			report = sim.Report{
+				Seed:       seed,
+				Steps:      1,
+				Violations: []string{fmt.Sprintf("panic: %v\n%s", cause, debug.Stack())},
+			}
 		}
 	}()
 	last := witness.New()
@@ -94,24 +103,27 @@ func run(s scenario, seed uint64, trace io.Writer) (report sim.Report) {
 	return report
 }
 
-// campaign runs consecutive seeds of a scenario until they have at least the given number of steps.
-func campaign(s scenario, steps int) (sum sim.Summary) {
+// runCampaign runs consecutive seeds of a scenario on several workers, and prints each violation.
+// It ends when the runs have at least the given number of steps in total, or a violation matches
+// the -stop flag.
+func runCampaign(s scenario, steps int) (sum sim.Summary) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	next, stopped := *seed, false
+	next := *seed
+	stopped := false
 	for range max(*workers, 1) {
 		wg.Go(func() {
 			mu.Lock()
 			defer mu.Unlock()
 			for sum.Steps < steps && !stopped {
-				own := next
+				ownSeed := next
 				next++
 				mu.Unlock()
-				report := run(s, own, nil)
+				report := runSchedule(s, ownSeed, nil)
 				mu.Lock()
 				sum.Add(report)
 				for _, v := range report.Violations {
-					fmt.Printf("%s, seed %d: %s\n", s.name, own, v)
+					fmt.Printf("%s, seed %d: %s\n", s.name, ownSeed, v)
 					stopped = stopped || *stopWhen != "" && strings.Contains(v, *stopWhen)
 				}
 			}

@@ -74,7 +74,11 @@ var mutations = []mutation{
 		{"agent/core/failsafe.go", ") commonDeadline(", "return c.failsafe.peers[0].promised"},
 	}},
 	{"failsafe-new-member-counts", "failsafe", "split-brain", []edit{
-		{"cluster/lease/failsafe.go", ") trackPromises(", "f.Required = nil; for _, s := range f.Standbys { f.Required = append(f.Required, s.Member) }"},
+		{
+			"cluster/lease/failsafe.go",
+			") trackPromises(",
+			"f.Required = nil; for _, s := range f.Standbys { f.Required = append(f.Required, s.Member) }",
+		},
 	}},
 	{"failsafe-no-fencing", "failsafe", "split-brain", []edit{
 		{"cluster/lease/failsafe.go", "func checkPromisesExpired(", "return nil"},
@@ -113,7 +117,8 @@ func mutatedSources(t *testing.T) map[string]string {
 	return sources
 }
 
-// buildMutated builds the simulator with "go build -overlay", which leaves the source tree unchanged.
+// buildMutated builds the simulator with "go build -overlay", which leaves the source tree
+// unchanged.
 func buildMutated(t *testing.T) (program string) {
 	t.Helper()
 	dir, replace := t.TempDir(), map[string]string{}
