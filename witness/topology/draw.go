@@ -4,29 +4,32 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/quorate/quorate/internal/textutil"
 )
 
-// Measures, in pixels.
+// These are the dimensions of the drawing, in pixels.
 const (
-	gap        = 10
-	labelWidth = 160
-	cardWidth  = 220
-	lineHeight = 16
-	cardHead   = 28 // of a card, but for its lines
-	siteHead   = 46
-	railStep   = 12
-	markWidth  = 86
-	minWidth   = 620 // of the legend
+	gap          = 10
+	labelWidth   = 160
+	cardWidth    = 220
+	lineHeight   = 16
+	cardHead     = 28 // The height of a card without its lines.
+	siteHead     = 46
+	railStep     = 12
+	warningWidth = 86
+	minWidth     = 620 // The legend needs this width.
 )
 
-const markWord = "single point"
+const warningLabel = "single point"
 
-// draw lays the grid out. Each thing has its own column or line, so nothing has to be searched for and nothing overlaps.
-func (g *grid) draw(text string) Shape {
-	lanes, count := g.lanes()
-	left := gap + count*railStep + textutil.Either(count > 0, gap, 0)
+// draw lays the grid out, and returns the SVG element with the summary below the legend. Each item
+// has its own column or line, so the layout needs no search and nothing overlaps.
+func (g *grid) draw(summary string) Shape {
+	lanes, count := g.assignLanes()
+	left := gap + count*railStep
+	if count > 0 {
+		left += gap
+	}
+	// tops has the y coordinate of each row, followed by that of the bottom edge.
 	tops := []int{gap + siteHead}
 	for _, c := range g.columns {
 		tops[0] = max(tops[0], gap+siteHead+len(c.rails)*lineHeight+gap/2)
@@ -34,28 +37,32 @@ func (g *grid) draw(text string) Shape {
 	for i, r := range g.rows {
 		tops = append(tops, tops[i]+r.height()+2*gap)
 	}
-	var p pen
-	x, bottom := left+labelWidth+gap, tops[len(g.rows)]
+	var p canvas
+	x := left + labelWidth + gap
+	bottom := tops[len(g.rows)]
 	for _, c := range g.columns {
 		x += g.drawSite(&p, c, x, tops) + gap
 	}
 	for i, r := range g.rows {
-		p.path("line", fmt.Sprintf("M%d %dH%d", left, tops[i], x-gap), "stroke-opacity", ".3")
+		p.drawPath("line", fmt.Sprintf("M%d %dH%d", left, tops[i], x-gap), "stroke-opacity", ".3")
 		r.drawLabel(&p, left, tops[i]+gap)
 	}
-	g.drawNeeds(&p, lanes, left, tops)
+	g.drawDependencies(&p, lanes, left, tops)
 	width := max(x, minWidth)
-	height := legend(&p, text, bottom+3*gap, width)
-	var paper pen // a file may be shown on black
-	paper.rect("box", 0, 0, width, height, "stroke-width", 0)
-	return shape("svg", "viewBox", fmt.Sprint("0 0 ", width, " ", height), "width", width, "height", height,
-		"font-family", "system-ui, sans-serif", "font-size", small, "role", "group", "aria-label", "Topology: "+text).with(append(paper, p...)...)
+	height := drawLegend(&p, summary, bottom+3*gap, width)
+	var background canvas // A file may be displayed on a black background.
+	background.drawRect("box", 0, 0, width, height, "stroke-width", 0)
+	return newShape("svg", "viewBox", fmt.Sprint("0 0 ", width, " ", height), "width", width, "height", height,
+		"font-family", "system-ui, sans-serif", "font-size", smallFont, "role", "group", "aria-label",
+		"Topology: "+summary).withChildren(append(background, p...)...)
 }
 
 func (k *card) height() int { return cardHead + len(k.lines)*lineHeight }
 
+// height returns the height of the row's label or of its tallest stack of cards, whichever is
+// greater.
 func (r *row) height() int {
-	most := cardHead + (len(r.notes)+len(r.points)+min(len(r.points), 1))*lineHeight
+	most := cardHead + (len(r.notes)+len(r.singlePoints)+min(len(r.singlePoints), 1))*lineHeight
 	for _, cards := range r.cards {
 		sum := -gap
 		for _, k := range cards {
@@ -66,50 +73,65 @@ func (r *row) height() int {
 	return most
 }
 
-func (r *row) drawLabel(p *pen, x, y int) {
-	var own pen
-	own.text("ink", x+gap, y+19, labelWidth-2*gap, large, r.name)
+// drawLabel draws the row's name, notes and single points of failure. If the row has a link, the
+// label is a clickable box.
+func (r *row) drawLabel(p *canvas, x, y int) {
+	var own canvas
+	own.drawText("ink", x+gap, y+19, labelWidth-2*gap, largeFont, r.name)
 	at := y + 19
 	for _, note := range r.notes {
 		at += lineHeight
-		own.text("faint", x+gap, at, labelWidth-2*gap, small, note)
+		own.drawText("faint", x+gap, at, labelWidth-2*gap, smallFont, note)
 	}
-	if len(r.points) > 0 {
+	if len(r.singlePoints) > 0 {
 		at += lineHeight
-		own.mark(x+gap, at, markWord+textutil.Either(len(r.points) > 1, "s", ""))
+		label := warningLabel
+		if len(r.singlePoints) > 1 {
+			label += "s"
+		}
+		own.drawWarning(x+gap, at, label)
 	}
-	for _, t := range r.points {
+	for _, t := range r.singlePoints {
 		at += lineHeight
-		own.text("bad", x+gap+15, at, labelWidth-2*gap-15, small, t.String())
+		own.drawText("bad", x+gap+15, at, labelWidth-2*gap-15, smallFont, t.String())
 	}
 	if r.link == "" {
 		*p = append(*p, own...)
 		return
 	}
-	var box pen
-	box.rect("box", x, y, labelWidth, at-y+9)
-	*p = append(*p, shape("a", "href", r.link).with(append(box, own...)...))
+	var box canvas
+	box.drawRect("box", x, y, labelWidth, at-y+9)
+	*p = append(*p, newShape("a", "href", r.link).withChildren(append(box, own...)...))
 }
 
-// drawSite draws a column with its rails and cards, and returns its width.
-func (g *grid) drawSite(p *pen, c *column, x int, tops []int) (width int) {
-	width, bottom := cardWidth+2*gap+len(c.rails)*railStep, tops[len(g.rows)]
-	p.rect("area", x, gap, width, bottom-gap)
-	room := width - 2*gap
-	if g.single(thing{"site", c.site}) {
-		room -= markWidth
-		p.mark(x+gap+room, gap+20, markWord)
+// drawSite draws the column of a site, and returns its width. The column has the site's cards, and
+// a vertical line (a rail) for each power feed and uplink. tops has the y coordinate of each row
+// and of the bottom edge.
+func (g *grid) drawSite(p *canvas, c *column, x int, tops []int) (width int) {
+	width = cardWidth + 2*gap + len(c.rails)*railStep
+	bottom := tops[len(g.rows)]
+	p.drawRect("area", x, gap, width, bottom-gap)
+	nameWidth := width - 2*gap
+	if g.isSinglePoint(component{"site", c.site}) {
+		nameWidth -= warningWidth
+		p.drawWarning(x+gap+nameWidth, gap+20, warningLabel)
 	}
-	p.text("ink", x+gap, gap+20, room-4, large, orNowhere(c.site))
-	p.text("faint", x+gap, gap+20+lineHeight, width-2*gap, small, c.note)
+	p.drawText("ink", x+gap, gap+20, nameWidth-4, largeFont, siteLabel(c.site))
+	p.drawText("faint", x+gap, gap+20+lineHeight, width-2*gap, smallFont, c.note)
 
 	rail := func(i int) int { return x + gap + cardWidth + (i+1)*railStep }
-	for i, t := range c.rails { // the last begins highest, so that no name crosses a rail
-		y, bad := gap+siteHead+(len(c.rails)-i)*lineHeight-gap/2, g.single(t)
-		p.rail(t.kind, bad, fmt.Sprintf("M%d %dH%dV%d", rail(i)-8, y-4, rail(i), bottom-gap))
-		p.text(textutil.Either(bad, "bad", "faint"), rail(i)-12, y, cardWidth-markWidth-4, small, t.String(), "text-anchor", "end")
-		if bad {
-			p.mark(max(x+gap, rail(i)-20-measure(t.String(), small)-markWidth), y, markWord)
+	// The last rail starts highest, so that no name crosses a rail.
+	for i, t := range c.rails {
+		y := gap + siteHead + (len(c.rails)-i)*lineHeight - gap/2
+		isSinglePoint := g.isSinglePoint(t)
+		p.drawRail(t.kind, isSinglePoint, fmt.Sprintf("M%d %dH%dV%d", rail(i)-8, y-4, rail(i), bottom-gap))
+		class := "faint"
+		if isSinglePoint {
+			class = "bad"
+		}
+		p.drawText(class, rail(i)-12, y, cardWidth-warningWidth-4, smallFont, t.String(), "text-anchor", "end")
+		if isSinglePoint {
+			p.drawWarning(max(x+gap, rail(i)-20-estimateWidth(t.String(), smallFont)-warningWidth), y, warningLabel)
 		}
 	}
 	for i, r := range g.rows {
@@ -117,17 +139,7 @@ func (g *grid) drawSite(p *pen, c *column, x int, tops []int) (width int) {
 		for _, k := range r.cards[c.site] {
 			g.drawCard(p, k, x+gap, y)
 			for j, l := range k.lines {
-				at, wired := y+15+(j+1)*lineHeight, false
-				for n, t := range slices.Backward(c.rails) {
-					if !slices.Contains(l.hangs, t) {
-						continue
-					}
-					if !wired {
-						p.path("line", fmt.Sprintf("M%d %dH%d", x+gap+cardWidth, at, rail(n)))
-					}
-					wired = true
-					p.dot(textutil.Either(g.single(t), "bad", "ink"), rail(n), at)
-				}
+				g.drawConnections(p, c.rails, l, x+gap+cardWidth, y+15+(j+1)*lineHeight)
 			}
 			y += k.height() + gap
 		}
@@ -135,67 +147,113 @@ func (g *grid) drawSite(p *pen, c *column, x int, tops []int) (width int) {
 	return width
 }
 
-func (g *grid) drawCard(p *pen, k *card, x, y int) {
-	p.rect("box", x, y, cardWidth, k.height(), "stroke-width", textutil.Either(k.holds, 2, 1), "stroke-dasharray", textutil.Either(k.away, "4 3", ""))
-	end, role := x+cardWidth-gap, measure(k.role, small)
-	p.text("ink", x+gap, y+19, cardWidth-3*gap-role-gap, large, k.name)
-	p.text(textutil.Either(k.holds, "ink", "faint"), end, y+19, cardWidth, small, k.role, "text-anchor", "end", "font-weight", textutil.Either(k.holds, "600", ""))
-	for i, l := range k.lines {
-		at, room := y+19+(i+1)*lineHeight, cardWidth-2*gap
-		if g.single(l.is) {
-			room -= 52 // the whole word would leave too little of a name
-			p.mark(x+gap+room+4, at, "single")
+// drawConnections connects a line of a card to the rails that it depends on. It draws a horizontal
+// line from the card's right edge to the farthest such rail, and a dot on each of them.
+func (g *grid) drawConnections(p *canvas, rails []component, cardLine line, cardRight, y int) {
+	hasLine := false
+	for i, rail := range slices.Backward(rails) {
+		if !slices.Contains(cardLine.rails, rail) {
+			continue
 		}
-		p.text("faint", x+gap, at, room, small, l.text)
+		railX := cardRight + (i+1)*railStep
+		if !hasLine {
+			p.drawPath("line", fmt.Sprintf("M%d %dH%d", cardRight, y, railX))
+		}
+		hasLine = true
+		class := "ink"
+		if g.isSinglePoint(rail) {
+			class = "bad"
+		}
+		p.drawDot(class, railX, y)
 	}
 }
 
-// lanes gives each row that is needed a vertical line, down to the last row that needs it. Lines that do not meet share a lane.
-func (g *grid) lanes() (of map[int]int, count int) {
+// drawCard draws a card with its top left corner at x, y. A primary has a thick border and a bold
+// role, and a card that is down has a dashed border.
+func (g *grid) drawCard(p *canvas, k *card, x, y int) {
+	strokeWidth := 1
+	roleClass := "faint"
+	roleWeight := ""
+	if k.isPrimary {
+		strokeWidth = 2
+		roleClass = "ink"
+		roleWeight = "600"
+	}
+	dashes := ""
+	if k.isDown {
+		dashes = "4 3"
+	}
+	p.drawRect("box", x, y, cardWidth, k.height(), "stroke-width", strokeWidth, "stroke-dasharray", dashes)
+	end := x + cardWidth - gap
+	roleWidth := estimateWidth(k.role, smallFont)
+	p.drawText("ink", x+gap, y+19, cardWidth-3*gap-roleWidth-gap, largeFont, k.name)
+	p.drawText(roleClass, end, y+19, cardWidth, smallFont, k.role, "text-anchor", "end", "font-weight", roleWeight)
+	for i, l := range k.lines {
+		at := y + 19 + (i+1)*lineHeight
+		maxWidth := cardWidth - 2*gap
+		if g.isSinglePoint(l.component) {
+			maxWidth -= 52 // The full warning label would leave too little space for the name.
+			p.drawWarning(x+gap+maxWidth+4, at, "single")
+		}
+		p.drawText("faint", x+gap, at, maxWidth, smallFont, l.text)
+	}
+}
+
+// assignLanes assigns a lane, which is a vertical track for dependency arrows, to each row that
+// other rows depend on. The row occupies its lane down to its last dependent row. Rows whose ranges
+// do not overlap share a lane. It returns the lane of each row index, and the number of lanes.
+func (g *grid) assignLanes() (laneOfRow map[int]int, count int) {
 	last := map[int]int{}
 	for i, r := range g.rows {
-		for _, needed := range r.needs {
+		for _, needed := range r.dependencies {
 			last[needed] = i
 		}
 	}
-	var taken []int // down to which row
-	of = map[int]int{}
+	var taken []int // For each lane, the last row that occupies it.
+	laneOfRow = map[int]int{}
 	for i := range g.rows {
 		if end, needed := last[i]; needed {
-			if of[i] = slices.IndexFunc(taken, func(until int) bool { return until <= i }); of[i] < 0 {
-				of[i], taken = len(taken), append(taken, 0)
+			laneOfRow[i] = slices.IndexFunc(taken, func(until int) bool { return until <= i })
+			if laneOfRow[i] < 0 {
+				laneOfRow[i] = len(taken)
+				taken = append(taken, 0)
 			}
-			taken[of[i]] = end
+			taken[laneOfRow[i]] = end
 		}
 	}
-	return of, len(taken)
+	return laneOfRow, len(taken)
 }
 
-// drawNeeds draws an arrow from the top of each label to the bottom of those that it needs.
-func (g *grid) drawNeeds(p *pen, lanes map[int]int, left int, tops []int) {
+// drawDependencies draws an arrow from the top of each row's label to the bottom of the label of
+// each row that it depends on.
+func (g *grid) drawDependencies(p *canvas, lanes map[int]int, left int, tops []int) {
 	for i, r := range g.rows {
-		for _, needed := range r.needs {
-			x, from, to := left-gap-(lanes[needed]+1)*railStep+4, tops[i]+gap+12, tops[needed]+gap+32
-			p.path("line", fmt.Sprintf("M%d %dH%dq-6 0-6-6V%dq0-6 6-6H%d", left, from, x+6, to+6, left-6), "stroke-width", "1.5")
-			p.path("ink", fmt.Sprintf("M%d %dl-8-4v8z", left, to))
+		for _, needed := range r.dependencies {
+			x := left - gap - (lanes[needed]+1)*railStep + 4
+			from := tops[i] + gap + 12
+			to := tops[needed] + gap + 32
+			p.drawPath("line", fmt.Sprintf("M%d %dH%dq-6 0-6-6V%dq0-6 6-6H%d", left, from, x+6, to+6, left-6),
+				"stroke-width", "1.5")
+			p.drawPath("ink", fmt.Sprintf("M%d %dl-8-4v8z", left, to))
 		}
 	}
 }
 
-// legend explains the signs and says what is left out. It returns where the drawing ends.
-func legend(p *pen, text string, y, width int) int {
-	p.mark(gap, y, markWord+" of failure")
+// drawLegend explains the symbols, and writes the summary text with one sentence on each line. It
+// returns the y coordinate of the end of the drawing.
+func drawLegend(p *canvas, text string, y, width int) int {
+	p.drawWarning(gap, y, warningLabel+" of failure")
 	for i, sign := range []string{"feed", "uplink", "depends on"} {
 		x := 180 + i*110
-		p.rail(sign, false, fmt.Sprintf("M%d %dh28", x, y-4))
+		p.drawRail(sign, false, fmt.Sprintf("M%d %dh28", x, y-4))
 		if sign == "depends on" {
-			p.path("ink", fmt.Sprintf("M%d %dl-8-4v8z", x+30, y-4))
+			p.drawPath("ink", fmt.Sprintf("M%d %dl-8-4v8z", x+30, y-4))
 		}
-		p.text("faint", x+36, y, 70, small, sign)
+		p.drawText("faint", x+36, y, 70, smallFont, sign)
 	}
 	for sentence := range strings.SplitAfterSeq(text, ". ") {
 		y += lineHeight + 2
-		p.text("faint", gap, y, width-2*gap, small, strings.TrimSpace(sentence))
+		p.drawText("faint", gap, y, width-2*gap, smallFont, strings.TrimSpace(sentence))
 	}
 	return y + gap
 }

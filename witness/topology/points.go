@@ -13,7 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// SinglePoint is one thing whose failure alone stops something.
+// SinglePoint is a single point of failure: a component whose failure alone stops decisions, a
+// service or fencing.
 type SinglePoint struct {
 	Kind     string   `json:"kind" doc:"site, host, feed, uplink, hypervisor or device"`
 	Name     string   `json:"name"`
@@ -22,76 +23,100 @@ type SinglePoint struct {
 	Clusters []string `json:"clusters" doc:"up to 20 affected clusters. For service, this includes dependent clusters. Empty for decisions, which affects all clusters"`
 }
 
-// What a single point stops, the gravest first.
+// These are the values of [SinglePoint.Stops], the most severe first.
 const (
 	StopsDecisions = "decisions"
 	StopsService   = "service"
 	StopsFencing   = "fencing"
 )
 
-const maxNamed = 20
+const maxClustersPerPoint = 20
 
-type thing struct{ kind, name string }
+// component identifies a part of the infrastructure that can fail, such as a site, a host or a
+// power feed.
+type component struct{ kind, name string }
 
-func (t thing) String() string { return t.kind + " " + t.name }
+func (t component) String() string { return t.kind + " " + t.name }
 
-// Analysis is what follows from one configuration. It may be shared, and is worth keeping: it takes longer than a map.
+// Analysis holds the dependencies and risks that follow from one configuration. It is safe for
+// concurrent use. Callers should cache it, because it takes longer to compute than a map.
 type Analysis struct {
 	Config *witness.Config
 
-	needs, neededBy map[string][]string    // by cluster
-	on              map[string][]string    // the clusters on each host
-	ofCluster       map[string][]thing     // that all members hang on
-	ofHost          map[string][]host.Risk // that its fencing hangs on
+	dependencies, dependents map[string][]string    // The key is the cluster name.
+	clustersOnHost           map[string][]string    // The key is the host name.
+	sharedComponents         map[string][]component // The components that all members depend on, by cluster.
+	fencingRisks             map[string][]host.Risk // The single points of failure of fencing, by host.
 
-	whole map[string]func() scene // for those who see everything, by site and for ""; made when it is first asked for
+	// unrestrictedScenes caches the scenes for users who may view everything. The key is the site
+	// filter, or "" for none. Each scene is built on first use.
+	unrestrictedScenes map[string]func() scene
 }
 
-// Analyze looks at a valid configuration.
+// Analyze computes the analysis of a configuration, which must be valid.
 func Analyze(cfg *witness.Config) *Analysis {
-	v := &Analysis{cfg.Indexed(), map[string][]string{}, map[string][]string{}, map[string][]string{}, map[string][]thing{}, cfg.FencingRisks(), map[string]func() scene{}}
+	v := &Analysis{
+		Config:             cfg.Indexed(),
+		dependencies:       map[string][]string{},
+		dependents:         map[string][]string{},
+		clustersOnHost:     map[string][]string{},
+		sharedComponents:   map[string][]component{},
+		fencingRisks:       cfg.FencingRisks(),
+		unrestrictedScenes: map[string]func() scene{},
+	}
 	for _, site := range append([]host.Site{{}}, cfg.Sites...) {
-		v.whole[site.Name] = sync.OnceValue(func() scene { return v.scene(MapOptions{Site: site.Name}) })
+		v.unrestrictedScenes[site.Name] = sync.OnceValue(func() scene {
+			return v.buildScene(MapOptions{Site: site.Name})
+		})
 	}
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
-		v.needs[c.Name], v.ofCluster[c.Name] = c.DependsOn, v.shared(c.Members)
+		v.dependencies[c.Name] = c.DependsOn
+		v.sharedComponents[c.Name] = v.findSharedComponents(c.Members)
 		for _, name := range c.DependsOn {
-			v.neededBy[name] = append(v.neededBy[name], c.Name)
+			v.dependents[name] = append(v.dependents[name], c.Name)
 		}
 		for _, m := range c.Members {
-			v.on[m.Host] = append(v.on[m.Host], c.Name)
+			v.clustersOnHost[m.Host] = append(v.clustersOnHost[m.Host], c.Name)
 		}
 	}
 	return v
 }
 
-// shared returns what none of some members can do without. What is not declared of a host is shared with no other.
-func (v *Analysis) shared(members []cluster.MemberSpec) (all []thing) {
+// findSharedComponents returns the host, site, power feed and uplink that all members depend on. A
+// redundant feed or uplink does not count, and neither does a component that is not configured.
+func (v *Analysis) findSharedComponents(members []cluster.MemberSpec) (all []component) {
 	for i, m := range members {
 		h := v.Config.Host(m.Host)
-		own := []thing{{"host", h.Name}, {"site", h.Site}, {"feed", only(h.PowerFeeds)}, {"uplink", only(h.Uplinks)}}
+		own := []component{
+			{"host", h.Name},
+			{"site", h.Site},
+			{"feed", soleName(h.PowerFeeds)},
+			{"uplink", soleName(h.Uplinks)},
+		}
 		if i == 0 {
 			all = own
 		}
-		all = slices.DeleteFunc(slices.Clone(all), func(t thing) bool { return t.name == "" || !slices.Contains(own, t) })
+		isNotShared := func(t component) bool { return t.name == "" || !slices.Contains(own, t) }
+		all = slices.DeleteFunc(slices.Clone(all), isNotShared)
 	}
-	if len(all) > 0 && all[0].kind == "host" { // the rest goes without saying
+	if len(all) > 0 && all[0].kind == "host" { // A shared host implies that the other components are shared.
 		return all[:1]
 	}
 	return all
 }
 
-// only returns the name that a list has, if it has no other.
-func only(names []string) string {
+// soleName returns the only distinct name in a list, or "" if there are none or several.
+func soleName(names []string) string {
 	if len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return name != names[0] }) {
 		return ""
 	}
 	return names[0]
 }
 
-// ofWitnesses returns what `witnessctl witness check` finds fatal.
-func (sc *scene) ofWitnesses() []SinglePoint {
+// findWitnessPoints returns the components whose failure costs the witnesses their quorum. These
+// are the risks that `witnessctl witness check` reports as fatal.
+func (sc *scene) findWitnessPoints() []SinglePoint {
 	out := []SinglePoint{}
 	for _, r := range membership.VoterPlacementRisks(sc.Witnesses, sc.Config.Witnesses, 0) {
 		if r.Fatal {
@@ -101,38 +126,47 @@ func (sc *scene) ofWitnesses() []SinglePoint {
 	return out
 }
 
-// findPoints marks and counts those of clusters and hosts, and words the gravest. Those of fencing are the warnings of `witnessctl config validate`.
+// findPoints finds the single points of failure of the scene's clusters and hosts. It marks and
+// counts all of them, and describes the first maxPoints, with those that stop a service first. The
+// points that stop fencing are the warnings of `witnessctl config validate`.
 func (sc *scene) findPoints() {
 	type key struct {
-		thing
+		component
 		stops string
 	}
-	listed, hosts := map[key]int{}, map[int][]string{}
-	sc.marks = map[thing]bool{}
-	add := func(t thing, stops, text, host string, clusters ...string) {
+	listed := map[key]int{}     // The index of each point, in the order of discovery.
+	hosts := map[int][]string{} // The affected hosts, by the index of the point.
+	sc.isMarked = map[component]bool{}
+	add := func(t component, stops, text, host string, clusters ...string) {
 		i, known := listed[key{t, stops}]
 		if !known {
-			i, listed[key{t, stops}], sc.marks[t] = sc.total, sc.total, true
-			if sc.total++; i < maxPoints {
-				sc.points = append(sc.points, SinglePoint{t.kind, t.name, stops, text, []string{}})
-			}
+			i = sc.total
+			listed[key{t, stops}] = i
+			sc.isMarked[t] = true
+			sc.total++
 		}
-		if i < maxPoints && known && host == hosts[i][0] && !strings.Contains(sc.points[i].Text, text) {
+		if i >= maxPoints {
+			return
+		}
+		if !known {
+			sc.points = append(sc.points, SinglePoint{t.kind, t.name, stops, text, []string{}})
+		}
+		// The text describes the risks of the first affected host only.
+		if known && host == hosts[i][0] && !strings.Contains(sc.points[i].Text, text) {
 			sc.points[i].Text += ". Also, " + text
 		}
-		if i < maxPoints {
-			sc.points[i].Clusters, hosts[i] = append(sc.points[i].Clusters, clusters...), append(hosts[i], host)
-		}
+		sc.points[i].Clusters = append(sc.points[i].Clusters, clusters...)
+		hosts[i] = append(hosts[i], host)
 	}
 	for _, c := range sc.clusters {
-		for _, t := range sc.hangsOn(c) {
+		for _, t := range sc.visibleSharedComponents(c) {
 			add(t, StopsService, "", "", c.Name)
 		}
 	}
 	fencing := func(host string, clusters ...string) {
-		for _, r := range sc.ofHost[host] {
+		for _, r := range sc.fencingRisks[host] {
 			if sc.CanView == nil || r.Other == "" && sc.CanView("", host) {
-				add(thing{r.Kind, r.Name}, StopsFencing, r.Text, host, clusters...)
+				add(component{r.Kind, r.Name}, StopsFencing, r.Text, host, clusters...)
 			}
 		}
 	}
@@ -141,39 +175,48 @@ func (sc *scene) findPoints() {
 			fencing(c.Members[i].Host, c.Name)
 		}
 	}
-	for _, name := range sc.loose {
+	for _, name := range sc.otherHosts {
 		fencing(name)
 	}
 	for i := range sc.points {
-		sc.word(&sc.points[i], hosts[i])
+		sc.completePoint(&sc.points[i], hosts[i])
 	}
 }
 
-// hangsOn returns what all members of a cluster hang on. Feeds and uplinks are for those who may read about its hosts.
-func (sc *scene) hangsOn(c *cluster.ClusterSpec) []thing {
-	if len(sc.ofCluster[c.Name]) == 0 || slices.ContainsFunc(c.Members, func(m cluster.MemberSpec) bool { return !sc.sees("", m.Host) }) {
+// visibleSharedComponents returns the components that all members of a cluster depend on. It
+// returns nil unless the user may view all hosts of the cluster, because the result reveals their
+// power feeds and uplinks.
+func (sc *scene) visibleSharedComponents(c *cluster.ClusterSpec) []component {
+	isHidden := func(m cluster.MemberSpec) bool { return !sc.canSee("", m.Host) }
+	if len(sc.sharedComponents[c.Name]) == 0 || slices.ContainsFunc(c.Members, isHidden) {
 		return nil
 	}
-	return sc.ofCluster[c.Name]
+	return sc.sharedComponents[c.Name]
 }
 
-// word completes a point that has all of its clusters and hosts.
-func (sc *scene) word(p *SinglePoint, hosts []string) {
+// completePoint finishes the text and the cluster list of a single point of failure, after all
+// affected clusters and hosts have been collected. A point that stops a service also affects the
+// dependent clusters.
+func (sc *scene) completePoint(p *SinglePoint, hosts []string) {
 	slices.Sort(p.Clusters)
 	p.Clusters = slices.Compact(p.Clusters)
 	if own := len(p.Clusters); p.Stops == StopsService {
 		p.Text = fmt.Sprintf("all members of %s depend on %s. If it fails, no member is left to take over",
-			textutil.JoinFirst(p.Clusters, 5), thing{p.Kind, p.Name})
-		if p.Clusters = sc.reach(p.Clusters, sc.neededBy); len(p.Clusters) > own {
+			textutil.JoinFirst(p.Clusters, 5), component{p.Kind, p.Name})
+		p.Clusters = sc.reachableClusters(p.Clusters, sc.dependents)
+		if len(p.Clusters) > own {
 			p.Text += ", which also affects " + textutil.JoinFirst(p.Clusters[own:], 5)
 		}
-		p.Text += textutil.Either(p.Kind == "host" || p.Kind == "site", ". Add a member elsewhere",
-			". Move one member to another "+p.Kind)
+		if p.Kind == "host" || p.Kind == "site" {
+			p.Text += ". Add a member elsewhere"
+		} else {
+			p.Text += ". Move one member to another " + p.Kind
+		}
 	}
 	first := hosts[0]
 	slices.Sort(hosts)
 	if others := slices.DeleteFunc(slices.Compact(hosts), func(h string) bool { return h == first }); len(others) > 0 {
 		p.Text += " (the same applies to " + textutil.JoinFirst(others, 5) + ")"
 	}
-	p.Clusters = p.Clusters[:min(len(p.Clusters), maxNamed)]
+	p.Clusters = p.Clusters[:min(len(p.Clusters), maxClustersPerPoint)]
 }

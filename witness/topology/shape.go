@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 )
 
-// Shape is an element of SVG. Its colours are for paper; a page that wants others sets them by the classes ink, faint, area,
-// box, line, bad and bad-line.
+// Shape is an SVG element. Its colors suit a white background. A web page can override them through
+// the classes ink, faint, area, box, line, bad and bad-line.
 type Shape struct {
 	Tag      string            `json:"tag" doc:"svg, g, a, rect, circle, path, text or title"`
 	Attrs    map[string]string `json:"attrs"`
@@ -18,43 +18,65 @@ type Shape struct {
 	Children []Shape           `json:"children,omitempty"`
 }
 
-// What [Shape.SVG] writes. A shape may come from a file or from another machine, and none of these loads or runs anything, but
-// for a url() as a colour.
+// These are the only elements and attributes that [Shape.SVG] writes, because a shape may come from
+// a file or from another machine. None of them loads or runs anything, except through a url() as a
+// color, which writeSVG omits.
 var (
-	tags  = strings.Fields("svg g rect circle path text title")
-	attrs = strings.Fields("aria-label class cx cy d fill font-family font-size font-weight height r role rx stroke stroke-dasharray stroke-opacity stroke-width text-anchor viewBox width x y")
+	allowedTags  = strings.Fields("svg g rect circle path text title")
+	allowedAttrs = strings.Fields("aria-label class cx cy d fill font-family font-size font-weight height r role rx " +
+		"stroke stroke-dasharray stroke-opacity stroke-width text-anchor viewBox width x y")
 )
 
-// SVG returns the text of a drawing, as a file or for a page of HTML. Links and all that a map does not have are left out.
-// Reports of format 2 are verified by it, so it must go on writing the same bytes for what they have.
+// SVG returns the markup of the drawing, for a file or an HTML page. It omits links, and all
+// elements and attributes that a map does not use.
+//
+// The verification of reports in format 2 depends on this output, so the bytes must not change for
+// the shapes that those reports contain.
 func (s *Shape) SVG() string {
 	var b strings.Builder
-	s.write(&b)
+	s.writeSVG(&b)
 	return b.String()
 }
 
-func (s *Shape) write(b *strings.Builder) {
-	tag := textutil.Either(slices.Contains(tags, s.Tag), s.Tag, "g")
-	b.WriteString("<" + tag + textutil.Either(tag == "svg", ` xmlns="http://www.w3.org/2000/svg"`, ""))
-	for _, name := range attrs {
+// writeSVG writes the shape and its children. An element that is not allowed becomes a plain group.
+// Attribute values that could contain a url() or an escape sequence are omitted, except in
+// aria-label.
+func (s *Shape) writeSVG(b *strings.Builder) {
+	tag := s.Tag
+	if !slices.Contains(allowedTags, tag) {
+		tag = "g"
+	}
+	b.WriteString("<" + tag)
+	if tag == "svg" {
+		b.WriteString(` xmlns="http://www.w3.org/2000/svg"`)
+	}
+	for _, name := range allowedAttrs {
 		if value, ok := s.Attrs[name]; ok && (name == "aria-label" || !strings.ContainsAny(value, `(\`)) {
-			fmt.Fprintf(b, ` %s="%s"`, name, markup(value))
+			fmt.Fprintf(b, ` %s="%s"`, name, escapeXML(value))
 		}
 	}
-	b.WriteString(">" + markup(s.Text))
+	b.WriteString(">" + escapeXML(s.Text))
 	for i := range s.Children {
-		s.Children[i].write(b)
+		s.Children[i].writeSVG(b)
 	}
-	b.WriteString("</" + tag + textutil.Either(tag == "title", ">", ">\n"))
+	if tag == "title" {
+		b.WriteString("</" + tag + ">")
+	} else {
+		b.WriteString("</" + tag + ">\n")
+	}
 }
 
-// noCharacters are those that XML 1.0 (section 2.2) does not take, beside the controls.
-var noCharacters = strings.NewReplacer("\uFFFE", "\uFFFD", "\uFFFF", "\uFFFD")
+// nonCharacterReplacer replaces the characters that XML 1.0 (section 2.2) forbids in addition to
+// control characters.
+var nonCharacterReplacer = strings.NewReplacer("\uFFFE", "\uFFFD", "\uFFFF", "\uFFFD")
 
-func markup(text string) string { return noCharacters.Replace(escape.HTML(escape.Line(text))) }
+func escapeXML(text string) string {
+	return nonCharacterReplacer.Replace(escape.HTML(escape.Line(text)))
+}
 
-// shape takes pairs of a name and a value; one whose value is "" is left out.
-func shape(tag string, pairs ...any) Shape {
+// newShape returns an element whose attributes are given as alternating names and values. It omits
+// attributes whose value is empty.
+func newShape(tag string, pairs ...any) Shape {
 	s := Shape{Tag: tag, Attrs: make(map[string]string, len(pairs)/2)}
 	for pair := range slices.Chunk(pairs, 2) {
 		if value := fmt.Sprint(pair[1]); value != "" {
@@ -64,62 +86,86 @@ func shape(tag string, pairs ...any) Shape {
 	return s
 }
 
-func (s Shape) with(children ...Shape) Shape {
+func (s Shape) withChildren(children ...Shape) Shape {
 	s.Children = children
 	return s
 }
 
-// colours has the fill and the stroke of each class.
-var colours = map[string][2]string{
-	"ink": {"#1b1f24"}, "faint": {"#57606a"}, "bad": {"#b42318"},
-	"area": {"#f3f5f8", "#d0d7de"}, "box": {"#fff", "#8c959f"}, "line": {"none", "#6e7781"}, "bad-line": {"none", "#b42318"},
+// colors holds the fill color and the stroke color of each class.
+var colors = map[string][2]string{
+	"ink":      {"#1b1f24"},
+	"faint":    {"#57606a"},
+	"bad":      {"#b42318"},
+	"area":     {"#f3f5f8", "#d0d7de"},
+	"box":      {"#fff", "#8c959f"},
+	"line":     {"none", "#6e7781"},
+	"bad-line": {"none", "#b42318"},
 }
 
-// Sizes of text, in pixels. The large one is bold.
+// These are the font sizes, in pixels. Text in largeFont is bold.
 const (
-	small = 11
-	large = 13
+	smallFont = 11
+	largeFont = 13
 )
 
-// pen collects shapes; later ones lie on top.
-type pen []Shape
+// canvas collects shapes. Later shapes are drawn on top of earlier ones.
+type canvas []Shape
 
-func (p *pen) add(tag, class string, pairs ...any) *Shape {
-	*p = append(*p, shape(tag, append(pairs, "class", class, "fill", colours[class][0], "stroke", colours[class][1])...))
+// add appends an element with the colors of its class and the given attribute pairs. The returned
+// pointer is valid until the next element is added.
+func (p *canvas) add(tag, class string, pairs ...any) *Shape {
+	*p = append(*p,
+		newShape(tag, append(pairs, "class", class, "fill", colors[class][0], "stroke", colors[class][1])...))
 	return &(*p)[len(*p)-1]
 }
 
-func (p *pen) rect(class string, x, y, width, height int, more ...any) {
+func (p *canvas) drawRect(class string, x, y, width, height int, more ...any) {
 	p.add("rect", class, append(more, "x", x, "y", y, "width", width, "height", height, "rx", 6)...)
 }
 
-func (p *pen) path(class, d string, more ...any) { p.add("path", class, append(more, "d", d)...) }
-
-func (p *pen) dot(class string, x, y int) { p.add("circle", class, "cx", x, "cy", y, "r", 3) }
-
-// rail draws a feed as a thick line, and an uplink as a dashed one.
-func (p *pen) rail(kind string, bad bool, d string) {
-	p.path(textutil.Either(bad, "bad-line", "line"), d, "stroke-width", textutil.Either(kind == "feed", "2.5", "1.5"), "stroke-dasharray", textutil.Either(kind == "uplink", "5 3", ""))
+func (p *canvas) drawPath(class, d string, more ...any) {
+	p.add("path", class, append(more, "d", d)...)
 }
 
-// mark draws a triangle with a hole like an exclamation mark, and a word, on the baseline y.
-func (p *pen) mark(x, y int, word string) {
-	p.path("bad", fmt.Sprintf("M%d %dl6-11 6 11zm5.3-1.2h1.4v-1.4h-1.4zm0-2.3h1.4v-4h-1.4z", x, y+1))
-	p.text("bad", x+15, y, minWidth, small, word)
+func (p *canvas) drawDot(class string, x, y int) { p.add("circle", class, "cx", x, "cy", y, "r", 3) }
+
+// drawRail draws the SVG path d as a thick line for a power feed, or as a dashed line for an
+// uplink. A single point of failure has the warning color.
+func (p *canvas) drawRail(kind string, isSinglePoint bool, d string) {
+	class := "line"
+	if isSinglePoint {
+		class = "bad-line"
+	}
+	width := "1.5"
+	dashes := ""
+	switch kind {
+	case "feed":
+		width = "2.5"
+	case "uplink":
+		dashes = "5 3"
+	}
+	p.drawPath(class, d, "stroke-width", width, "stroke-dasharray", dashes)
 }
 
-// text writes a line. One that is wider than room loses its middle, since names often differ in their ends, and is whole in its title.
-func (p *pen) text(class string, x, y, room, size int, text string, more ...any) {
+// drawWarning draws a triangle with an exclamation mark, followed by a label, on the baseline y.
+func (p *canvas) drawWarning(x, y int, label string) {
+	p.drawPath("bad", fmt.Sprintf("M%d %dl6-11 6 11zm5.3-1.2h1.4v-1.4h-1.4zm0-2.3h1.4v-4h-1.4z", x, y+1))
+	p.drawText("bad", x+15, y, minWidth, smallFont, label)
+}
+
+// drawText draws one line of text. Text that is wider than maxWidth is shortened in the middle,
+// because names often differ at their ends. The full text then appears as a tooltip.
+func (p *canvas) drawText(class string, x, y, maxWidth, size int, text string, more ...any) {
 	if text == "" {
 		return
 	}
-	if size == large {
+	if size == largeFont {
 		more = append(more, "font-size", size, "font-weight", 600)
 	}
 	s := p.add("text", class, append(more, "x", x, "y", y)...)
 	text = escape.Line(textutil.TruncateName(text))
 	s.Text = text
-	for all, n := []rune(text), len([]rune(text))-1; n > 0 && measure(s.Text, size) > room; n-- {
+	for all, n := []rune(text), len([]rune(text))-1; n > 0 && estimateWidth(s.Text, size) > maxWidth; n-- {
 		s.Text = string(all[:n-n/3]) + "…" + string(all[len(all)-n/3:])
 	}
 	if s.Text != text {
@@ -127,9 +173,10 @@ func (p *pen) text(class string, x, y, room, size int, text string, more ...any)
 	}
 }
 
-// measure guesses the width of a text from above: the reader's font is not known, and DejaVu Sans is the widest of the common ones.
-func measure(text string, size int) int {
-	sum := 0 // hundredths of the size
+// estimateWidth returns a high estimate of the width of a text, in pixels. The viewer's font is
+// unknown, so the estimate assumes DejaVu Sans, the widest of the common fonts.
+func estimateWidth(text string, size int) int {
+	sum := 0 // The unit is a hundredth of the font size.
 	for _, r := range text {
 		switch {
 		case strings.ContainsRune(" .,:;-ijlftrI", r):
@@ -142,5 +189,9 @@ func measure(text string, size int) int {
 			sum += 62
 		}
 	}
-	return sum * size * textutil.Either(size == large, 113, 100) / 10000
+	percent := 100
+	if size == largeFont {
+		percent = 113 // Bold text is wider.
+	}
+	return sum * size * percent / 10000
 }

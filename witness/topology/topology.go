@@ -1,7 +1,8 @@
-// Package topology makes the map: sites, witnesses, hosts, power, networks and dependencies as a drawing, with the single points
-// of failure marked. It is a function of the state, with whole numbers only, so that all witnesses make the same bytes.
+// Package topology draws a map of sites, witnesses, hosts, power feeds, networks and dependencies,
+// and marks the single points of failure. The map is a function of the state and uses only
+// integers, so all witnesses produce the same bytes.
 //
-// Start at [Survey.BuildMap]. docs/concepts/site-failures.md is the page.
+// Start reading at [Analysis.BuildMap]. The user documentation is docs/concepts/site-failures.md.
 package topology
 
 import (
@@ -16,104 +17,118 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
-// Map is what a reader gets.
+// Map is the topology as one user may see it: a drawing, and a list of the single points of
+// failure.
 type Map struct {
 	Drawing           Shape         `json:"drawing"`
 	SinglePoints      []SinglePoint `json:"single_points" doc:"up to 50 single points of failure, the most severe first"`
 	SinglePointsTotal int           `json:"single_points_total"`
 	Summary           string        `json:"text" doc:"a text summary of the drawing, including what is not shown"`
 	Sites             []string      `json:"sites" doc:"the sites by which the topology can be filtered"`
-	DrawnClusters     []string      `json:"-"` // the clusters in the drawing
+	DrawnClusters     []string      `json:"-"` // The names of the clusters in the drawing.
 }
 
-// MapOptions says what a map is of, and for whom.
+// MapOptions selects what a map shows, and limits it to what the user may view.
 type MapOptions struct {
-	Clusters []string // only these, what they need, and what needs them; none = all
-	Site     string   // only clusters with a member there; "" = anywhere
-	// Witnesses are drawn, and judged with what is declared of them.
+	// Clusters limits the map to these clusters, their dependencies and their dependents. An empty
+	// list selects all clusters.
+	Clusters []string
+	Site     string // Site limits the map to clusters with a member at this site, unless it is empty.
+	// Witnesses are drawn, and their configured placement is checked for single points of failure.
 	Witnesses []membership.WitnessInfo
-	// CanView says whether the reader may know of a cluster or a host; nil = of everything.
+	// CanView reports whether the user may view a cluster or a host. The other argument is empty.
+	// If CanView is nil, the user may view everything.
 	CanView func(cluster, host string) bool
 }
 
-// Limits of one map. Of more than maxRows clusters, fewRows are drawn, and all are counted by site.
+// These are the limits of one map. If it has more than maxRows clusters, only reducedRows of them
+// are drawn, and all are counted by site.
 const (
-	maxRows    = 16
-	fewRows    = 6
-	maxSites   = 6 // beside those of the clusters that are drawn
-	maxCards   = 6 // of one row at one site
-	maxDevices = 4 // of one host
-	maxRails   = 6 // of one site
-	maxPoints  = 50
+	maxRows     = 16
+	reducedRows = 6
+	maxSites    = 6 // The sites of the drawn clusters may exceed this limit.
+	maxCards    = 6 // This limit applies to one row at one site.
+	maxDevices  = 4 // This limit applies to each host.
+	maxRails    = 6 // This limits the power feeds and uplinks of each site.
+	maxPoints   = 50
 )
 
-// scene is the part of a configuration that one map is about.
+// scene is the part of a configuration that one map covers.
 type scene struct {
 	*Analysis
 	MapOptions
 
-	clusters []*cluster.ClusterSpec // all that it is about
-	has      map[string]bool        // their names
-	loose    []string               // hosts that have no member of one
-	rows     []*cluster.ClusterSpec // those that are drawn
-	marks    map[thing]bool         // the single points of clusters and hosts
-	points   []SinglePoint          // the gravest of them
-	total    int
+	clusters   []*cluster.ClusterSpec // All clusters that match the filters.
+	included   map[string]bool        // The names of those clusters.
+	otherHosts []string               // The hosts that have no member of those clusters.
+	rows       []*cluster.ClusterSpec // The clusters that are drawn.
+	isMarked   map[component]bool     // The single points of failure of clusters and hosts.
+	points     []SinglePoint          // The most severe of those single points.
+	total      int
 
-	state *witness.State // set only in the copy that is drawn
+	state *witness.State // It is set only in the copy that is drawn.
 }
 
-// BuildMap returns the map of a state whose configuration was surveyed. The error is not-found, for a cluster or site that
-// there is not, or that the reader may not know of.
-func (v *Analysis) BuildMap(s *witness.State, w MapOptions) (Map, error) {
-	sc := scene{Analysis: v, MapOptions: w}
-	m := Map{Sites: sc.sites()}
-	for _, name := range w.Clusters {
-		if v.Config.Cluster(name) == nil || !sc.sees(name, "") {
+// BuildMap returns the map of a state, whose configuration must be the analyzed one. It returns an
+// error with entry.CodeNotFound if opts names a cluster or a site that does not exist or that the
+// user may not view.
+func (v *Analysis) BuildMap(s *witness.State, opts MapOptions) (Map, error) {
+	sc := scene{Analysis: v, MapOptions: opts}
+	m := Map{Sites: sc.visibleSites()}
+	for _, name := range opts.Clusters {
+		if v.Config.Cluster(name) == nil || !sc.canSee(name, "") {
 			return m, entry.Errorf(entry.CodeNotFound,
-				"cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", textutil.TruncateName(name))
+				"cluster %q does not exist. Run `witnessctl cluster list` to list the clusters",
+				textutil.TruncateName(name))
 		}
 	}
-	if w.Site != "" && !slices.Contains(m.Sites, w.Site) {
+	if opts.Site != "" && !slices.Contains(m.Sites, opts.Site) {
 		return m, entry.Errorf(entry.CodeNotFound, "site %q does not exist. Configured sites: %s",
-			textutil.TruncateName(w.Site), textutil.OrDefault(textutil.JoinFirst(m.Sites, 20), "none"))
+			textutil.TruncateName(opts.Site), textutil.OrDefault(textutil.JoinFirst(m.Sites, 20), "none"))
 	}
-	if kept := v.whole[w.Site]; w.CanView == nil && len(w.Clusters) == 0 {
-		sc = kept()
+	if cachedScene := v.unrestrictedScenes[opts.Site]; opts.CanView == nil && len(opts.Clusters) == 0 {
+		sc = cachedScene()
 	} else {
-		sc = v.scene(w)
+		sc = v.buildScene(opts)
 	}
-	sc.state, sc.Witnesses = s, w.Witnesses
-	own := sc.ofWitnesses()
-	m.SinglePoints, m.SinglePointsTotal = append(own, sc.points...), len(own)+sc.total
+	sc.state = s
+	sc.Witnesses = opts.Witnesses
+	witnessPoints := sc.findWitnessPoints()
+	m.SinglePoints = append(witnessPoints, sc.points...)
+	m.SinglePointsTotal = len(witnessPoints) + sc.total
 	m.SinglePoints = m.SinglePoints[:min(m.SinglePointsTotal, maxPoints)]
-	grid := sc.grid(func(t thing) bool {
-		return sc.marks[t] || slices.ContainsFunc(own, func(p SinglePoint) bool { return t == thing{p.Kind, p.Name} })
+	grid := sc.buildGrid(func(t component) bool {
+		matches := func(p SinglePoint) bool { return t == component{p.Kind, p.Name} }
+		return sc.isMarked[t] || slices.ContainsFunc(witnessPoints, matches)
 	})
 	for _, c := range sc.rows {
 		m.DrawnClusters = append(m.DrawnClusters, c.Name)
 	}
-	m.Summary = sc.describe(grid, m.SinglePointsTotal)
+	m.Summary = sc.buildSummary(grid, m.SinglePointsTotal)
 	m.Drawing = grid.draw(m.Summary)
 	return m, nil
 }
 
-func (v *Analysis) scene(w MapOptions) scene {
-	sc := scene{Analysis: v, MapOptions: w}
-	sc.narrow()
+// buildScene selects the clusters and hosts of a map, and finds their single points of failure. The
+// result depends only on the configuration and the options, so it can be cached.
+func (v *Analysis) buildScene(opts MapOptions) scene {
+	sc := scene{Analysis: v, MapOptions: opts}
+	sc.applyFilters()
 	sc.findPoints()
-	sc.choose()
+	sc.chooseRows()
 	return sc
 }
 
-func (sc *scene) sees(cluster, host string) bool {
+// canSee reports whether the user may view a cluster or a host. One of the two names is empty.
+func (sc *scene) canSee(cluster, host string) bool {
 	return sc.CanView == nil || sc.CanView(cluster, host)
 }
 
 func (sc *scene) siteOf(host string) string { return sc.Config.Host(host).Site }
 
-// sites returns those that the reader may know of, as they are declared.
-func (sc *scene) sites() []string {
+// visibleSites returns the sites in the order of the configuration. A restricted user gets only the
+// sites that have a host that the user may view.
+func (sc *scene) visibleSites() []string {
 	known := map[string]bool{}
 	for i := 0; sc.CanView != nil && i < len(sc.Config.Hosts); i++ {
 		h := &sc.Config.Hosts[i]
@@ -128,89 +143,101 @@ func (sc *scene) sites() []string {
 	return out
 }
 
-// narrow finds the clusters and hosts that the map is about.
-func (sc *scene) narrow() {
-	near := map[string]bool{}
-	for _, next := range []map[string][]string{sc.needs, sc.neededBy} {
-		for _, name := range sc.reach(sc.Clusters, next) {
-			near[name] = true
+// applyFilters selects the clusters that match the options and that the user may view. Unless the
+// map is filtered by cluster, it also selects the hosts that have no member of those clusters.
+func (sc *scene) applyFilters() {
+	related := map[string]bool{}
+	for _, next := range []map[string][]string{sc.dependencies, sc.dependents} {
+		for _, name := range sc.reachableClusters(sc.Clusters, next) {
+			related[name] = true
 		}
 	}
-	here := func(host string) bool { return sc.Site == "" || sc.siteOf(host) == sc.Site }
-	sc.has = make(map[string]bool, len(sc.Config.Clusters))
+	isAtSite := func(host string) bool { return sc.Site == "" || sc.siteOf(host) == sc.Site }
+	sc.included = make(map[string]bool, len(sc.Config.Clusters))
 	for i := range sc.Config.Clusters {
 		c := &sc.Config.Clusters[i]
-		if (len(near) == 0 || near[c.Name]) && slices.ContainsFunc(c.Members, func(m cluster.MemberSpec) bool { return here(m.Host) }) && sc.sees(c.Name, "") {
-			sc.clusters, sc.has[c.Name] = append(sc.clusters, c), true
+		isSelected := len(related) == 0 || related[c.Name]
+		isMemberAtSite := func(m cluster.MemberSpec) bool { return isAtSite(m.Host) }
+		if isSelected && slices.ContainsFunc(c.Members, isMemberAtSite) && sc.canSee(c.Name, "") {
+			sc.clusters = append(sc.clusters, c)
+			sc.included[c.Name] = true
 		}
 	}
-	for i := 0; len(near) == 0 && i < len(sc.Config.Hosts); i++ {
-		if name := sc.Config.Hosts[i].Name; here(name) && !sc.hosts(name) && sc.sees("", name) {
-			sc.loose = append(sc.loose, name)
+	for i := 0; len(related) == 0 && i < len(sc.Config.Hosts); i++ {
+		if name := sc.Config.Hosts[i].Name; isAtSite(name) && !sc.hasMemberOn(name) && sc.canSee("", name) {
+			sc.otherHosts = append(sc.otherHosts, name)
 		}
 	}
 }
 
-// hosts says whether a member of one of the clusters runs on a host.
-func (sc *scene) hosts(name string) bool {
-	return slices.ContainsFunc(sc.on[name], func(c string) bool { return sc.has[c] })
+// hasMemberOn reports whether a member of one of the scene's clusters runs on the named host.
+func (sc *scene) hasMemberOn(name string) bool {
+	return slices.ContainsFunc(sc.clustersOnHost[name], func(c string) bool { return sc.included[c] })
 }
 
-// reach returns some clusters and all to which next leads from them, the nearest first, as far as the reader sees.
-func (sc *scene) reach(from []string, next map[string][]string) (out []string) {
+// reachableClusters returns the clusters in from and all clusters that edges leads to from them,
+// the nearest first. It neither returns nor passes through clusters that the user may not view.
+func (sc *scene) reachableClusters(from []string, edges map[string][]string) (out []string) {
 	seen := map[string]bool{}
 	add := func(names []string) {
 		for _, name := range names {
-			if !seen[name] && sc.sees(name, "") {
-				out, seen[name] = append(out, name), true
+			if !seen[name] && sc.canSee(name, "") {
+				out = append(out, name)
+				seen[name] = true
 			}
 		}
 	}
 	add(from)
 	for i := 0; i < len(out); i++ {
-		add(next[out[i]])
+		add(edges[out[i]])
 	}
 	return out
 }
 
-// choose takes the clusters that are drawn: first those that were asked for, then those that one failure would stop. Each comes
-// below what it needs, and next to those that it has to do with.
-func (sc *scene) choose() {
-	left := map[string]bool{}
-	limit := textutil.Either(len(sc.clusters) > maxRows, fewRows, maxRows)
+// chooseRows selects and orders the clusters that are drawn. It prefers those that the options
+// name, and then those with a single point of failure. Each cluster is placed below its
+// dependencies and near its dependents.
+func (sc *scene) chooseRows() {
+	unplaced := map[string]bool{}
+	limit := maxRows
+	if len(sc.clusters) > maxRows {
+		limit = reducedRows
+	}
 	for _, wanted := range []func(name string) bool{
 		func(name string) bool { return slices.Contains(sc.Clusters, name) },
-		func(name string) bool { return len(sc.ofCluster[name]) > 0 },
+		func(name string) bool { return len(sc.sharedComponents[name]) > 0 },
 		func(string) bool { return true },
 	} {
 		for _, c := range sc.clusters {
-			if len(left) < limit && wanted(c.Name) {
-				left[c.Name] = true
+			if len(unplaced) < limit && wanted(c.Name) {
+				unplaced[c.Name] = true
 			}
 		}
 	}
 	var place func(name string)
 	place = func(name string) {
-		if !left[name] {
+		if !unplaced[name] {
 			return
 		}
-		delete(left, name)
-		for _, needed := range sc.needs[name] {
+		delete(unplaced, name)
+		for _, needed := range sc.dependencies[name] {
 			place(needed)
 		}
 		sc.rows = append(sc.rows, sc.Config.Cluster(name))
 	}
-	for _, name := range textutil.SortedKeys(left) {
+	for _, name := range textutil.SortedKeys(unplaced) {
 		from := len(sc.rows)
 		for place(name); from < len(sc.rows); from++ {
-			for _, user := range sc.neededBy[sc.rows[from].Name] {
-				place(user)
+			for _, dependent := range sc.dependents[sc.rows[from].Name] {
+				place(dependent)
 			}
 		}
 	}
 }
 
-func (sc *scene) describe(g *grid, points int) string {
+// buildSummary returns the text that says what the map covers, how many single points of failure it
+// has, and what is not drawn.
+func (sc *scene) buildSummary(g *grid, points int) string {
 	what := textutil.FormatCount(len(sc.clusters), "cluster")
 	if sc.Site != "" {
 		what += " with a member at " + sc.Site
@@ -218,33 +245,42 @@ func (sc *scene) describe(g *grid, points int) string {
 	if len(sc.Witnesses) > 0 {
 		what += " and " + textutil.FormatCount(len(sc.Witnesses), "witness")
 	}
-	text := fmt.Sprintf("%s, with %s of failure.", what, textutil.Either(points == 0, "no known single point", textutil.FormatCount(points, "single point")))
-	var out []string
+	pointCount := textutil.FormatCount(points, "single point")
+	if points == 0 {
+		pointCount = "no known single point"
+	}
+	text := fmt.Sprintf("%s, with %s of failure.", what, pointCount)
+	var omitted []string
 	if n := len(sc.clusters) - len(sc.rows); n > 0 {
-		out = append(out, textutil.FormatCount(n, "cluster"))
+		omitted = append(omitted, textutil.FormatCount(n, "cluster"))
 	}
-	if g.hidden > 0 {
-		out = append(out, textutil.FormatCount(g.hidden, "site"))
+	if g.hiddenSites > 0 {
+		omitted = append(omitted, textutil.FormatCount(g.hiddenSites, "site"))
 	}
-	if len(out) > 0 {
-		text += fmt.Sprintf(" Not shown: %s. Filter by cluster or site to see them.", textutil.JoinFirst(out, 2))
+	if len(omitted) > 0 {
+		text += fmt.Sprintf(" Not shown: %s. Filter by cluster or site to see them.", textutil.JoinFirst(omitted, 2))
 	}
 	return text
 }
 
-// role says what a member is in its cluster, and whether that is to hold it.
-func (sc *scene) role(c *cluster.Cluster, m *cluster.MemberSpec) (word string, holds bool) {
-	switch at := c.Kind().MemberStatus(&sc.state.Registry, c, m.Name); {
+// describeRole returns the label for the role of a member, and whether the member is an active
+// primary. In a cluster without a single primary, that means that the member has the quorum vote.
+func (sc *scene) describeRole(c *cluster.Cluster, m *cluster.MemberSpec) (label string, isPrimary bool) {
+	switch status := c.Kind().MemberStatus(&sc.state.Registry, c, m.Name); {
 	case sc.state.Host(m.Host).Fenced:
 		return "off", false
-	case at.IsPrimary && c.PendingFence != nil:
+	case status.IsPrimary && c.PendingFence != nil:
 		return "lease lost", false
-	case at.IsPrimary:
-		return textutil.Either(c.Traits().SinglePrimary, "primary", "has the vote"), true
-	case at.Connected:
-		return textutil.Either(c.Traits().SinglePrimary, "replica", "no vote"), false
+	case status.IsPrimary && c.Traits().SinglePrimary:
+		return "primary", true
+	case status.IsPrimary:
+		return "has the vote", true
+	case status.Connected && c.Traits().SinglePrimary:
+		return "replica", false
+	case status.Connected:
+		return "no vote", false
 	}
 	return "unreachable", false
 }
 
-func orNowhere(site string) string { return cmp.Or(site, "no site configured") }
+func siteLabel(site string) string { return cmp.Or(site, "no site configured") }
