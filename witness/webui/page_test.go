@@ -10,7 +10,9 @@ import (
 	"github.com/quorate/quorate/witness/webui"
 )
 
-// A browser would find an import only when it has the file that names it: one round trip for each level.
+// TestThePageNamesEveryModuleAndEveryImportIsThere checks that the index page names every
+// JavaScript module, and that every import exists. Otherwise a browser would discover imports only
+// file by file, with one round trip for each level.
 func TestThePageNamesEveryModuleAndEveryImportIsThere(t *testing.T) {
 	files := webui.Files()
 	for url, f := range files {
