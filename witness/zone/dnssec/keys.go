@@ -1,8 +1,9 @@
-// Package dnssec looks after the keys of signed zones: it makes them, opens them for the DNS server, asks
-// the parent zones whether they name them, and has signatures renewed in time.
+// Package dnssec manages the keys of signed zones. It creates keys, decrypts them for the DNS
+// server, queries parent zones for their DS records, and renews signatures before they expire.
 //
-// It signs nothing (package dnsfailover does), and the stages of a key are rules of the state machine.
-// Start at [Keys]; its methods Reseal, PollParents and Resign are rows of the leader's loop.
+// Package dnsfailover does the signing, and package zone defines the stages of a key. Start reading
+// at [KeyManager]. Its methods Reseal, PollParents and RefreshSignatures are jobs of the leader
+// loop.
 package dnssec
 
 import (
@@ -21,88 +22,104 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Sealer seals and opens texts with the data key of the witnesses.
+// Sealer encrypts and decrypts text with the data key, which the witnesses share to protect
+// secrets. The first argument is the scope that the encrypted text is bound to.
 type Sealer interface {
 	SealText(place, plain string) (string, error)
 	OpenText(place, text string) (string, error)
 }
 
-// KeyManager has the private keys of zones in hand, which the log has only sealed.
+// KeyManager creates and decrypts the private DNSSEC keys, which the Raft log stores only in
+// encrypted form.
 type KeyManager struct {
-	Node        witness.Node
-	Sealer      Sealer
-	Parent      parent.Client
-	HasFileKeys bool // there are keys in files too, whose signatures age as well
+	Node   witness.Node
+	Sealer Sealer
+	Parent parent.Client
+	// HasFileKeys is true if some keys come from files. Their signatures must be renewed too.
+	HasFileKeys bool
 	Log         *slog.Logger
 
-	asked map[string]time.Time     // of PollParents, by zone: when its parent was asked,
-	ttl   map[string]time.Duration // and the longest TTL that its DS records had
+	// lastPolled records, by zone, when PollParents last queried the parent zone.
+	lastPolled map[string]time.Time
+	// longestDSTTL records, by zone, the longest TTL that was seen on its DS records.
+	longestDSTTL map[string]time.Duration
 }
 
-func keyPlace(zone string) string { return "dns key of " + zone }
+// secretScope returns the scope that the encrypted private keys of a zone are bound to.
+func secretScope(zone string) string { return "dns key of " + zone }
 
-// create makes a sealed key; the private half is nowhere else.
-func (z *KeyManager) create(name string, zsk bool) (zone.ZoneKey, error) {
+// generateKey creates a key for a zone: a zone-signing key if zsk is true, and otherwise a
+// key-signing key. The result holds the only copy of the private key, in encrypted form.
+func (z *KeyManager) generateKey(name string, zsk bool) (zone.ZoneKey, error) {
 	name = strings.ToLower(strings.TrimSuffix(name, ".")) + "."
 	key, err := dnsfailover.NewSigningKey(name, !zsk)
 	if err != nil {
 		return zone.ZoneKey{}, err
 	}
 	ds, err := key.DS(name)
-	if err != nil { // the key is new, so it is the name
+	if err != nil { // The key was just generated, so the zone name must be invalid.
 		return zone.ZoneKey{}, entry.Errorf(entry.CodeInvalid, "%v", err)
 	}
-	fields := strings.Fields(ds) // name ttl class DS tag …
-	sealed, err := z.Sealer.SealText(keyPlace(name), key.Private)
+	fields := strings.Fields(ds) // The fields are the name, the TTL, the class, "DS", the key tag and so on.
+	sealed, err := z.Sealer.SealText(secretScope(name), key.Private)
 	if err != nil {
 		return zone.ZoneKey{}, err
 	}
 	return zone.ZoneKey{Zone: name, ID: fields[4], ZSK: zsk, Private: sealed, DS: strings.Join(fields, " ")}, nil
 }
 
-// NewKeyCommand makes the entry that gives a zone a new key.
+// NewKeyCommand generates a key and returns the command that adds it to a zone. The key is a
+// zone-signing key if zsk is true. An invalid zone name gives an error with entry.CodeInvalid.
 func (z *KeyManager) NewKeyCommand(name string, zsk bool) (zone.AddZoneKey, error) {
-	key, err := z.create(name, zsk)
+	key, err := z.generateKey(name, zsk)
 	if err != nil {
 		return zone.AddZoneKey{}, err
 	}
-	keep, _ := longestTTL(z.Node.State(), key.Zone) // nobody has answers of a zone that is not served
-	return zone.AddZoneKey{Key: key, MaxCacheTTL: keep}, nil
+	// If the zone is not served, no resolver has cached its answers.
+	maxCacheTTL, _ := longestTTL(z.Node.State(), key.Zone)
+	return zone.AddZoneKey{Key: key, MaxCacheTTL: maxCacheTTL}, nil
 }
 
-// SigningKeys returns the keys of a zone as they sign now. One that cannot be opened keeps the zone
-// from being served by this witness: unsigned answers would be taken for forged.
+// SigningKeys returns the decrypted keys of a zone, each with the flags for its current stage. It
+// returns an error if a key cannot be decrypted. That key keeps this witness from serving the zone,
+// because resolvers would reject unsigned answers as forged.
 func (z *KeyManager) SigningKeys(s *witness.State, name string) (keys []dnsfailover.SigningKey, err error) {
-	leaves := s.IsDisablingDNSSEC(name)
-	next := slices.ContainsFunc(s.ZoneKeys(), func(k zone.ZoneKey) bool { return k.Zone == name && k.Stage == zone.KeyReady })
+	isDisabling := s.IsDisablingDNSSEC(name)
+	isReadyKey := func(k zone.ZoneKey) bool { return k.Zone == name && k.Stage == zone.KeyReady }
+	hasReadyKey := slices.ContainsFunc(s.ZoneKeys(), isReadyKey)
 	for _, k := range s.ZoneKeys() {
 		if k.Zone != name {
 			continue
 		}
-		private, fault := z.Sealer.OpenText(keyPlace(name), k.Private)
-		if fault != nil {
-			err = errors.Join(err, fmt.Errorf("cannot decrypt DNSSEC key %s of zone %s: %w", k.ID, name, fault))
+		private, openErr := z.Sealer.OpenText(secretScope(name), k.Private)
+		if openErr != nil {
+			err = errors.Join(err, fmt.Errorf("cannot decrypt DNSSEC key %s of zone %s: %w", k.ID, name, openErr))
 		}
 		key := dnsfailover.SigningKey{Private: private, SEP: !k.ZSK}
-		if moving := k.Stage == zone.KeyIncoming || k.Stage == zone.KeyLeaving; k.ZSK {
-			key.PublishOnly = moving
+		isInTransition := k.Stage == zone.KeyIncoming || k.Stage == zone.KeyLeaving
+		if k.ZSK {
+			key.PublishOnly = isInTransition
 		} else {
-			key.OmitCDS, key.DeleteDS = moving || next && k.Stage != zone.KeyReady, leaves
+			// During a rollover, the CDS records ask the parent zone for the new key only.
+			isBeingReplaced := hasReadyKey && k.Stage != zone.KeyReady
+			key.OmitCDS = isInTransition || isBeingReplaced
+			key.DeleteDS = isDisabling
 		}
 		keys = append(keys, key)
 	}
 	return keys, err
 }
 
-// Reseal seals those keys anew that are not sealed with the present data key.
+// Reseal proposes a re-encrypted copy of each key that is not encrypted with the current data key.
+// It logs the first failure and stops there.
 func (z *KeyManager) Reseal(_ context.Context, v witness.View, propose func(entry.Command)) {
 	for _, k := range v.State.ZoneKeys() {
 		if entry.SealedVersion(k.Private) == v.State.DataKeyVersion() {
 			continue
 		}
-		private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
+		private, err := z.Sealer.OpenText(secretScope(k.Zone), k.Private)
 		if err == nil {
-			k.Private, err = z.Sealer.SealText(keyPlace(k.Zone), private)
+			k.Private, err = z.Sealer.SealText(secretScope(k.Zone), private)
 		}
 		if err != nil {
 			z.Log.Warn("cannot re-encrypt a DNSSEC key after the encryption key for secrets was rotated", "err", err)

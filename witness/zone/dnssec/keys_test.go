@@ -22,58 +22,74 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// clearSeal seals nothing: what is tested is the order of events.
-type clearSeal struct{}
+// plaintextSealer does not encrypt, because the tests check only the order of events.
+type plaintextSealer struct{}
 
-func (clearSeal) SealText(_, plain string) (string, error) {
+func (plaintextSealer) SealText(_, plain string) (string, error) {
 	return entry.SealedPrefix + "0:" + plain, nil
 }
 
-func (clearSeal) OpenText(_, text string) (string, error) {
+func (plaintextSealer) OpenText(_, text string) (string, error) {
 	return strings.TrimPrefix(text, entry.SealedPrefix+"0:"), nil
 }
 
-// signedZone is the zone a.test on a log whose clocks stand still, and what a leader does for its keys.
+// signedZone is a log with frozen clocks and the zone a.test. Its methods act as the leader.
 type signedZone struct {
 	*memlog.Node
-	t    *testing.T
-	keys *KeyManager
-	told bytes.Buffer // the journal
+	t         *testing.T
+	keys      *KeyManager
+	logOutput bytes.Buffer
 }
 
 func newZone(t *testing.T) *signedZone {
 	z := &signedZone{Node: memlog.New(), t: t}
 	z.FreezeClocks(time.Now())
-	z.keys = &KeyManager{Node: z, Sealer: clearSeal{}, Log: slog.New(slog.NewTextHandler(&z.told, nil)), Parent: parent.Client{Dial: new(net.Dialer).DialContext}}
-	z.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, declare("a.test", ""))
+	z.keys = &KeyManager{
+		Node:   z,
+		Sealer: plaintextSealer{},
+		Log:    slog.New(slog.NewTextHandler(&z.logOutput, nil)),
+		Parent: parent.Client{Dial: new(net.Dialer).DialContext},
+	}
+	z.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, configureZone("a.test", ""))
 	return z
 }
 
-func declare(name, records string, parents ...string) entry.Command {
-	return witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: name, Records: records, ParentServers: parents, NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}}
+func configureZone(name, records string, parents ...string) entry.Command {
+	return witness.Configure{
+		Config: witness.Config{
+			Zones: []zone.ZoneSpec{
+				{
+					Name:          name,
+					Records:       records,
+					ParentServers: parents,
+					NS:            []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}},
+				},
+			},
+		},
+	}
 }
 
 func (z *signedZone) propose(c entry.Command) { z.Must(z.t, c) }
 
-// look does what is due by now.
-func (z *signedZone) look() {
+// runDueJobs runs the leader's jobs that are due.
+func (z *signedZone) runDueJobs() {
 	for _, d := range witness.Jobs() {
 		z.Must(z.t, d.DueCommands(z.View())...)
 	}
 	z.keys.Reseal(z.t.Context(), z.View(), z.propose)
 }
 
-// ask declares the servers of the parent zone, and asks them.
-func (z *signedZone) ask(parents ...string) {
-	z.propose(declare("a.test", "", parents...))
-	clear(z.keys.asked)
+// pollParents configures the servers of the parent zone and queries them.
+func (z *signedZone) pollParents(parents ...string) {
+	z.propose(configureZone("a.test", "", parents...))
+	clear(z.keys.lastPolled)
 	z.keys.PollParents(z.t.Context(), z.View(), z.propose)
 }
 
-// add gives the zone a new key.
-func (z *signedZone) add(zsk bool) zone.ZoneKey {
-	for { // two keys may have the same tag
-		k := must.Get(z.keys.create("a.test", zsk))(z.t)
+// addKey adds a new key to the zone and returns it.
+func (z *signedZone) addKey(zsk bool) zone.ZoneKey {
+	for { // Two keys may have the same tag, so this retries.
+		k := must.Get(z.keys.generateKey("a.test", zsk))(z.t)
 		if !slices.ContainsFunc(z.State().ZoneKeys(), func(o zone.ZoneKey) bool { return o.ID == k.ID }) {
 			z.propose(zone.AddZoneKey{Key: k, By: "anna"})
 			return k
@@ -81,19 +97,21 @@ func (z *signedZone) add(zsk bool) zone.ZoneKey {
 	}
 }
 
-// ready adds a key and waits until the parent zone may name it.
-func (z *signedZone) ready() zone.ZoneKey {
-	k := z.add(false)
+// addReadyKey adds a key-signing key and advances the clock until the parent zone may name it.
+func (z *signedZone) addReadyKey() zone.ZoneKey {
+	k := z.addKey(false)
 	z.Advance(3 * time.Hour)
-	z.look()
+	z.runDueJobs()
 	return k
 }
 
-// shown is what resolvers can learn of a signed zone at one time, as key tags.
-type shown struct{ keys, keysBy, recordsBy []uint16 }
+// zoneSignatures is what resolvers see of a signed zone at one time: the tags of the published
+// keys, of the keys that sign the DNSKEY set, and of the keys that sign other records.
+type zoneSignatures struct{ keys, keysBy, recordsBy []uint16 }
 
-// signedSet returns a set and the keys that have signed it, each signature verified.
-func signedSet(t *testing.T, server string, typ uint16, keys []dns.RR) (set []dns.RR, by []uint16) {
+// querySignedSet queries a record set at the apex, verifies its signatures, and returns the set and
+// the tags of the signing keys.
+func querySignedSet(t *testing.T, server string, typ uint16, keys []dns.RR) (set []dns.RR, by []uint16) {
 	t.Helper()
 	m := new(dns.Msg).SetQuestion("a.test.", typ)
 	m.SetEdns0(1232, true)
@@ -123,71 +141,84 @@ func signedSet(t *testing.T, server string, typ uint16, keys []dns.RR) (set []dn
 	return set, by
 }
 
-func keysShown(t *testing.T, server string) shown {
+// querySignatures returns which keys a server publishes and signs with.
+func querySignatures(t *testing.T, server string) zoneSignatures {
 	t.Helper()
-	keys, by := signedSet(t, server, dns.TypeDNSKEY, nil)
-	out := shown{keysBy: by}
+	keys, by := querySignedSet(t, server, dns.TypeDNSKEY, nil)
+	out := zoneSignatures{keysBy: by}
 	for _, rr := range keys {
 		out.keys = append(out.keys, rr.(*dns.DNSKEY).KeyTag())
 	}
-	_, out.recordsBy = signedSet(t, server, dns.TypeSOA, keys)
+	_, out.recordsBy = querySignedSet(t, server, dns.TypeSOA, keys)
 	return out
 }
 
-// Whatever a resolver kept, for an hour of the keys, a day of the DS record and a week of all
-// else, it can validate with what else it kept or is told now: while a zone gets a second key,
-// and while either is replaced.
+// A resolver can validate any mix of cached and current data while a zone gets a second key and
+// while either key is replaced. The resolver caches keys for an hour, DS records for a day and
+// other records for a week.
 func TestTwoKeysRollOver(t *testing.T) {
 	z := newZone(t)
-	add := func(zsk bool) uint16 { return uint16(must.Get(strconv.Atoi(z.add(zsk).ID))(t)) }
+	add := func(zsk bool) uint16 { return uint16(must.Get(strconv.Atoi(z.addKey(zsk).ID))(t)) }
 	var ksk, parent uint16
-	seen := func() {
+	confirmDS := func() {
 		t.Helper()
-		z.propose(zone.AdvanceZoneKey{Zone: "a.test.", ID: strconv.Itoa(int(ksk)), Stage: zone.KeyActive, DSTTL: 24 * time.Hour, By: "anna"})
+		z.propose(zone.AdvanceZoneKey{
+			Zone:  "a.test.",
+			ID:    strconv.Itoa(int(ksk)),
+			Stage: zone.KeyActive,
+			DSTTL: 24 * time.Hour,
+			By:    "anna",
+		})
 		parent = ksk
 	}
-	orders := map[int]func(){
-		0: func() { ksk = add(false) }, 3: seen,
-		24: func() { add(true) }, 27: func() { ksk = add(false) }, 30: seen, // the first key has signed everything until hour 26
-		250: func() { add(true) }, 430: func() { add(true); ksk = add(false) }, 433: seen,
-		620: func() { ksk = add(false) }, 623: seen,
+	actionsByHour := map[int]func(){
+		0: func() { ksk = add(false) }, 3: confirmDS,
+		// The first key signs everything until hour 26.
+		24: func() { add(true) }, 27: func() { ksk = add(false) }, 30: confirmDS,
+		250: func() { add(true) }, 430: func() { add(true); ksk = add(false) }, 433: confirmDS,
+		620: func() { ksk = add(false) }, 623: confirmDS,
 	}
-	var history []shown
+	var history []zoneSignatures
 	var parents []uint16
-	var now shown
+	var now zoneSignatures
 	var index uint64
 	for hour := range 700 {
-		if act := orders[hour]; act != nil {
+		if act := actionsByHour[hour]; act != nil {
 			act()
 		}
-		z.look()
+		z.runDueJobs()
 		if s := z.State(); s.DNSIndex != index {
-			index, now = s.DNSIndex, keysShown(t, serve(t, s))
+			index, now = s.DNSIndex, querySignatures(t, startServer(t, s))
 		}
 		history, parents = append(history, now), append(parents, parent)
 		for k := max(3, hour-1); k <= hour; k++ {
 			for d := max(3, hour-24); d <= hour; d++ {
 				if !slices.Contains(history[k].keysBy, parents[d]) {
-					t.Fatalf("hour %d: the keys of hour %d are signed by %v, the DS record of hour %d names %d", hour, k, history[k].keysBy, d, parents[d])
+					t.Fatalf("hour %d: the keys of hour %d are signed by %v, the DS record of hour %d names %d",
+						hour, k, history[k].keysBy, d, parents[d])
 				}
 			}
 			for d := max(0, hour-7*24+1); d <= hour; d++ {
-				if !slices.ContainsFunc(history[d].recordsBy, func(tag uint16) bool { return slices.Contains(history[k].keys, tag) }) {
-					t.Fatalf("hour %d: records of hour %d are signed by %v, the keys of hour %d are %v", hour, d, history[d].recordsBy, k, history[k].keys)
+				if !slices.ContainsFunc(history[d].recordsBy, func(tag uint16) bool {
+					return slices.Contains(history[k].keys, tag)
+				}) {
+					t.Fatalf("hour %d: records of hour %d are signed by %v, the keys of hour %d are %v",
+						hour, d, history[d].recordsBy, k, history[k].keys)
 				}
 			}
 		}
 		z.Advance(time.Hour)
 	}
-	if len(now.keys) != 2 || len(now.keysBy) != 1 || len(now.recordsBy) != 1 || now.keysBy[0] == now.recordsBy[0] {
+	hasExpectedCounts := len(now.keys) == 2 && len(now.keysBy) == 1 && len(now.recordsBy) == 1
+	if !hasExpectedCounts || now.keysBy[0] == now.recordsBy[0] {
 		t.Errorf("at the end: %+v", now)
 	}
 }
 
-// serve returns the address of a server that answers from one state until the test ends.
-func serve(t *testing.T, s *witness.State) string {
+// startServer returns the address of a DNS server that answers from one state until the test ends.
+func startServer(t *testing.T, s *witness.State) string {
 	t.Helper()
-	view := must.Get((&view.Builder{SigningKeys: (&KeyManager{Sealer: clearSeal{}}).SigningKeys}).View(s))(t)
+	view := must.Get((&view.Builder{SigningKeys: (&KeyManager{Sealer: plaintextSealer{}}).SigningKeys}).View(s))(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
 	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)
@@ -196,13 +227,13 @@ func serve(t *testing.T, s *witness.State) string {
 	return server.Addrs()[0].String()
 }
 
-// A zone that was not signed says how long its answers may be kept, and one that is not served says nothing.
+// The command for a new key carries the longest TTL of the zone, or 0 if the zone is not served.
 func TestKeyOfAZoneWithLongTTLs(t *testing.T) {
 	z := newZone(t)
-	z.propose(declare("a.test", "www 86400 A 192.0.2.1\n"))
+	z.propose(configureZone("a.test", "www 86400 A 192.0.2.1\n"))
 	for name, want := range map[string]time.Duration{"A.test": 24 * time.Hour, "b.test": 0} {
-		if order, err := z.keys.NewKeyCommand(name, false); err != nil || order.MaxCacheTTL != want {
-			t.Errorf("%s: kept for %s, %v", name, order.MaxCacheTTL, err)
+		if cmd, err := z.keys.NewKeyCommand(name, false); err != nil || cmd.MaxCacheTTL != want {
+			t.Errorf("%s: kept for %s, %v", name, cmd.MaxCacheTTL, err)
 		}
 	}
 	if _, err := z.keys.NewKeyCommand(strings.Repeat("a", 64), false); entry.ErrorCode(err) != entry.CodeInvalid {

@@ -19,70 +19,93 @@ import (
 )
 
 const (
-	// ParentPollInterval is how often the parent zone of a new key is asked at first; later it is once in
-	// parentSeldom: there are zones whose parent never will have a DS record.
-	ParentPollInterval = 5 * time.Minute
-	parentSeldom       = time.Hour
-	// leastDSTime is how long a DS record is taken to live at least. A new leader has not seen the
-	// old one, and no registry has a longer TTL.
-	leastDSTime = 24 * time.Hour
+	// ParentPollInterval is how often the leader runs PollParents. The interval for a waiting key
+	// grows over time to maxParentPollInterval, because some parent zones never get a DS record.
+	ParentPollInterval    = 5 * time.Minute
+	maxParentPollInterval = time.Hour
+	// minDSTTL is the minimum TTL that is assumed for a DS record. A new leader has not seen the
+	// old record, and no registry uses a longer TTL.
+	minDSTTL = 24 * time.Hour
 )
 
-// PollParents asks the parent zones whether they name the keys that wait for it, or none any more.
+// PollParents queries the parent zones for DS records and proposes the resulting key transitions.
+// It covers the keys that wait for their DS record to be published, and the zones that wait for
+// their DS records to be removed because DNSSEC is being disabled. The longer a key has waited, the
+// less often its parent zone is queried.
 func (z *KeyManager) PollParents(ctx context.Context, v witness.View, propose func(entry.Command)) {
-	if z.asked == nil {
-		z.asked, z.ttl = map[string]time.Time{}, map[string]time.Duration{}
+	if z.lastPolled == nil {
+		z.lastPolled = map[string]time.Time{}
+		z.longestDSTTL = map[string]time.Duration{}
 	}
-	ended := map[string]bool{}
+	polledForRemoval := map[string]bool{}
 	for _, k := range v.State.ZoneKeys() {
-		pause := min(v.Now.Sub(k.Since)/12, parentSeldom)
-		ends := v.State.IsDisablingDNSSEC(k.Zone) && !k.ZSK
-		if k.OrphanedAt != 0 || k.Stage != zone.KeyReady && !ends || ended[k.Zone] || time.Since(z.asked[k.Zone]) < pause {
+		pause := min(v.Now.Sub(k.Since)/12, maxParentPollInterval)
+		awaitsDSRemoval := v.State.IsDisablingDNSSEC(k.Zone) && !k.ZSK
+		awaitsParent := k.Stage == zone.KeyReady || awaitsDSRemoval
+		if k.OrphanedAt != 0 || !awaitsParent {
 			continue
 		}
-		z.asked[k.Zone] = time.Now()
-		ended[k.Zone] = ends // all keys of a zone end together
-		if err := z.askParent(ctx, v.State, k, propose); err != nil && ctx.Err() == nil {
-			z.Log.Info("a DNSSEC key is waiting for a DS record change in the parent zone", "zone", k.Zone, "key", k.ID, "stage", k.Stage, "reason", err)
+		if polledForRemoval[k.Zone] || time.Since(z.lastPolled[k.Zone]) < pause {
+			continue
+		}
+		z.lastPolled[k.Zone] = time.Now()
+		// All keys of a zone are removed together, so one query is enough.
+		polledForRemoval[k.Zone] = awaitsDSRemoval
+		if err := z.pollParent(ctx, v.State, k, propose); err != nil && ctx.Err() == nil {
+			z.Log.Info("a DNSSEC key is waiting for a DS record change in the parent zone",
+				"zone", k.Zone, "key", k.ID, "stage", k.Stage, "reason", err)
 		}
 	}
 }
 
-// askParent records that the parent zone names a key, or no key of an ending zone, if all its name servers
-// say so; and that it names one again, if any of them does.
-func (z *KeyManager) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, propose func(entry.Command)) error {
+// pollParent queries the name servers of the parent zone and proposes the next stage of a key:
+//
+//   - A ready key becomes active if all servers have its DS record.
+//   - An ending key becomes leaving if no server has a DS record.
+//   - A leaving key returns to ending if any server has a DS record again.
+//
+// The error explains why the key cannot advance.
+func (z *KeyManager) pollParent(
+	ctx context.Context, s *witness.State, key zone.ZoneKey, propose func(entry.Command),
+) error {
 	var answer parent.Response
-	servers, next := view.FindZone(s.Config, k.Zone).ParentServers, zone.KeyActive
-	private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
+	servers := view.FindZone(s.Config, key.Zone).ParentServers
+	next := zone.KeyActive
+	private, err := z.Sealer.OpenText(secretScope(key.Zone), key.Private)
 	switch {
-	case k.Stage == zone.KeyEnding:
+	case key.Stage == zone.KeyEnding:
 		next = zone.KeyLeaving
-		answer, err = z.Parent.CheckDSRemoved(ctx, k.Zone, servers)
-	case k.Stage == zone.KeyLeaving:
+		answer, err = z.Parent.CheckDSRemoved(ctx, key.Zone, servers)
+	case key.Stage == zone.KeyLeaving:
 		next = zone.KeyEnding
-		if answer, _ = z.Parent.CheckDSRemoved(ctx, k.Zone, servers); !answer.HasDS { // who cannot ask has been told by a person
+		// A failed query changes nothing. If the witnesses cannot query the parent zone, an
+		// operator has confirmed the removal.
+		answer, _ = z.Parent.CheckDSRemoved(ctx, key.Zone, servers)
+		if !answer.HasDS {
 			return nil
 		}
-		err = nil // the key may be sealed for others: it is not needed
+		err = nil // This step does not need the private key, so a failure to decrypt it is ignored.
 	case err == nil:
-		answer, err = z.Parent.CheckDSPublished(ctx, k.Zone, servers, dnsfailover.SigningKey{Private: private, SEP: true}.MatchesDS)
+		answer, err = z.Parent.CheckDSPublished(ctx, key.Zone, servers,
+			dnsfailover.SigningKey{Private: private, SEP: true}.MatchesDS)
 	}
-	z.ttl[k.Zone] = max(z.ttl[k.Zone], answer.TTL)
+	z.longestDSTTL[key.Zone] = max(z.longestDSTTL[key.Zone], answer.TTL)
 	if err != nil {
 		return err
 	}
-	longest, err := longestTTL(s, k.Zone)
+	longest, err := longestTTL(s, key.Zone)
 	if err != nil {
 		return err
 	}
 	propose(zone.AdvanceZoneKey{
-		Zone: k.Zone, ID: k.ID, Stage: next, DSTTL: max(leastDSTime, z.ttl[k.Zone], longest),
+		Zone: key.Zone, ID: key.ID, Stage: next, DSTTL: max(minDSTTL, z.longestDSTTL[key.Zone], longest),
 		By: fmt.Sprintf("%s (queried %s)", z.Node.Name(), strings.Join(answer.Servers, ", ")),
 	})
 	return nil
 }
 
-// longestTTL returns that of all records of a zone: some may be kept that only the old key has signed.
+// longestTTL returns the longest TTL of all records in a zone, or an error if the zone is not
+// served. For that long, resolvers may cache records that only the old key has signed.
 func longestTTL(s *witness.State, zone string) (time.Duration, error) {
 	view, err := new(view.Builder).View(s)
 	at := slices.IndexFunc(view.Zones, func(z dnsfailover.Zone) bool { return dns.CanonicalName(z.Name) == zone })

@@ -10,60 +10,62 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// parentWith returns the address of a name server of the zone "test" with these DS records for a.test.
-func parentWith(t *testing.T, ttl int, ds ...string) string {
+// startParentServer returns the address of a name server for the zone "test" that has the given DS
+// records for a.test.
+func startParentServer(t *testing.T, ttl int, ds ...string) string {
 	t.Helper()
 	records := "a NS ns.elsewhere.example.\n"
 	for _, text := range ds {
 		records += fmt.Sprintf("a %d DS %s\n", ttl, strings.SplitN(text, " DS ", 2)[1])
 	}
 	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.MaxFeatureLevel}, declare("test", records))
-	return serve(t, l.State())
+	l.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.MaxFeatureLevel}, configureZone("test", records))
+	return startServer(t, l.State())
 }
 
-// A key is taken to be named by the parent zone when all its name servers name it, and no sooner. The
-// old one goes when its DS record is forgotten.
+// A key becomes active only when all name servers of the parent zone have its DS record. The old
+// key is removed when its DS record has expired from caches.
 func TestParentIsAsked(t *testing.T) {
 	z := newZone(t)
-	stages := func(want string) {
+	expectStages := func(want string) {
 		t.Helper()
 		var got []string
 		for _, k := range z.State().ZoneKeys() {
 			got = append(got, k.Stage)
 		}
 		if strings.Join(got, " ") != want {
-			t.Fatalf("the keys are %v, want %s\n%s", got, want, z.told.String())
+			t.Fatalf("the keys are %v, want %s\n%s", got, want, z.logOutput.String())
 		}
 	}
 
-	first := z.ready()
-	none, one := parentWith(t, 3600), parentWith(t, 3600, first.DS)
-	z.ask(none, one)
-	stages("ready")
-	if !strings.Contains(z.told.String(), "the server has no DS record") {
-		t.Errorf("nobody is told why: %s", z.told.String())
+	first := z.addReadyKey()
+	none, one := startParentServer(t, 3600), startParentServer(t, 3600, first.DS)
+	z.pollParents(none, one)
+	expectStages("ready")
+	if !strings.Contains(z.logOutput.String(), "the server has no DS record") {
+		t.Errorf("nobody is told why: %s", z.logOutput.String())
 	}
-	z.ask(one, "127.0.0.1:1")
-	stages("ready")
-	z.Advance(24 * time.Hour) // it is asked less often by now
-	z.ask(one, "127.0.0.1:1")
-	before := z.told.Len()
+	z.pollParents(one, "127.0.0.1:1")
+	expectStages("ready")
+	z.Advance(24 * time.Hour) // The parent zone is queried less often by now.
+	z.pollParents(one, "127.0.0.1:1")
+	before := z.logOutput.Len()
 	z.keys.PollParents(t.Context(), z.View(), z.propose)
-	if z.told.Len() != before {
+	if z.logOutput.Len() != before {
 		t.Error("a parent zone that has no DS record for a day is asked again at once")
 	}
-	z.ask(one, one)
-	stages("active")
+	z.pollParents(one, one)
+	expectStages("active")
 
-	second := z.ready()
-	z.ask(one, parentWith(t, 48*3600, first.DS)) // the old one can be kept for two days
-	stages("active ready")
-	z.ask(one, parentWith(t, 3600, second.DS))
-	stages("active ready")
-	both := parentWith(t, 3600, first.DS, second.DS)
-	z.ask(both, parentWith(t, 3600, second.DS))
-	stages("leaving active")
+	second := z.addReadyKey()
+	// The old DS record may be cached for two days.
+	z.pollParents(one, startParentServer(t, 48*3600, first.DS))
+	expectStages("active ready")
+	z.pollParents(one, startParentServer(t, 3600, second.DS))
+	expectStages("active ready")
+	both := startParentServer(t, 3600, first.DS, second.DS)
+	z.pollParents(both, startParentServer(t, 3600, second.DS))
+	expectStages("leaving active")
 	if k := z.State().ZoneKeys()[0]; k.Until.Sub(k.Since) != 48*time.Hour {
 		t.Errorf("the old key goes after %s", k.Until.Sub(k.Since))
 	}

@@ -13,78 +13,97 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// hourOfKeys is what resolvers can learn of a zone and of its parent within one hour.
-type hourOfKeys struct {
+// hourlySnapshot is what resolvers can learn about a zone and its parent within one hour.
+type hourlySnapshot struct {
 	served                 bool
 	keys, keysBy, recordBy []string
-	parents                [2][]string // DS records of each of its servers
+	parents                [2][]string // parents holds the DS records of each server of the parent zone.
 }
 
-// keyModel plays a zone, its parent and the people of both at random. Keys are names: what is tested is the order of
-// events, and nothing is signed.
+// keyModel simulates a zone, its parent zone, and random actions by the operators of both. Keys are
+// only names and nothing is signed, because the test checks the order of events.
 type keyModel struct {
 	*rand.Rand
-	t        *testing.T
-	s        *witness.State
-	now      entry.Time
-	made     int
-	cds      bool // the parent zone reads CDS records
-	parents  [2][]string
-	history  []hourOfKeys
-	asked    []string // the last orders
-	declared bool
-	backup   *witness.State
-	when     entry.Time // of the backup
+	t              *testing.T
+	s              *witness.State
+	now            entry.Time
+	keysCreated    int
+	parentReadsCDS bool
+	parents        [2][]string
+	history        []hourlySnapshot
+	actions        []string // actions is the history for failure messages.
+	isConfigured   bool
+	backup         *witness.State
+	backupTime     entry.Time
 }
 
 const (
-	modelTTL  = 48 * time.Hour // of records
-	modelKeep = int(modelTTL / time.Hour)
-	modelDS   = 24 // hours
+	modelTTL        = 48 * time.Hour // modelTTL is the TTL of the zone's records.
+	modelCacheHours = int(modelTTL / time.Hour)
+	modelDSHours    = 24
 )
 
+// apply applies a command at the model's time and reports whether it was accepted.
 func (k *keyModel) apply(c entry.Command) bool {
 	next, res, _ := k.s.Apply(entry.Entry{Index: k.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: k.now}, Cmd: c})
 	k.s = next
 	return res.Err == nil
 }
 
-func (k *keyModel) configure(declared bool) {
+// configureZone adds the zone to the configuration or removes it.
+func (k *keyModel) configureZone(declared bool) {
 	var cfg witness.Config
-	if k.declared = declared; declared {
+	if k.isConfigured = declared; declared {
 		cfg.Zones = []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}
 	}
 	k.apply(witness.Configure{Config: cfg})
 }
 
-// order is something that people do, at any time.
-func (k *keyModel) order() {
+// applyRandomAction applies an action that an operator could take at any time.
+func (k *keyModel) applyRandomAction() {
 	keys := k.s.ZoneKeys()
 	move := func(stage string) {
 		if len(keys) > 0 {
-			k.apply(zone.AdvanceZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTTL: modelTTL, By: "anna"})
+			k.apply(zone.AdvanceZoneKey{
+				Zone:  "a.test.",
+				ID:    keys[k.IntN(len(keys))].ID,
+				Stage: stage,
+				DSTTL: modelTTL,
+				By:    "anna",
+			})
 		}
 	}
 	what := []string{"key", "zsk", "remove", "keep", "undeclare", "wait"}[k.IntN(6)]
 	switch what {
 	case "key", "zsk":
-		k.made++
-		id := fmt.Sprint(k.made)
-		k.apply(zone.AddZoneKey{MaxCacheTTL: modelTTL, By: "anna", Key: zone.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: entry.SealedPrefix + "0:" + id}})
+		k.keysCreated++
+		id := fmt.Sprint(k.keysCreated)
+		k.apply(zone.AddZoneKey{
+			MaxCacheTTL: modelTTL,
+			By:          "anna",
+			Key: zone.ZoneKey{
+				Zone:    "a.test.",
+				ID:      id,
+				ZSK:     what == "zsk",
+				DS:      id,
+				Private: entry.SealedPrefix + "0:" + id,
+			},
+		})
 	case "remove":
-		if k.declared { // or it says that nobody needs the keys
+		if k.isConfigured { // Without the zone, this command would delete the orphaned keys.
 			move(zone.KeyEnding)
 		}
 	case "keep":
 		move(zone.KeyIncoming)
 	case "undeclare":
-		k.configure(false) // by mistake
+		k.configureZone(false) // An operator removes the zone by mistake.
 	}
-	k.asked = append(k.asked, fmt.Sprintf("%s: %s", k.now, what))
+	k.actions = append(k.actions, fmt.Sprintf("%s: %s", k.now, what))
 }
 
-// restore begins a new life with a backup, if that has the keys that the parent zone may know of: others are lost.
-func (k *keyModel) restore() {
+// backUpOrRestore restores the last backup if it has all key-signing keys that the parent zone may
+// know. Otherwise it takes a new backup, because a restore would lose those keys.
+func (k *keyModel) backUpOrRestore() {
 	named := func(s *witness.State) (out []string) {
 		for _, key := range s.ZoneKeys() {
 			if !key.ZSK {
@@ -93,21 +112,29 @@ func (k *keyModel) restore() {
 		}
 		return out
 	}
-	if k.backup == nil || !k.declared || len(k.backup.Config.Zones) == 0 || !slices.Equal(named(k.backup), named(k.s)) {
-		k.backup, k.when = k.s, k.now
+	hasZoneInBoth := k.backup != nil && k.isConfigured && len(k.backup.Config.Zones) != 0
+	if !hasZoneInBoth || !slices.Equal(named(k.backup), named(k.s)) {
+		k.backup, k.backupTime = k.s, k.now
 		return
 	}
-	k.s, k.now = k.backup, k.when
-	k.apply(witness.Restore{ClusterID: k.s.ClusterID + 1, Level: entry.MaxFeatureLevel, Source: "a backup", Node: "w9", PublicKey: "key"})
-	k.asked = append(k.asked, fmt.Sprintf("restored to %s in hour %d", k.now, len(k.history)))
-	for i := range k.history { // what lost zone signing keys have signed, nobody can validate again
+	k.s, k.now = k.backup, k.backupTime
+	k.apply(witness.Restore{
+		ClusterID: k.s.ClusterID + 1,
+		Level:     entry.MaxFeatureLevel,
+		Source:    "a backup",
+		Node:      "w9",
+		PublicKey: "key",
+	})
+	k.actions = append(k.actions, fmt.Sprintf("restored to %s in hour %d", k.now, len(k.history)))
+	// Signatures of lost zone-signing keys cannot be validated again, so they are not checked.
+	for i := range k.history {
 		k.history[i].recordBy = k.history[i].keysBy
 	}
 	k.backup = nil
 }
 
-// lead does what the leader does.
-func (k *keyModel) lead() {
+// runLeaderSteps applies the key steps that are due by time or by the parent zone's DS records.
+func (k *keyModel) runLeaderSteps() {
 	for _, step := range k.s.DueZoneKeySteps(k.now) {
 		k.apply(step)
 	}
@@ -126,10 +153,11 @@ func (k *keyModel) lead() {
 	}
 }
 
-// look writes down what is served in this hour, and lets the parent zone follow.
-func (k *keyModel) look() {
-	signing := must.Get((&KeyManager{Sealer: clearSeal{}}).SigningKeys(k.s, "a.test."))(k.t)
-	h := hourOfKeys{served: k.declared, parents: k.parents}
+// recordHour records what the zone serves in this hour, and lets the parent zone update its DS
+// records at random.
+func (k *keyModel) recordHour() {
+	signing := must.Get((&KeyManager{Sealer: plaintextSealer{}}).SigningKeys(k.s, "a.test."))(k.t)
+	h := hourlySnapshot{served: k.isConfigured, parents: k.parents}
 	var cds []string
 	ending := false
 	for _, key := range signing {
@@ -140,7 +168,8 @@ func (k *keyModel) look() {
 			h.recordBy = append(h.recordBy, key.Private)
 		}
 		ending = ending || key.DeleteDS
-		if key.SEP && !key.PublishOnly && !key.OmitCDS && !key.DeleteDS {
+		isSigningKSK := key.SEP && !key.PublishOnly
+		if isSigningKSK && !key.OmitCDS && !key.DeleteDS {
 			cds = append(cds, key.Private)
 		}
 	}
@@ -148,16 +177,16 @@ func (k *keyModel) look() {
 		h.recordBy = h.keysBy
 	}
 	k.history = append(k.history, h)
-	if !k.cds {
+	if !k.parentReadsCDS {
 		cds = nil
-		for _, key := range k.s.ZoneKeys() { // what `dns key list` shows to people
+		for _, key := range k.s.ZoneKeys() { // Operators copy the keys that `dns key list` shows as ready.
 			if key.Stage == zone.KeyReady {
 				cds = append(cds, key.ID)
 			}
 		}
 	}
-	if k.declared && (len(cds) > 0 || ending) {
-		for i := range k.parents { // one server after the other
+	if k.isConfigured && (len(cds) > 0 || ending) {
+		for i := range k.parents { // The servers are updated independently.
 			if k.IntN(10) == 0 {
 				k.parents[i] = cds
 			}
@@ -165,18 +194,19 @@ func (k *keyModel) look() {
 	}
 }
 
-// check asks whether every resolver can validate, whatever it has kept.
-func (k *keyModel) check(seed uint64) {
+// checkValidation fails the test unless a resolver can validate every combination of DS records,
+// keys and records that it may have cached.
+func (k *keyModel) checkValidation(seed uint64) {
 	now := len(k.history) - 1
 	fail := func(format string, args ...any) {
 		k.t.Helper()
-		k.t.Fatalf("seed %d, hour %d: %s\n%v\n%+v", seed, now, fmt.Sprintf(format, args...), k.asked, k.s.ZoneKeys())
+		k.t.Fatalf("seed %d, hour %d: %s\n%v\n%+v", seed, now, fmt.Sprintf(format, args...), k.actions, k.s.ZoneKeys())
 	}
 	common := func(a, b []string) bool {
 		return slices.ContainsFunc(a, func(x string) bool { return slices.Contains(b, x) })
 	}
 	secure := -1
-	for d := max(0, now-modelDS); d <= now; d++ {
+	for d := max(0, now-modelDSHours); d <= now; d++ {
 		for _, ds := range k.history[d].parents {
 			if len(ds) == 0 {
 				continue
@@ -184,39 +214,42 @@ func (k *keyModel) check(seed uint64) {
 			secure = d
 			for i := max(0, now-1); i <= now; i++ {
 				if h := k.history[i]; h.served && !common(ds, h.keysBy) {
-					fail("the parent zone named %v in hour %d, the keys of hour %d are signed by %v", ds, d, i, h.keysBy)
+					fail("the parent zone named %v in hour %d, the keys of hour %d are signed by %v",
+						ds, d, i, h.keysBy)
 				}
 			}
 		}
 	}
-	for r := max(0, now-modelKeep+1); r <= now && secure >= 0; r++ {
+	for r := max(0, now-modelCacheHours+1); r <= now && secure >= 0; r++ {
 		for i := max(0, now-1); i <= now; i++ {
 			if h := k.history[i]; h.served && k.history[r].served && !common(k.history[r].recordBy, h.keys) {
-				fail("records of hour %d are signed by %v, the keys of hour %d are %v, and the parent zone named one in hour %d", r, k.history[r].recordBy, i, h.keys, secure)
+				fail("records of hour %d are signed by %v, the keys of hour %d are %v, "+
+					"and the parent zone named one in hour %d", r, k.history[r].recordBy, i, h.keys, secure)
 			}
 		}
 	}
 }
 
-// Whatever people order, and whenever: no resolver takes an answer for forged, with anything that it has kept.
+// No sequence of operator actions makes a resolver reject an answer, whatever the resolver has
+// cached.
 func TestZoneKeysAtRandom(t *testing.T) {
 	for seed := range uint64(200) {
-		k := &keyModel{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, s: witness.New(), cds: seed%2 == 0}
+		k := &keyModel{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, s: witness.New(), parentReadsCDS: seed%2 == 0}
 		k.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
-		k.configure(true)
+		k.configureZone(true)
 		busy := 5 + k.IntN(100)
 		for range 1500 {
 			switch {
-			case !k.declared && k.IntN(20) == 0:
-				k.configure(true)
+			case !k.isConfigured && k.IntN(20) == 0:
+				k.configureZone(true)
 			case k.IntN(busy) == 0:
-				k.order()
+				k.applyRandomAction()
 			case k.IntN(100) == 0:
-				k.restore()
+				k.backUpOrRestore()
 			}
-			k.lead()
-			k.look()
-			k.check(seed)
+			k.runLeaderSteps()
+			k.recordHour()
+			k.checkValidation(seed)
 			k.now = k.now.Add(time.Hour)
 		}
 	}

@@ -10,19 +10,19 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// resignAfter is the age of the last DNS change at which the leader lets all
-// witnesses sign their zones anew: resolvers and secondaries keep what they have for
-// a while, so long before the signatures end.
+// resignAfter is how long after the last DNS change the leader makes all witnesses sign their zones
+// again. It is much shorter than the validity of a signature, because resolvers and secondary
+// servers keep their copies for a while.
 const resignAfter = dnsfailover.SignatureValidity / 4
 
-// RefreshSignatures keeps the signatures of zones fresh when nothing else changes them. The
-// wall clock decides about nothing but that.
+// RefreshSignatures proposes to sign all zones again if no DNS change has renewed the signatures
+// for resignAfter. This is the only decision that depends on the wall clock here.
 func (z *KeyManager) RefreshSignatures(_ context.Context, v witness.View, propose func(entry.Command)) {
 	s := v.State
 	if len(s.Config.Zones) == 0 || !z.HasFileKeys && len(s.ZoneKeys()) == 0 {
 		return
 	}
-	// Signatures of the future, which a wrong clock has made, are not valid yet.
+	// A wrong clock may have dated the signatures in the future, so that they are not valid yet.
 	if age := time.Since(time.UnixMilli(s.DNSWall)); age >= resignAfter || age <= -time.Hour {
 		propose(zone.RefreshDNS{})
 	}

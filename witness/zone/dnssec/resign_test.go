@@ -10,18 +10,21 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// A quiet cluster signs anew long before the signatures end, and not more often.
-func TestZonesAreSignedAnew(t *testing.T) {
+// Without DNS changes, zones are signed again long before the signatures expire, but not more
+// often.
+func TestZonesAreResigned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memlog.New()
-		n.Must(t, declare("db.test.", ""))
-		look := func() {
-			(&KeyManager{HasFileKeys: true}).RefreshSignatures(t.Context(), n.View(), func(c entry.Command) { n.Must(t, c) })
+		n.Must(t, configureZone("db.test.", ""))
+		refresh := func() {
+			(&KeyManager{HasFileKeys: true}).RefreshSignatures(t.Context(), n.View(), func(c entry.Command) {
+				n.Must(t, c)
+			})
 		}
 		serials := map[uint64]bool{}
-		for range 60 * 24 { // sixty days, an hour each
+		for range 60 * 24 { // This simulates sixty days in steps of one hour.
 			time.Sleep(time.Hour)
-			look()
+			refresh()
 			serials[n.State().DNSIndex] = true
 			if age := time.Since(time.UnixMilli(n.State().DNSWall)); age > resignAfter+time.Hour {
 				t.Fatalf("signatures are %s old", age)
@@ -30,16 +33,17 @@ func TestZonesAreSignedAnew(t *testing.T) {
 		if len(serials) < 16 || len(serials) > 19 {
 			t.Errorf("%d serials in sixty days", len(serials))
 		}
-		n.FreezeClocks(time.Now().Add(365 * 24 * time.Hour)) // the clock of a leader was wrong when an answer changed
+		// The leader's clock was wrong when an answer changed.
+		n.FreezeClocks(time.Now().Add(365 * 24 * time.Hour))
 		n.Must(t, zone.RefreshDNS{})
 		n.FreezeClocks(time.Now())
-		if look(); time.UnixMilli(n.State().DNSWall).After(time.Now()) {
+		if refresh(); time.UnixMilli(n.State().DNSWall).After(time.Now()) {
 			t.Error("signatures of the next year stay until an answer changes")
 		}
 	})
 }
 
-// What the signatures count from is the last change of an answer.
+// The signing time is the time of the last DNS change.
 func TestSigningTimeSurvivesASnapshot(t *testing.T) {
 	n, began := memlog.New(), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	n.FreezeClocks(began)
