@@ -1,6 +1,9 @@
-// Package zone is what the witnesses keep for DNS: zones as declared, their serials and DNSSEC keys, records that programs wrote,
-// and external records in the zones of others. It answers no query: view/ turns a state into answers for package dnsfailover,
-// dnssec/ makes keys, external/ writes to providers.
+// Package zone holds the replicated DNS state of the witnesses: the configured zones, their serials
+// and DNSSEC keys, the records from dynamic updates, and external records in zones at other DNS
+// providers.
 //
-// Start at [Zones].
+// The package answers no queries. Its subpackage view translates a state into answers for package
+// dnsfailover, dnssec creates keys, and external writes records to providers.
+//
+// Start reading at [Zones].
 package zone

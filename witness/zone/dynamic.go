@@ -9,35 +9,44 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// WriteRecords replaces what a program has written into a zone by RFC 2136, beside the
-// declared records. Base is the DNSIndex at which the update's conditions were met.
+// WriteRecords is the command for a dynamic update (RFC 2136). It replaces all records that one
+// TSIG key has written into a zone. These records are served alongside the configured ones.
 type WriteRecords struct {
 	DynamicRecords
-	Others    []DynamicRecords `json:"others,omitempty"` // what is left to other keys of the zone whose records it takes away or over
-	BaseIndex uint64           `json:"base"`
-	By        string           `json:"by"`
-	Summary   string           `json:"what"` // what changed, for the record
+	// Others holds the remaining records of the other TSIG keys whose records this update deletes
+	// or takes over.
+	Others []DynamicRecords `json:"others,omitempty"`
+	// BaseIndex is the DNSIndex at which the prerequisites of the update were checked. The command
+	// is rejected if DNSIndex has changed since then.
+	BaseIndex uint64 `json:"base"`
+	By        string `json:"by"`
+	Summary   string `json:"what"` // Summary describes the change for the event log.
 }
 
+// CommandName returns the name of the command in the Raft log.
 func (WriteRecords) CommandName() string { return "write-records" }
+
+// Requester returns the author of the command and a description of the request.
 func (c WriteRecords) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.write-records", "zone", c.Zone)
 }
 
 var _ entry.Attributable = WriteRecords{}
 
-// DynamicRecords is what the programs with one TSIG key have written into one zone. A set of records counts for the key that added to it last.
+// DynamicRecords holds the records that clients with one TSIG key have written into one zone. A
+// record set belongs to the key that last added to it.
 type DynamicRecords struct {
-	Zone    string `json:"zone"` // as CanonicalName has it
+	Zone    string `json:"zone"` // Zone is the zone name in the form of [CanonicalName].
 	Key     string `json:"key,omitempty"`
-	Records string `json:"records"` // RFC 1035 text
+	Records string `json:"records"` // Records is zone file text (RFC 1035).
 }
 
-// MaxDynamicRecordBytes bounds the records of one key in one zone, in bytes of text: each of its
-// updates writes all of them into the log.
+// MaxDynamicRecordBytes is the quota for the records of one TSIG key in one zone, in bytes of text.
+// The limit exists because each update writes all records of its key into the Raft log.
 const MaxDynamicRecordBytes = 256 << 10
 
-// QuotaWarning says that three quarters of the room are used; "" before.
+// QuotaWarning returns a warning if the records use at least three quarters of
+// [MaxDynamicRecordBytes], and message.None otherwise.
 func (w DynamicRecords) QuotaWarning() message.Message {
 	if len(w.Records) < MaxDynamicRecordBytes*3/4 {
 		return message.None
@@ -46,25 +55,30 @@ func (w DynamicRecords) QuotaWarning() message.Message {
 		"key", textutil.TruncateName(w.Key), "percent", 100*len(w.Records)/MaxDynamicRecordBytes, "zone", w.Zone)
 }
 
-// DynamicRecordsByKey returns what each key has written into a zone, in the order of the keys. It must not be changed.
+// DynamicRecordsByKey returns the records that each TSIG key has written into a zone, sorted by key
+// name. The caller must not modify the slice.
 func (s *Zones) DynamicRecordsByKey(zone string) []DynamicRecords {
-	all, _ := s.written.Get(textutil.FQDN(zone))
+	all, _ := s.dynamicRecords.Get(textutil.FQDN(zone))
 	return all
 }
 
-// DynamicRecordsText returns the records that all programs have written into a zone, as RFC 1035 text.
+// DynamicRecordsText returns the records that all TSIG keys have written into a zone, as zone file
+// text (RFC 1035).
 func (s *Zones) DynamicRecordsText(zone string) string {
 	var texts []string
 	for _, w := range s.DynamicRecordsByKey(zone) {
 		texts = append(texts, w.Records)
 	}
-	return strings.Join(texts, "$TTL 300\n") // each text begins with the default
+	return strings.Join(texts, "$TTL 300\n") // Each text starts with the default TTL.
 }
 
-// setWritten returns what the key had before.
-func (s *Zones) setWritten(w DynamicRecords) (before DynamicRecords) {
+// setDynamicRecords replaces the records of one TSIG key in one zone, and returns the key's
+// previous records. A key without records is removed.
+func (s *Zones) setDynamicRecords(w DynamicRecords) (before DynamicRecords) {
 	all := slices.Clone(s.DynamicRecordsByKey(w.Zone))
-	at, found := slices.BinarySearchFunc(all, w.Key, func(o DynamicRecords, key string) int { return strings.Compare(o.Key, key) })
+	at, found := slices.BinarySearchFunc(all, w.Key, func(o DynamicRecords, key string) int {
+		return strings.Compare(o.Key, key)
+	})
 	if found {
 		before = all[at]
 		all = slices.Delete(all, at, at+1)
@@ -73,32 +87,39 @@ func (s *Zones) setWritten(w DynamicRecords) (before DynamicRecords) {
 		all = slices.Insert(all, at, w)
 	}
 	if len(all) == 0 {
-		s.written = s.written.Delete(w.Zone)
+		s.dynamicRecords = s.dynamicRecords.Delete(w.Zone)
 	} else {
-		s.written = s.written.Set(w.Zone, all)
+		s.dynamicRecords = s.dynamicRecords.Set(w.Zone, all)
 	}
 	return before
 }
 
+// writeRecords applies a dynamic update. It rejects the update if the zone is not configured, if
+// any DNS answer has changed since the prerequisites were checked, or if the key exceeds its quota.
 func (tx Tx) writeRecords(c WriteRecords) {
 	switch {
 	case !tx.State.Config.HasZone(c.Zone):
 		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", c.Zone)
 		return
 	case c.BaseIndex != tx.State.DNSIndex:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the dynamic DNS update was not applied. The records changed after its prerequisites were checked")
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"the dynamic DNS update was not applied. The records changed after its prerequisites were checked")
 		return
 	case len(c.Records) > MaxDynamicRecordBytes:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "TSIG key %s has reached its quota in zone %s (%d bytes of records). "+
-			"Delete records, move permanent records to the zone configuration, or use additional keys", textutil.OrUnnamedUser(textutil.TruncateName(c.Key)), c.Zone, MaxDynamicRecordBytes)
+		tx.Err = entry.Errorf(entry.CodeExhausted,
+			"TSIG key %s has reached its quota in zone %s (%d bytes of records). "+
+				"Delete records, move permanent records to the zone configuration, or use additional keys",
+			textutil.OrUnnamedUser(textutil.TruncateName(c.Key)), c.Zone, MaxDynamicRecordBytes)
 		return
 	}
 	for _, w := range c.Others {
 		w.Zone = c.Zone
-		tx.State.setWritten(w)
+		tx.State.setDynamicRecords(w)
 		tx.DigestExtra = append(tx.DigestExtra, w.Records...)
 	}
-	if before := tx.State.setWritten(c.DynamicRecords); before.QuotaWarning() == message.None && c.QuotaWarning() != message.None {
+	before := tx.State.setDynamicRecords(c.DynamicRecords)
+	hadQuotaWarning := before.QuotaWarning() != message.None
+	if !hadQuotaWarning && c.QuotaWarning() != message.None {
 		tx.Emit(entry.Event{Kind: "records-quota", Severity: entry.SeverityWarn, Message: c.QuotaWarning()})
 	}
 	tx.State.DNSIndex = tx.Entry.Index
@@ -111,11 +132,11 @@ func (tx Tx) writeRecords(c WriteRecords) {
 	})
 }
 
-// dropWritten forgets what was written into zones that are declared no more.
-func (tx Tx) dropWritten() {
-	for zone := range tx.State.written.All() {
+// dropOrphanedDynamicRecords deletes the dynamic records of zones that are no longer configured.
+func (tx Tx) dropOrphanedDynamicRecords() {
+	for zone := range tx.State.dynamicRecords.All() {
 		if !tx.State.Config.HasZone(zone) {
-			tx.State.written = tx.State.written.Delete(zone)
+			tx.State.dynamicRecords = tx.State.dynamicRecords.Delete(zone)
 		}
 	}
 }

@@ -14,94 +14,114 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// ExternalSpec declares a name in the zone of another name server that follows a cluster or a
-// pool. The witnesses write it there.
+// ExternalSpec configures an external record: a name in a zone at another DNS provider that points
+// to the primary of a cluster or to the targets of a pool. The witnesses keep the record up to date
+// at the provider.
 type ExternalSpec struct {
-	Name     string `json:"name" yaml:"name"`
-	Zone     string `json:"zone" yaml:"zone"`
-	Record   string `json:"record" yaml:"record"`     // its name in the zone
-	Provider string `json:"provider" yaml:"provider"` // declared one that serves the zone
+	Name   string `json:"name" yaml:"name"`
+	Zone   string `json:"zone" yaml:"zone"`
+	Record string `json:"record" yaml:"record"` // Record is the name of the record, relative to Zone.
+	// Provider names the configured provider that serves Zone.
+	Provider string `json:"provider" yaml:"provider"`
 	Cluster  string `json:"cluster,omitempty" yaml:"cluster,omitempty"`
 	Pool     string `json:"pool,omitempty" yaml:"pool,omitempty"`
-	TTL      uint32 `json:"ttl,omitempty" yaml:"ttl,omitempty"` // seconds; default 30, or the least that the provider takes
+	// TTL is in seconds. The default is 30, or the minimum that the provider accepts.
+	TTL uint32 `json:"ttl,omitempty" yaml:"ttl,omitempty"`
 }
 
-// ExternalRecord is what shall stand at an external record, and whether it does.
+// ExternalRecord holds the addresses that an external record should have, and whether the provider
+// has them yet. The leader first commits an [ExternalUpdate], then writes to the provider, and then
+// commits an [ExternalUpdateResult].
 type ExternalRecord struct {
-	Name    string        `json:"name"`
-	Spec    *ExternalSpec `json:"-"`
-	Managed bool          `json:"ours,omitempty"`   // it was planned once, perhaps by witnesses that are lost
-	Index   uint64        `json:"index,omitempty"`  // of the entry that planned it; 0 = it has to be written anew
-	Values  []string      `json:"values,omitempty"` // addresses
-	Written bool          `json:"done,omitempty"`
-	Reason  string        `json:"reason,omitempty"` // why not, as last reported
+	Name string        `json:"name"`
+	Spec *ExternalSpec `json:"-"`
+	// Managed is true if an update of the record was ever planned, possibly by witnesses that were
+	// lost before a restore.
+	Managed bool `json:"ours,omitempty"`
+	// Index is the Raft log index of the planned update. Zero means that the record must be planned
+	// and written again.
+	Index  uint64   `json:"index,omitempty"`
+	Values []string `json:"values,omitempty"` // Values are the planned addresses.
+	// Written is true once the provider has the planned addresses.
+	Written bool   `json:"done,omitempty"`
+	Reason  string `json:"reason,omitempty"` // Reason is the last reported cause of a failed write.
 }
 
 type (
-	// ExternalUpdate is the intent to write an external record.
+	// ExternalUpdate is the command that records the intent to write an external record.
 	ExternalUpdate struct {
 		Name      string   `json:"name"`
-		BaseIndex uint64   `json:"parent"` // ExternalRecord.Index that it was made for
+		BaseIndex uint64   `json:"parent"` // BaseIndex is the ExternalRecord.Index that the update replaces.
 		Values    []string `json:"values,omitempty"`
 	}
-	// ExternalUpdateResult says how that went.
+	// ExternalUpdateResult is the command that records the outcome of an [ExternalUpdate].
 	ExternalUpdateResult struct {
 		Name   string `json:"name"`
-		Index  uint64 `json:"index"` // of the plan
+		Index  uint64 `json:"index"` // Index is the Raft log index of the ExternalUpdate.
 		OK     bool   `json:"ok"`
 		Reason string `json:"reason,omitempty"`
-		By     string `json:"by"` // the witness that did it
+		By     string `json:"by"` // By names the witness that wrote to the provider.
 	}
 )
 
-func (ExternalUpdate) CommandName() string       { return "external-record-planned" }
+// CommandName returns the name of the command in the Raft log.
+func (ExternalUpdate) CommandName() string { return "external-record-planned" }
+
+// CommandName returns the name of the command in the Raft log.
 func (ExternalUpdateResult) CommandName() string { return "external-record-written" }
 
-// maxExternal bounds the external records.
-const maxExternal = 1000
+// maxExternalRecords limits the number of configured external records.
+const maxExternalRecords = 1000
 
-// ExternalRecords returns the external records by their declared names.
+// ExternalRecords iterates over the external records by their configured names.
 func (s *Zones) ExternalRecords() iter.Seq2[string, *ExternalRecord] { return s.external.All() }
 
-// ValidateExternal checks the external records. Providers, clusters and pools come before.
+// ValidateExternal adds the errors in the external records to v. Providers, clusters and pools must
+// be validated first, because the records refer to their names.
 func ValidateExternal(v *host.Validator, list []ExternalSpec) {
-	if len(list) > maxExternal {
-		v.Add("external_records", "%d external records are configured, but the limit is %d", len(list), maxExternal)
+	if len(list) > maxExternalRecords {
+		v.Add("external_records", "%d external records are configured, but the limit is %d",
+			len(list), maxExternalRecords)
 	}
-	seen, written := map[string]bool{}, map[string]string{}
-	for i, f := range list {
-		p := fmt.Sprintf("external_records[%d]", i)
-		v.CheckName(seen, p+".name", f.Name, "external record")
-		if !dnsName(f.Zone) {
-			v.Add(p, "external record %q requires a valid `zone`, such as example.com", f.Name)
-		} else if f.Record != "@" && !dnsName(f.Record) {
-			v.Add(p, "external record %q requires a valid `record`. Use a name relative to the zone, or @", f.Name)
+	seen, recordOwners := map[string]bool{}, map[string]string{}
+	for i, spec := range list {
+		path := fmt.Sprintf("external_records[%d]", i)
+		v.CheckName(seen, path+".name", spec.Name, "external record")
+		if !isValidDNSName(spec.Zone) {
+			v.Add(path, "external record %q requires a valid `zone`, such as example.com", spec.Name)
+		} else if spec.Record != "@" && !isValidDNSName(spec.Record) {
+			v.Add(path, "external record %q requires a valid `record`. Use a name relative to the zone, or @",
+				spec.Name)
 		}
-		whole := textutil.FQDN(f.Record) + textutil.FQDN(f.Zone)
-		if other := written[whole]; other != "" {
-			v.Add(p+".record", "external record %q is the same record as %q, so they would overwrite each other", f.Name, other)
+		fullName := textutil.FQDN(spec.Record) + textutil.FQDN(spec.Zone)
+		if other := recordOwners[fullName]; other != "" {
+			v.Add(path+".record", "external record %q is the same record as %q, so they would overwrite each other",
+				spec.Name, other)
 		}
-		written[whole] = f.Name
-		if v.DefinedNames("zone")[textutil.FQDN(f.Zone)] {
-			v.Add(p+".zone", "zone %s is served by the witnesses. External records are only for zones at other DNS providers. "+
-				"Use a static CNAME record in the zone instead", textutil.FQDN(f.Zone))
+		recordOwners[fullName] = spec.Name
+		if v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
+			v.Add(path+".zone",
+				"zone %s is served by the witnesses. External records are only for zones at other DNS providers. "+
+					"Use a static CNAME record in the zone instead", textutil.FQDN(spec.Zone))
 		}
-		if !v.DefinedNames("provider")[f.Provider] {
-			v.AddMissing("provider", f.Provider, p+".provider", "external record %q refers to provider %q, which is not configured", f.Name, f.Provider)
+		if !v.DefinedNames("provider")[spec.Provider] {
+			v.AddMissing("provider", spec.Provider, path+".provider",
+				"external record %q refers to provider %q, which is not configured", spec.Name, spec.Provider)
 		}
 		switch {
-		case (f.Cluster == "") == (f.Pool == ""):
-			v.Add(p, "external record %q must set exactly one of `cluster` and `pool`, to define whose addresses the record gets", f.Name)
-		case f.Cluster != "" && !v.DefinedNames("cluster")[f.Cluster]:
-			v.AddMissing("cluster", f.Cluster, p+".cluster", "cluster %q is not configured", f.Cluster)
-		case f.Pool != "" && !v.DefinedNames("pool")[f.Pool]:
-			v.AddMissing("pool", f.Pool, p+".pool", "pool %q is not configured", f.Pool)
+		case (spec.Cluster == "") == (spec.Pool == ""):
+			v.Add(path, "external record %q must set exactly one of `cluster` and `pool`, "+
+				"to define whose addresses the record gets", spec.Name)
+		case spec.Cluster != "" && !v.DefinedNames("cluster")[spec.Cluster]:
+			v.AddMissing("cluster", spec.Cluster, path+".cluster", "cluster %q is not configured", spec.Cluster)
+		case spec.Pool != "" && !v.DefinedNames("pool")[spec.Pool]:
+			v.AddMissing("pool", spec.Pool, path+".pool", "pool %q is not configured", spec.Pool)
 		}
 	}
 }
 
-// dnsName says whether a text is a plain name of labels.
-func dnsName(s string) bool {
+// isValidDNSName reports whether s consists of valid labels and has at most 253 bytes.
+func isValidDNSName(s string) bool {
 	for label := range strings.SplitSeq(strings.TrimSuffix(s, "."), ".") {
 		if !textutil.IsValidName(label) {
 			return false
@@ -110,99 +130,127 @@ func dnsName(s string) bool {
 	return len(s) <= 253
 }
 
-// rebindExternal gives every external record its new spec. One that is declared in another way, or
-// whose provider is elsewhere now, is written anew.
-func (tx Tx) rebindExternal(before Config, specs []ExternalSpec) {
+// rebindExternalRecords rebuilds the external records for a new configuration, and keeps the status
+// of those that still exist. A record whose spec has changed, or whose provider now points to
+// another server, is marked to be written again.
+func (tx Tx) rebindExternalRecords(before Config, specs []ExternalSpec) {
 	old := tx.State.external
 	for name := range old.All() {
 		tx.State.external = tx.State.external.Delete(name)
 	}
 	for i := range specs {
 		spec := &specs[i]
-		f := ExternalRecord{Name: spec.Name}
+		record := ExternalRecord{Name: spec.Name}
 		if known, ok := old.Get(spec.Name); ok {
-			f = *known
-			same := sameServer(before.Provider(spec.Provider), tx.State.Config.Provider(spec.Provider))
-			if *known.Spec != *spec || !same {
-				f.Index, f.Written = 0, false
-				f.Managed = f.Managed && same && known.Spec.Provider == spec.Provider && known.Spec.Zone == spec.Zone && known.Spec.Record == spec.Record
+			record = *known
+			sameServer := isSameServer(before.Provider(spec.Provider), tx.State.Config.Provider(spec.Provider))
+			if *known.Spec != *spec || !sameServer {
+				record.Index = 0
+				record.Written = false
+				// The record stays managed only if it is still the same name at the same server.
+				sameProvider := sameServer && known.Spec.Provider == spec.Provider
+				sameName := known.Spec.Zone == spec.Zone && known.Spec.Record == spec.Record
+				record.Managed = record.Managed && sameProvider && sameName
 			}
 		}
-		f.Spec = spec
-		tx.State.external = tx.State.external.Set(f.Name, &f)
+		record.Spec = spec
+		tx.State.external = tx.State.external.Set(record.Name, &record)
 	}
 }
 
-// DueExternalUpdates returns what has to be written because the state has moved on. A name that was never
-// written stays as it is until there is an address for it.
+// DueExternalUpdates returns an update for each external record that must be written because the
+// state has changed. A record that the witnesses have never managed is left alone until there is an
+// address for it.
 func (s *Zones) DueExternalUpdates() []ExternalUpdate {
 	if s.external.Len() == 0 {
 		return nil
 	}
 	var out []ExternalUpdate
-	off := s.FencedAddresses()
-	for _, f := range s.ExternalRecords() {
-		want := s.addressesFor(f.Spec, off)
-		if f.Index == 0 && (f.Managed || len(want) > 0) || f.Index != 0 && !slices.Equal(want, f.Values) {
-			out = append(out, ExternalUpdate{Name: f.Name, BaseIndex: f.Index, Values: want})
+	fenced := s.FencedAddresses()
+	for _, record := range s.ExternalRecords() {
+		want := s.desiredAddresses(record.Spec, fenced)
+		var isDue bool
+		if record.Index == 0 {
+			isDue = record.Managed || len(want) > 0
+		} else {
+			isDue = !slices.Equal(want, record.Values)
+		}
+		if isDue {
+			out = append(out, ExternalUpdate{Name: record.Name, BaseIndex: record.Index, Values: want})
 		}
 	}
 	return out
 }
 
-func (tx Tx) planExternal(c ExternalUpdate) {
+// planExternalUpdate records the addresses that the leader is about to write to a provider. It
+// rejects an update that is based on an outdated record. It also enforces that DNS never names a
+// fenced host, that is, a host that is confirmed off.
+func (tx Tx) planExternalUpdate(c ExternalUpdate) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.BaseIndex {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the planned update of external record %s was discarded. The record has changed in the meantime", c.Name)
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"the planned update of external record %s was discarded. The record has changed in the meantime", c.Name)
 		return
 	}
-	if !slices.Equal(c.Values, named(c.Values, tx.State.FencedAddresses())) {
-		tx.Err = entry.Unsafef("external record %s cannot be set to an invalid address or to the address of a fenced host", c.Name)
+	if !slices.Equal(c.Values, publishableAddresses(c.Values, tx.State.FencedAddresses())) {
+		tx.Err = entry.Unsafef(
+			"external record %s cannot be set to an invalid address or to the address of a fenced host", c.Name,
+		)
 		return
 	}
-	f := *old
-	f.Managed, f.Index, f.Values, f.Written, f.Reason = true, tx.Entry.Index, c.Values, false, ""
-	tx.State.external = tx.State.external.Set(f.Name, &f)
+	record := *old
+	record.Managed = true
+	record.Index = tx.Entry.Index
+	record.Values = c.Values
+	record.Written = false
+	record.Reason = ""
+	tx.State.external = tx.State.external.Set(record.Name, &record)
 	tx.ID = tx.Entry.Index
 	tx.Emit(entry.Event{
-		Kind: "external-record-planned", Cluster: f.Spec.Cluster,
-		Message: message.New("dns.external-planned", "name", f.Name, "values", c.Values),
+		Kind: "external-record-planned", Cluster: record.Spec.Cluster,
+		Message: message.New("dns.external-planned", "name", record.Name, "values", c.Values),
 	})
 }
 
-func (tx Tx) externalDone(c ExternalUpdateResult) {
+// recordExternalResult stores the outcome of a write to a provider. It rejects the result of an
+// update that is superseded or already complete. A failure causes an event only if its reason is
+// new.
+func (tx Tx) recordExternalResult(c ExternalUpdateResult) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Index {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s was superseded by a newer change", c.Name)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s was superseded by a newer change",
+			c.Name)
 		return
 	}
 	if old.Written {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s is already complete", c.Name)
 		return
 	}
-	f := *old
-	f.Written, f.Reason = c.OK, textutil.TruncateName(c.Reason)
-	tx.State.external = tx.State.external.Set(f.Name, &f)
+	record := *old
+	record.Written = c.OK
+	record.Reason = textutil.TruncateName(c.Reason)
+	tx.State.external = tx.State.external.Set(record.Name, &record)
 	switch {
 	case c.OK:
 		tx.Emit(entry.Event{
-			Kind: "external-record-written", Cluster: f.Spec.Cluster,
+			Kind: "external-record-written", Cluster: record.Spec.Cluster,
 			Message: message.New("dns.external-written",
-				"name", f.Name, "values", f.Values, "witness", c.By),
+				"name", record.Name, "values", record.Values, "witness", c.By),
 		})
-	case f.Reason != old.Reason:
+	case record.Reason != old.Reason:
 		tx.Emit(entry.Event{
-			Kind: "external-record-failed", Severity: entry.SeverityAlert, Cluster: f.Spec.Cluster,
-			Message: message.New("dns.external-failed", "name", f.Name, "witness", c.By, "error", f.Reason),
+			Kind: "external-record-failed", Severity: entry.SeverityAlert, Cluster: record.Spec.Cluster,
+			Message: message.New("dns.external-failed", "name", record.Name, "witness", c.By, "error", record.Reason),
 		})
 	}
 }
 
-// named returns the addresses that may be named, each once and in one writing.
-func named(texts []string, off []netip.Addr) []string {
+// publishableAddresses returns the valid addresses in texts that do not belong to a fenced host.
+// The result is normalized, sorted and free of duplicates.
+func publishableAddresses(texts []string, fenced []netip.Addr) []string {
 	var out []string
 	for _, text := range texts {
-		if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(off, addr.Unmap()) {
+		if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(fenced, addr.Unmap()) {
 			out = append(out, addr.Unmap().String())
 		}
 	}
@@ -210,31 +258,34 @@ func named(texts []string, off []netip.Addr) []string {
 	return slices.Compact(out)
 }
 
-// addressesFor returns the addresses that the witnesses' own DNS gives for what an external record
-// follows, and those of its policy when there are none.
-func (s *Zones) addressesFor(spec *ExternalSpec, off []netip.Addr) []string {
-	now, otherwise := s.Sources.PoolAddresses(spec.Pool)
+// desiredAddresses returns the addresses that the witnesses' own DNS serves for the cluster or pool
+// that an external record follows. If there are none, it returns the fallback addresses of the DNS
+// policy. It never returns the address of a fenced host.
+func (s *Zones) desiredAddresses(spec *ExternalSpec, fenced []netip.Addr) []string {
+	current, fallback := s.Sources.PoolAddresses(spec.Pool)
 	if spec.Cluster != "" {
-		now, otherwise = s.Sources.PrimaryAddresses(spec.Cluster)
+		current, fallback = s.Sources.PrimaryAddresses(spec.Cluster)
 	}
-	if out := named(now, off); len(out) > 0 {
+	if out := publishableAddresses(current, fenced); len(out) > 0 {
 		return out
 	}
-	return named(otherwise, off)
+	return publishableAddresses(fallback, fenced)
 }
 
-// Provider is somebody else who serves zones, and what the witnesses need to write there. Its
-// secrets are sealed as those of devices are.
+// Provider configures another DNS service that serves zones, with the settings that the witnesses
+// need to write there. Its secrets are encrypted in the same way as those of fence devices.
 type Provider struct {
 	Name     string            `json:"name" yaml:"name"`
 	Driver   string            `json:"driver" yaml:"driver"`
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
-// SecretScope is what the secrets of a provider are sealed for. No device has a name with a space.
+// SecretScope returns the scope that the provider's encrypted secrets are bound to. It cannot
+// collide with the scope of a fence device, because device names contain no spaces.
 func (p *Provider) SecretScope() string { return "provider " + p.Name }
 
-// ValidateProviders checks the providers, but not their settings: those are for their drivers.
+// ValidateProviders adds the errors in the providers to v. It does not check their settings, which
+// the drivers validate.
 func ValidateProviders(v *host.Validator, list []Provider) {
 	seen := v.DefinedNames("provider")
 	for i, p := range list {
@@ -246,8 +297,9 @@ func ValidateProviders(v *host.Validator, list []Provider) {
 	}
 }
 
-// openly returns the settings of a provider that are no secrets, and its driver: where it is.
-func (p *Provider) openly() map[string]string {
+// nonSecretSettings returns the settings that identify the provider's server: all settings that are
+// not secrets, and the driver under the empty key. p may be nil.
+func (p *Provider) nonSecretSettings() map[string]string {
 	out := map[string]string{"": ""}
 	if p != nil {
 		out[""] = p.Driver
@@ -260,5 +312,8 @@ func (p *Provider) openly() map[string]string {
 	return out
 }
 
-// sameServer says whether a provider has not moved between two configurations.
-func sameServer(a, b *Provider) bool { return maps.Equal(a.openly(), b.openly()) }
+// isSameServer reports whether two versions of a provider point to the same server, which means
+// that they differ at most in their secrets.
+func isSameServer(a, b *Provider) bool {
+	return maps.Equal(a.nonSecretSettings(), b.nonSecretSettings())
+}

@@ -15,17 +15,21 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// external returns a log with the name corp, which follows the pool at another provider, and its configuration.
-func external(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Pool, witness.Config) {
+// newExternalScenario returns a scenario and its configuration, in which the external record corp
+// follows the pool.
+func newExternalScenario(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Pool, witness.Config) {
 	p, cfg := scenario.NewPool(t, edit), scenario.PoolConfig(edit)
 	cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: map[string]string{"url": "a", "token": "1"}}}
-	cfg.ExternalRecords = []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}}
+	cfg.ExternalRecords = []zone.ExternalSpec{
+		{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"},
+	}
 	p.Must(witness.Configure{Config: cfg})
 	return p, cfg
 }
 
-// planned applies the plan for that name that is due, and returns its addresses; nil = none is due.
-func planned(p *scenario.Pool) []string {
+// applyDueUpdate applies the first due external update and returns its addresses, or nil if no
+// update is due.
+func applyDueUpdate(p *scenario.Pool) []string {
 	p.T.Helper()
 	plans := p.State().DueExternalUpdates()
 	if len(plans) == 0 {
@@ -35,10 +39,10 @@ func planned(p *scenario.Pool) []string {
 	return append([]string{}, plans[0].Values...)
 }
 
-// An external record follows a pool: the intent is written down before, the outcome after, and a host
-// that is off is never named.
+// An external record follows a pool. The intent is logged before the write and the outcome after
+// it, and the record never names a fenced host.
 func TestExternalRecordFollows(t *testing.T) {
-	p, cfg := external(t, nil)
+	p, cfg := newExternalScenario(t, nil)
 	p.RunLeaderUntilIdle()
 	plan := func(want string) zone.ExternalUpdate {
 		t.Helper()
@@ -61,25 +65,35 @@ func TestExternalRecordFollows(t *testing.T) {
 	p.ExpectRejectedAs(entry.CodeConflict, "", done)
 	plan("")
 	p.Step("h1 off")
-	p.ExpectRejectedAs(entry.CodeRefused, "plan.unsafe", zone.ExternalUpdate{Name: "corp", BaseIndex: index, Values: []string{"192.0.2.1"}})
+	p.ExpectRejectedAs(entry.CodeRefused, "plan.unsafe", zone.ExternalUpdate{
+		Name:      "corp",
+		BaseIndex: index,
+		Values:    []string{"192.0.2.1"},
+	})
 	p.Must(plan("192.0.2.2"))
 	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
-	for _, c := range []struct{ key, value, due string }{{"token", "2", ""}, {"url", "b", "192.0.2.2"}} { // another secret, another server
+	// A new secret causes no write, but a new server does.
+	for _, c := range []struct{ key, value, due string }{{"token", "2", ""}, {"url", "b", "192.0.2.2"}} {
 		cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: maps.Clone(cfg.Providers[0].Settings)}}
 		cfg.Providers[0].Settings[c.key] = c.value
 		p.Must(witness.Configure{Config: cfg})
 		plan(c.due)
 	}
 	p.Restart()
-	cfg.ExternalRecords = []zone.ExternalSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
+	cfg.ExternalRecords = []zone.ExternalSpec{
+		{Name: "x", Zone: "a.test", Provider: "none"},
+		{Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"},
+	}
 	cfg.Providers = append(cfg.Providers, zone.Provider{Name: "other"})
-	memlog.ExpectValidationErrors(t, cfg, "requires a valid `record`", "is served by the witnesses", `provider "none", which is not configured`, `"other" is defined twice`, "has no driver", "exactly one of `cluster` and `pool`", `cluster "none" is not configured`)
+	memlog.ExpectValidationErrors(t, cfg, "requires a valid `record`", "is served by the witnesses",
+		`provider "none", which is not configured`, `"other" is defined twice`, "has no driver",
+		"exactly one of `cluster` and `pool`", `cluster "none" is not configured`)
 }
 
-// After a restore every external record is written anew: the lost witnesses may have changed it since
-// the backup, to something that the state does not know.
+// After a restore, every external record is written again, because the lost witnesses may have
+// changed it since the backup.
 func TestExternalRecordAfterRestore(t *testing.T) {
-	p, cfg := external(t, nil)
+	p, cfg := newExternalScenario(t, nil)
 	p.RunLeaderUntilIdle()
 	p.Must(p.State().DueExternalUpdates()[0])
 	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
@@ -94,50 +108,65 @@ func TestExternalRecordAfterRestore(t *testing.T) {
 	p.Step("force a down")
 	p.Step("force b down")
 	p.Step("force c down")
-	p.Must(p.State().DueExternalUpdates()[0]) // without an address
+	p.Must(p.State().DueExternalUpdates()[0]) // This update has no addresses.
 	p.Must(p.RestoreCommand("w8"))
 	if due := p.State().DueExternalUpdates(); len(due) != 1 || len(due[0].Values) != 0 {
 		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
 	}
-	cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
+	cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{
+		Name:     "twice",
+		Zone:     "Corp.test.",
+		Record:   "WWW",
+		Provider: "other",
+		Pool:     "web",
+	})
 	memlog.ExpectOneValidationError(t, cfg, `the same record as "corp"`)
 }
 
-// A target may be declared by the address of a host, however that is written. When the host is off the plan
-// leaves it out: one that is refused would be made again and again.
+// A target may list the address of a host in any notation. When the host is fenced, the update must
+// omit that address. Otherwise the update would be rejected and proposed again forever.
 func TestExternalRecordOfAnAddressThatIsOff(t *testing.T) {
-	p, _ := external(t, func(s *pool.PoolSpec) {
-		s.Targets = []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1", "::ffff:192.0.2.1", "2001:DB8::1", "2001:db8::1"}}, {Name: "b", Addresses: []string{"192.0.2.2"}}}
+	p, _ := newExternalScenario(t, func(s *pool.PoolSpec) {
+		s.Targets = []pool.TargetSpec{
+			{Name: "a", Addresses: []string{"192.0.2.1", "::ffff:192.0.2.1", "2001:DB8::1", "2001:db8::1"}},
+			{Name: "b", Addresses: []string{"192.0.2.2"}},
+		}
 	})
-	if got := planned(p); !slices.Equal(got, []string{"192.0.2.1", "192.0.2.2", "2001:db8::1"}) {
+	if got := applyDueUpdate(p); !slices.Equal(got, []string{"192.0.2.1", "192.0.2.2", "2001:db8::1"}) {
 		t.Errorf("%q: an address that is written in two ways is one", got)
 	}
 	p.Step("h1 off")
-	if got := planned(p); !slices.Equal(got, []string{"192.0.2.2", "2001:db8::1"}) {
+	if got := applyDueUpdate(p); !slices.Equal(got, []string{"192.0.2.2", "2001:db8::1"}) {
 		t.Errorf("%q with h1 off", got)
 	}
 }
 
-// An external record follows the policy of its pool as well, and is taken over with the first address.
-func TestExternalRecordOnBadDays(t *testing.T) {
+// An external record follows the when_empty policy of its pool. The witnesses start to manage the
+// record when it gets its first address.
+func TestExternalRecordFollowsEmptyPolicy(t *testing.T) {
 	for policy, want := range map[string][]string{
-		"": {}, "nodata": {}, "servfail": {}, "last-good": {"192.0.2.3"}, "all": {"192.0.2.1", "192.0.2.2", "192.0.2.3"}, "fixed": {"203.0.113.9"},
+		"":          {},
+		"nodata":    {},
+		"servfail":  {},
+		"last-good": {"192.0.2.3"},
+		"all":       {"192.0.2.1", "192.0.2.2", "192.0.2.3"},
+		"fixed":     {"203.0.113.9"},
 	} {
-		p, _ := external(t, func(s *pool.PoolSpec) {
+		p, _ := newExternalScenario(t, func(s *pool.PoolSpec) {
 			s.InitialState, s.DNSPolicy = "down", host.DNSPolicy{WhenEmpty: policy}
 			if policy == "fixed" {
 				s.DNSPolicy.Fixed = []string{"203.0.113.9"}
 			}
 		})
-		if got := planned(p); len(want) == 0 && got != nil {
+		if got := applyDueUpdate(p); len(want) == 0 && got != nil {
 			t.Errorf("%q: nobody has looked yet, and the name becomes %q", policy, got)
 		}
 		p.Step("all c up")
-		if got := planned(p); !slices.Equal(got, []string{"192.0.2.3"}) {
+		if got := applyDueUpdate(p); !slices.Equal(got, []string{"192.0.2.3"}) {
 			t.Errorf("%q: c is up: %q", policy, got)
 		}
 		p.Step("all c down")
-		if got := planned(p); (got == nil) != (policy == "last-good") || got != nil && !slices.Equal(got, want) {
+		if got := applyDueUpdate(p); (got == nil) != (policy == "last-good") || got != nil && !slices.Equal(got, want) {
 			t.Errorf("%q: all are down: %q, want %q", policy, got, want)
 		}
 	}

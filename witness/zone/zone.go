@@ -12,20 +12,21 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// ZoneSpec declares a DNS zone that the witnesses serve.
+// ZoneSpec configures a DNS zone that the witnesses serve.
 type ZoneSpec struct {
-	Name        string       `json:"name" yaml:"name"`
-	Admin       string       `json:"admin,omitempty" yaml:"admin,omitempty"`
-	TTL         uint32       `json:"ttl,omitempty" yaml:"ttl,omitempty"` // seconds, of managed names; default 5
+	Name  string `json:"name" yaml:"name"`
+	Admin string `json:"admin,omitempty" yaml:"admin,omitempty"`
+	// TTL applies to the names of clusters and pools. It is in seconds, and the default is 5.
+	TTL         uint32       `json:"ttl,omitempty" yaml:"ttl,omitempty"`
 	NegativeTTL uint32       `json:"negative_ttl,omitempty" yaml:"negative_ttl,omitempty"`
 	NS          []NameServer `json:"ns" yaml:"ns"`
 
-	// ParentServers are the addresses, ip or ip:port, of all name servers of the parent zone, which are
-	// asked whether they name a new key. Without any they are looked up.
+	// ParentServers lists all name servers of the parent zone, as ip or ip:port. The leader queries
+	// them for the DS record of a new key. If the list is empty, the servers are looked up.
 	ParentServers []string `json:"parent_servers,omitempty" yaml:"parent_servers,omitempty"`
 
-	// Records are static records as RFC 1035 text. The DNS server reads and checks
-	// them; see dnsfailover.ParseRecords.
+	// Records holds the static records as zone file text (RFC 1035). The DNS server parses and
+	// validates them. See dnsfailover.ParseRecords.
 	Records string `json:"records,omitempty" yaml:"records,omitempty"`
 }
 
@@ -35,128 +36,146 @@ type NameServer struct {
 	Address string `json:"address" yaml:"address"`
 }
 
-// Zones is what the witnesses keep for DNS beside what is declared: keys, records that programs wrote, external records.
+// Zones is the replicated DNS state that is not part of the configuration: serials, DNSSEC keys,
+// records from dynamic updates, and the status of external records.
 type Zones struct {
 	*host.Inventory
 	Config  Config
 	Sources AddressSources
 	Serials Serials
 
-	zoneKeys []ZoneKey                        // in the order in which they came; replaced, never changed
-	written  kv.Map[string, []DynamicRecords] // by zone
-	external kv.Map[string, *ExternalRecord]
+	// zoneKeys is in the order in which the keys were added. Older states share the slice, so it is
+	// replaced and never modified.
+	zoneKeys       []ZoneKey
+	dynamicRecords kv.Map[string, []DynamicRecords] // dynamicRecords is indexed by zone name.
+	external       kv.Map[string, *ExternalRecord]
 }
 
-// Config is what zones have to know of the configuration.
+// Config is the part of the configuration that this package needs.
 type Config interface {
-	HasZone(name string) bool // in lower case, with a final dot
+	// HasZone reports whether a zone is configured. The name is in lower case, with a final dot.
+	HasZone(name string) bool
 	Provider(name string) *Provider
 }
 
-// AddressSources are what an external record can follow. Their rooms answer.
+// AddressSources provides the addresses that an external record can follow. The packages pool and
+// cluster implement it. Each method returns the current addresses, and the fallback addresses of
+// the DNS policy for when there are none.
 type AddressSources interface {
 	PoolAddresses(name string) (now, otherwise []string)
 	PrimaryAddresses(name string) (now, otherwise []string)
 }
 
-// Tx is an entry that changes zones.
+// Tx is the transaction in which one Raft log entry changes [Zones].
 type Tx struct {
 	host.Tx
 	State *Zones
 }
 
-// Commands are those about zones.
+// Commands lists the handlers for the commands of this package.
 var Commands = []entry.Handler[Tx]{
 	entry.NewHandler(func(a Tx, _ RefreshDNS) { a.State.DNSIndex = a.Entry.Index }),
 	entry.NewHandler(Tx.writeRecords),
-	entry.NewHandler(Tx.planExternal),
-	entry.NewHandler(Tx.externalDone),
+	entry.NewHandler(Tx.planExternalUpdate),
+	entry.NewHandler(Tx.recordExternalResult),
 	entry.NewHandler(Tx.addZoneKey),
-	entry.NewHandler(Tx.moveZoneKey),
+	entry.NewHandler(Tx.advanceZoneKey),
 }
 
-// Configure follows a new configuration, which has these external records.
+// Configure adapts the state to a new configuration. before is the previous configuration, and
+// specs are the external records of the new one.
 func (tx Tx) Configure(before Config, specs []ExternalSpec) {
-	tx.rebindExternal(before, specs)
-	tx.restZoneKeys()
-	tx.dropWritten()
+	tx.rebindExternalRecords(before, specs)
+	tx.updateOrphanedKeys()
+	tx.dropOrphanedDynamicRecords()
 }
 
-// Restore doubts all that is known of the world outside, which may have been told something newer since.
+// Restore adapts the state after a restore from a backup. DNS providers, parent zones and secondary
+// servers may have received newer data since the backup. Restore therefore marks all external
+// records to be written again, rewinds the DNSSEC keys and raises the serials.
 func (tx Tx) Restore() {
-	for name, f := range tx.State.external.All() {
-		next := *f
-		next.Index, next.Written = 0, false
+	for name, record := range tx.State.external.All() {
+		next := *record
+		next.Index = 0
+		next.Written = false
 		tx.State.external = tx.State.external.Set(name, &next)
 	}
-	tx.doubtZoneKeys()
-	tx.State.Serials.begin(tx.State.Serial(), tx.Entry.Index)
+	tx.rewindKeysAfterRestore()
+	tx.State.Serials.resetAfterRestore(tx.State.Serial(), tx.Entry.Index)
 	tx.State.DNSIndex = tx.Entry.Index
 }
 
-// Save returns what a snapshot keeps beside the serials.
+// Save returns the data that a snapshot stores in addition to the serials.
 func (s *Zones) Save() ([]ZoneKey, []DynamicRecords, []*ExternalRecord) {
-	return s.zoneKeys, slices.Concat(textutil.CollectValues(s.written.All())...), textutil.CollectValues(s.external.All())
+	dynamic := slices.Concat(textutil.CollectValues(s.dynamicRecords.All())...)
+	external := textutil.CollectValues(s.external.All())
+	return s.zoneKeys, dynamic, external
 }
 
-// Load takes back what Save returned, for the external records that are declared.
+// Load restores the data that [Zones.Save] returned, and links each external record to its entry in
+// specs. It returns an error if an external record is not configured.
 func (s *Zones) Load(keys []ZoneKey, written []DynamicRecords, external []*ExternalRecord, specs []ExternalSpec) error {
 	s.zoneKeys = keys
 	for _, w := range written {
-		s.setWritten(w)
+		s.setDynamicRecords(w)
 	}
-	for _, f := range external {
-		at := slices.IndexFunc(specs, func(spec ExternalSpec) bool { return f != nil && spec.Name == f.Name })
+	for _, record := range external {
+		at := slices.IndexFunc(specs, func(spec ExternalSpec) bool { return record != nil && spec.Name == record.Name })
 		if at < 0 {
 			return fmt.Errorf("cannot load the Raft snapshot, because it is inconsistent. " +
 				"The snapshot has the status of an external DNS record, but no configuration for that record")
 		}
-		f.Spec = &specs[at]
-		s.external = s.external.Set(f.Name, f)
+		record.Spec = &specs[at]
+		s.external = s.external.Set(record.Name, record)
 	}
 	return nil
 }
 
-// RefreshDNS changes no answer, but lets all witnesses sign their zones anew, with
-// a new serial, before the present signatures end.
+// RefreshDNS is the command that makes all witnesses sign their zones again, with a new serial,
+// before the current signatures expire. It changes no other records.
 type RefreshDNS struct{}
 
+// CommandName returns the name of the command in the Raft log.
 func (RefreshDNS) CommandName() string { return "refresh-dns" }
 
-// Validate checks the declared zones, but not their records: those are for the DNS server.
+// Validate adds the errors in the configured zones to v. It does not check their records, which the
+// DNS server validates.
 func Validate(v *host.Validator, list []ZoneSpec) {
-	for i, z := range list {
-		p := fmt.Sprintf("zones[%d]", i)
-		name := textutil.FQDN(z.Name)
-		if z.Name == "" || name == "." {
-			v.Add(p+".name", "zone has no name")
+	for i, spec := range list {
+		path := fmt.Sprintf("zones[%d]", i)
+		name := textutil.FQDN(spec.Name)
+		if spec.Name == "" || name == "." {
+			v.Add(path+".name", "zone has no name")
 			continue
 		}
 		for _, other := range textutil.SortedKeys(v.DefinedNames("zone")) {
 			if other == name {
-				v.Add(p+".name", "zone %s is defined twice", name)
+				v.Add(path+".name", "zone %s is defined twice", name)
 			} else if strings.HasSuffix(name, "."+other) || strings.HasSuffix(other, "."+name) {
-				v.Add(p+".name", "zone %s overlaps zone %s, but one zone cannot be inside another", name, other)
+				v.Add(path+".name", "zone %s overlaps zone %s, but one zone cannot be inside another", name, other)
 			}
 		}
 		v.DefinedNames("zone")[name] = true
-		if len(z.NS) == 0 {
-			v.Add(p+".ns", "zone %s has no name servers. List the witnesses that serve the zone in `ns: [{name: …, address: …}]`", name)
+		if len(spec.NS) == 0 {
+			v.Add(path+".ns",
+				"zone %s has no name servers. List the witnesses that serve the zone in `ns: [{name: …, address: …}]`",
+				name)
 		}
-		for j, ns := range z.NS {
+		for j, ns := range spec.NS {
 			if ns.Name == "" {
-				v.Add(fmt.Sprintf("%s.ns[%d].name", p, j), "name server has no name")
+				v.Add(fmt.Sprintf("%s.ns[%d].name", path, j), "name server has no name")
 			}
 			if ns.Address == "" {
-				v.Add(fmt.Sprintf("%s.ns[%d]", p, j), "name server %s has no address. Set `address` to the IP address of the witness", ns.Name)
+				v.Add(fmt.Sprintf("%s.ns[%d]", path, j),
+					"name server %s has no address. Set `address` to the IP address of the witness", ns.Name)
 			} else if _, err := netip.ParseAddr(ns.Address); err != nil {
-				v.Add(fmt.Sprintf("%s.ns[%d].address", p, j), "%q is not an IP address", ns.Address)
+				v.Add(fmt.Sprintf("%s.ns[%d].address", path, j), "%q is not an IP address", ns.Address)
 			}
 		}
-		for j, address := range z.ParentServers {
-			_, plain := netip.ParseAddr(address)
-			if _, err := netip.ParseAddrPort(address); err != nil && plain != nil {
-				v.Add(fmt.Sprintf("%s.parent_servers[%d]", p, j), "%q is neither an IP address nor ip:port", address)
+		for j, address := range spec.ParentServers {
+			_, addrErr := netip.ParseAddr(address)
+			if _, err := netip.ParseAddrPort(address); err != nil && addrErr != nil {
+				v.Add(fmt.Sprintf("%s.parent_servers[%d]", path, j), "%q is neither an IP address nor ip:port", address)
 			}
 		}
 	}

@@ -11,10 +11,11 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// TestRecordsThatEnd: whoever takes a record away by a file has to say so, as for a whole zone;
-// another value, another way to write it and a new record need no word.
-func TestRecordsThatEnd(t *testing.T) {
-	const before = "@ MX 10 mail\nmail 300 IN A 192.0.2.1\n     AAAA 2001:db8::1\nwww A 192.0.2.2 ; old\nwww A 192.0.2.3\nmany TXT \"a (b ; c\"\nlast ( TXT\n  \"x\" )\n"
+// A configuration that removes a record set is a loss that the operator must confirm, like the
+// removal of a zone. A changed value, another notation and a new record are not losses.
+func TestRemovedRecordsAreReportedAsLosses(t *testing.T) {
+	const before = "@ MX 10 mail\nmail 300 IN A 192.0.2.1\n     AAAA 2001:db8::1\nwww A 192.0.2.2 ; old\n" +
+		"www A 192.0.2.3\nmany TXT \"a (b ; c\"\nlast ( TXT\n  \"x\" )\n"
 	for _, c := range []struct{ after, gone string }{
 		{before, ""},
 		{strings.Replace(before, "www A 192.0.2.2 ; old\n", "", 1), ""},
@@ -28,7 +29,9 @@ func TestRecordsThatEnd(t *testing.T) {
 		s := witness.New()
 		s.Config = &witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: before}}}
 		got := ""
-		for _, l := range s.ConfigLosses(&witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: c.after}}}) {
+		for _, l := range s.ConfigLosses(&witness.Config{
+			Zones: []zone.ZoneSpec{{Name: "example.org", Records: c.after}},
+		}) {
 			got += l.Name + ": " + l.Text
 		}
 		if want := "example.org: these records will be removed: " + c.gone; got != want && (c.gone != "" || got != "") {
@@ -37,11 +40,24 @@ func TestRecordsThatEnd(t *testing.T) {
 	}
 }
 
-// TestAnswersAndParents: what cannot be answered, or asked, is a fault that says why.
-func TestAnswersAndParents(t *testing.T) {
+// An invalid DNS policy or parent server address gives a validation error that explains the
+// problem.
+func TestValidatesDNSPolicyAndParentServers(t *testing.T) {
 	cfg := witness.Config{
-		Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.1"}}, ParentServers: []string{"10.0.0.2", "[2001:db8::1]:53", "ns.test"}}},
-		Clusters: []cluster.ClusterSpec{{Name: "a", Kind: patroni.Name, ReplicaDNSPolicy: host.DNSPolicy{WhenEmpty: "last-good", WhenStale: "never"}}},
+		Zones: []zone.ZoneSpec{
+			{
+				Name:          "a.test",
+				NS:            []zone.NameServer{{Name: "ns", Address: "10.0.0.1"}},
+				ParentServers: []string{"10.0.0.2", "[2001:db8::1]:53", "ns.test"},
+			},
+		},
+		Clusters: []cluster.ClusterSpec{
+			{
+				Name:             "a",
+				Kind:             patroni.Name,
+				ReplicaDNSPolicy: host.DNSPolicy{WhenEmpty: "last-good", WhenStale: "never"},
+			},
+		},
 	}
 	got := map[string]string{}
 	for _, f := range cfg.Validate(nil) {
