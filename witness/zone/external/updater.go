@@ -1,7 +1,8 @@
-// Package external writes records into zones that others serve, such as a DNS provider.
+// Package external writes records into zones at other DNS providers.
 //
-// What a record shall be is decided elsewhere and stands in the log as a plan; how a provider is spoken
-// to is in dnsfailover/provider. Start at [Updater.Reconcile], a row of the leader's loop.
+// Package zone decides which addresses a record should have, and records that as a planned update
+// in the Raft log. Package dnsfailover/provider implements the providers' APIs. Start reading at
+// [Updater.Reconcile], which is a job of the leader loop.
 package external
 
 import (
@@ -20,99 +21,134 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Updater carries out the plans for external records, on the leader. Beside the addresses it
-// writes the log index of the plan, and each change is bound to the index that it found: a
-// leader that was paused cannot overwrite what a newer one has written.
+// Updater runs on the Raft leader and writes the planned updates of external records to their
+// providers.
+//
+// It stores the log index of the update alongside the addresses, and makes each write conditional
+// on the index that it found there. A leader that was paused therefore cannot overwrite the write
+// of a newer leader. Records at providers without conditional writes are checked again later.
 type Updater struct {
 	Node            witness.Node
 	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
 	Dial            provider.Dial
 	Log             *slog.Logger
 
-	work  panics.Jobs
-	mu    sync.Mutex
-	busy  map[string]bool      // providers that are written to; one that is slow holds up no other
-	again map[string]time.Time // names, and places of providers, after a failure
-	look  map[string]time.Time // names that are written, at providers without conditions
-	told  map[string]time.Time // names whose reason for a failure may stand in the log again
+	work panics.Jobs
+	mu   sync.Mutex
+	// busy marks, by secret scope, the providers with a write in progress. A slow provider does not
+	// delay the others.
+	busy map[string]bool
+	// retryAt is the earliest next attempt after a failure, by record name and by the secret scope
+	// of a provider.
+	retryAt map[string]time.Time
+	// recheckAt is when a written record is checked again, if its provider has no conditional
+	// writes.
+	recheckAt map[string]time.Time
+	// reportAt is the earliest time at which another failure reason of a record may enter the Raft
+	// log.
+	reportAt map[string]time.Time
 }
 
-// attempt is how the writing of one name went.
-type attempt struct {
-	name, provider string
-	pause, rest    time.Duration // of the name, of the provider
-	look           time.Duration // until it is looked at again
-	told           bool
+// attemptResult is the outcome of one attempt to write a record.
+type attemptResult struct {
+	name            string        // name identifies the record.
+	provider        string        // provider is the secret scope of the record's provider.
+	recordDelay     time.Duration // recordDelay is the wait before the next attempt for this record.
+	providerDelay   time.Duration // providerDelay is the wait before any write to this provider.
+	recheckDelay    time.Duration // recheckDelay is the wait before a written record is checked again.
+	reportedFailure bool          // reportedFailure is true if a failure was proposed to the Raft log.
 }
 
 const (
-	writeTime    = 20 * time.Second // for one name
-	failurePause = 5 * time.Second  // after a failure
-	// tellEvery is how often another reason is recorded: some have port numbers in them, and
-	// would be another one each time.
-	tellEvery = 5 * time.Minute
+	writeTimeout = 20 * time.Second // writeTimeout limits the attempt for one record.
+	retryDelay   = 5 * time.Second  // retryDelay is the wait after a failure.
+	// reportInterval limits how often a new failure reason is recorded. Some reasons contain port
+	// numbers, and would differ in every attempt.
+	reportInterval = 5 * time.Minute
 )
 
-// Reconcile begins to write at each provider that is idle and has a name to be told of. It does not wait for them.
+// Reconcile starts a write at each idle provider that has a record to write or to check again. It
+// does not wait for the writes.
 func (u *Updater) Reconcile(ctx context.Context, _ witness.View, _ func(entry.Command)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.busy == nil {
-		u.busy, u.again, u.look, u.told = map[string]bool{}, map[string]time.Time{}, map[string]time.Time{}, map[string]time.Time{}
+		u.busy = map[string]bool{}
+		u.retryAt = map[string]time.Time{}
+		u.recheckAt = map[string]time.Time{}
+		u.reportAt = map[string]time.Time{}
 	}
-	u.start(ctx)
+	u.startWrites(ctx)
 }
 
-// Wait returns when all writing has ended. The context of Look has to end first.
+// Wait returns when all writes have ended. The context that was passed to Reconcile must end first.
 func (u *Updater) Wait() { u.work.Wait() }
 
-// start needs the lock, and takes the state under it: an older one might not know of the attempt that has just ended.
-func (u *Updater) start(ctx context.Context) {
+// startWrites starts one attempt for each idle provider that has a due record. The caller must hold
+// u.mu. The state is read under that lock, because an older state might lack the result of an
+// attempt that has just finished.
+func (u *Updater) startWrites(ctx context.Context) {
 	s, now := u.Node.State(), time.Now()
-	for place, item := range u.next(s, now) {
-		u.busy[place] = true
-		at, tell := s.Config.Provider(item.Spec.Provider), item.Reason == "" || now.After(u.told[item.Name])
-		u.work.Loop(ctx, func() { u.ended(ctx, u.try(ctx, item, at, tell)) })
+	for scope, record := range u.selectRecords(s, now) {
+		u.busy[scope] = true
+		config := s.Config.Provider(record.Spec.Provider)
+		mayReport := record.Reason == "" || now.After(u.reportAt[record.Name])
+		u.work.Loop(ctx, func() { u.finishAttempt(ctx, u.attemptWrite(ctx, record, config, mayReport)) })
 	}
 }
 
-// ended notes an attempt, and goes on with the provider's next name at once.
-func (u *Updater) ended(ctx context.Context, a attempt) {
+// finishAttempt marks the provider as idle and stores the delays from an attempt. If this witness
+// is still the leader, it starts the next write immediately.
+func (u *Updater) finishAttempt(ctx context.Context, result attemptResult) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	delete(u.busy, a.provider)
+	delete(u.busy, result.provider)
 	now := time.Now()
-	u.again[a.name], u.again[a.provider], u.look[a.name] = now.Add(a.pause), now.Add(a.rest), now.Add(a.look)
-	if a.told {
-		u.told[a.name] = now.Add(tellEvery)
+	u.retryAt[result.name] = now.Add(result.recordDelay)
+	u.retryAt[result.provider] = now.Add(result.providerDelay)
+	u.recheckAt[result.name] = now.Add(result.recheckDelay)
+	if result.reportedFailure {
+		u.reportAt[result.name] = now.Add(reportInterval)
 	}
 	if ctx.Err() == nil && u.Node.IsLeader() {
-		u.start(ctx)
+		u.startWrites(ctx)
 	}
 }
 
-// next returns the name that each idle provider is to be told of: one that has to be written before
-// one that is only looked at again, then the one that has waited longest.
-func (u *Updater) next(s *witness.State, now time.Time) map[string]*zone.ExternalRecord {
-	out, old := map[string]*zone.ExternalRecord{}, outdated(s)
-	for name, item := range s.ExternalRecords() {
-		at := s.Config.Provider(item.Spec.Provider)
-		place := at.SecretScope()
-		if item.Index == 0 || old[name] || u.busy[place] || now.Before(u.again[name]) || now.Before(u.again[place]) {
+// selectRecords returns the record that each idle provider should write next, by the provider's
+// secret scope. It skips records that have no current planned update or must still wait.
+func (u *Updater) selectRecords(s *witness.State, now time.Time) map[string]*zone.ExternalRecord {
+	out, isOutdated := map[string]*zone.ExternalRecord{}, outdatedRecords(s)
+	for name, record := range s.ExternalRecords() {
+		config := s.Config.Provider(record.Spec.Provider)
+		scope := config.SecretScope()
+		hasCurrentUpdate := record.Index != 0 && !isOutdated[name]
+		isBackingOff := now.Before(u.retryAt[name]) || now.Before(u.retryAt[scope])
+		if !hasCurrentUpdate || u.busy[scope] || isBackingOff {
 			continue
 		}
-		if item.Written && (provider.RecheckDelay(at.Driver) == 0 || now.Before(u.look[name])) {
+		if record.Written && (provider.RecheckDelay(config.Driver) == 0 || now.Before(u.recheckAt[name])) {
 			continue
 		}
-		if best := out[place]; best == nil || best.Written && !item.Written || best.Written == item.Written && u.again[name].Before(u.again[best.Name]) {
-			out[place] = item
+		if best := out[scope]; best == nil || u.hasPriority(record, best) {
+			out[scope] = record
 		}
 	}
 	return out
 }
 
-// outdated returns the names whose plan the state has left behind. The next one is on its way into the log.
-func outdated(s *witness.State) map[string]bool {
+// hasPriority reports whether record should be handled before other. A record that must be written
+// comes before one that is only checked again. Otherwise the record that has waited longer wins.
+func (u *Updater) hasPriority(record, other *zone.ExternalRecord) bool {
+	if record.Written != other.Written {
+		return other.Written
+	}
+	return u.retryAt[record.Name].Before(u.retryAt[other.Name])
+}
+
+// outdatedRecords returns the names of the records whose planned update no longer matches the
+// state. The leader is about to propose a new update for them.
+func outdatedRecords(s *witness.State) map[string]bool {
 	names := map[string]bool{}
 	for _, plan := range s.DueExternalUpdates() {
 		names[plan.Name] = true
@@ -120,72 +156,87 @@ func outdated(s *witness.State) map[string]bool {
 	return names
 }
 
-// try writes a name and reports how that went.
-func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider, tell bool) attempt {
-	ctx, cancel := context.WithTimeout(ctx, writeTime)
+// attemptWrite verifies the leadership, writes one record to its provider, and proposes the outcome
+// to the Raft log. A failure is proposed only if mayReport is true and its reason is new. Nothing
+// is proposed for a superseded update, or for a record that was only checked again.
+func (u *Updater) attemptWrite(
+	ctx context.Context, record *zone.ExternalRecord, config *zone.Provider, mayReport bool,
+) attemptResult {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	out := attempt{name: item.Name, provider: at.SecretScope(), look: provider.RecheckDelay(at.Driver)}
+	result := attemptResult{
+		name:         record.Name,
+		provider:     config.SecretScope(),
+		recheckDelay: provider.RecheckDelay(config.Driver),
+	}
 	err := u.Node.VerifyLeader(ctx)
 	if err == nil {
 		var changed bool
-		changed, err = u.write(ctx, item, at)
-		if item.Written && changed {
-			u.Log.Warn("an external DNS record had unexpected values at the provider and was written again", "name", item.Name, "provider", at.Name)
+		changed, err = u.writeRecord(ctx, record, config)
+		if record.Written && changed {
+			u.Log.Warn("an external DNS record had unexpected values at the provider and was written again",
+				"name", record.Name, "provider", config.Name)
 		}
-		if errors.Is(err, errReplaced) {
-			return out
+		if errors.Is(err, errSuperseded) {
+			return result
 		}
-		done := zone.ExternalUpdateResult{Name: item.Name, Index: item.Index, OK: err == nil, By: u.Node.Name()}
+		report := zone.ExternalUpdateResult{Name: record.Name, Index: record.Index, OK: err == nil, By: u.Node.Name()}
 		if err != nil {
-			done.Reason, out.pause = err.Error(), failurePause
+			report.Reason = err.Error()
+			result.recordDelay = retryDelay
 		}
 		if busy, ok := errors.AsType[*provider.BusyError](err); ok {
-			out.rest = busy.RetryAfter
+			result.providerDelay = busy.RetryAfter
 		}
-		if !item.Written && (err == nil || tell && done.Reason != item.Reason) {
-			out.told = err != nil
-			_, err = u.Node.ProposeLocal(ctx, done)
+		isWorthReporting := err == nil || mayReport && report.Reason != record.Reason
+		if !record.Written && isWorthReporting {
+			result.reportedFailure = err != nil
+			_, err = u.Node.ProposeLocal(ctx, report)
 		}
 	}
 	if err != nil && entry.ErrorCode(err) != entry.CodeConflict {
-		out.pause = failurePause
-		u.Log.Warn("cannot update an external DNS record", "name", item.Name, "err", err)
+		result.recordDelay = retryDelay
+		u.Log.Warn("cannot update an external DNS record", "name", record.Name, "err", err)
 	}
-	return out
+	return result
 }
 
-// write replaces the addresses of a name and reads them back.
-func (u *Updater) write(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider) (changed bool, err error) {
-	settings, err := u.DecryptSettings(at.SecretScope(), at.Settings)
+// writeRecord replaces the addresses of a record at its provider and reads them back. It reports
+// whether the record had to be changed.
+func (u *Updater) writeRecord(
+	ctx context.Context, record *zone.ExternalRecord, config *zone.Provider,
+) (changed bool, err error) {
+	settings, err := u.DecryptSettings(config.SecretScope(), config.Settings)
 	if err != nil {
-		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", at.Name, err)
+		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", config.Name, err)
 	}
-	p, err := provider.Open(at.Driver, settings, u.Dial)
+	p, err := provider.Open(config.Driver, settings, u.Dial)
 	if err != nil {
-		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", at.Name, err)
+		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", config.Name, err)
 	}
-	plain := func(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
+	normalize := func(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 	target := provider.Target{
-		Provider: p, Zone: plain(item.Spec.Zone), Record: plain(item.Spec.Record),
-		TTL:          time.Duration(item.Spec.TTL) * time.Second,
-		VerifyLeader: func(ctx context.Context) error { return u.mayWrite(ctx, item) },
+		Provider: p, Zone: normalize(record.Spec.Zone), Record: normalize(record.Spec.Record),
+		TTL:          time.Duration(record.Spec.TTL) * time.Second,
+		VerifyLeader: func(ctx context.Context) error { return u.checkMayWrite(ctx, record) },
 	}
-	return target.Write(ctx, item.Index, item.Values)
+	return target.Write(ctx, record.Index, record.Values)
 }
 
-var errReplaced = errors.New("the update was superseded by a newer update of the record")
+var errSuperseded = errors.New("the update was superseded by a newer update of the record")
 
-// mayWrite proves that this witness leads, and that a plan still holds: an address in it may be that of
-// a host which has been powered off since.
-func (u *Updater) mayWrite(ctx context.Context, item *zone.ExternalRecord) error {
+// checkMayWrite returns an error unless this witness is still the Raft leader and the planned
+// update of the record is still current. An outdated update could publish the address of a host
+// that has been powered off since.
+func (u *Updater) checkMayWrite(ctx context.Context, record *zone.ExternalRecord) error {
 	if err := u.Node.VerifyLeader(ctx); err != nil {
 		return err
 	}
 	s := u.Node.State()
-	for name, now := range s.ExternalRecords() {
-		if name == item.Name && now.Index == item.Index && !outdated(s)[name] {
+	for name, current := range s.ExternalRecords() {
+		if name == record.Name && current.Index == record.Index && !outdatedRecords(s)[name] {
 			return nil
 		}
 	}
-	return errReplaced
+	return errSuperseded
 }

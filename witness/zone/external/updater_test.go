@@ -31,24 +31,38 @@ import (
 
 const secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
 
-// followPool writes a name into the zone corp.test of a provider when a pool moves. A leader
-// that slept cannot write what is old over what is new, or it does not stay there.
-func followPool(t *testing.T, driver string, settings map[string]string) {
+// checkRecordFollowsPool checks that a record in the provider's zone corp.test follows a pool. It
+// also checks that a stale write of a paused leader is either refused or corrected.
+func checkRecordFollowsPool(t *testing.T, driver string, settings map[string]string) {
 	t.Helper()
 	l := memlog.New()
 	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	l.Must(t, witness.Configure{Config: witness.Config{
 		Zones: []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
-		Pools: []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
-			{Name: "a", Addresses: []string{"192.0.2.1", "2001:db8::1"}, Priority: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Priority: 2},
-		}}},
-		Providers:       []zone.Provider{{Name: "other", Driver: driver, Settings: settings}},
-		ExternalRecords: []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
+		Pools: []pool.PoolSpec{
+			{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
+				{Name: "a", Addresses: []string{"192.0.2.1", "2001:db8::1"}, Priority: 1},
+				{Name: "b", Addresses: []string{"192.0.2.2"}, Priority: 2},
+			}},
+		},
+		Providers: []zone.Provider{{Name: "other", Driver: driver, Settings: settings}},
+		ExternalRecords: []zone.ExternalSpec{
+			{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"},
+		},
 	}})
-	inClear := func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil }
-	f := &Updater{Node: l, Log: slog.New(slog.DiscardHandler), DecryptSettings: inClear, Dial: new(net.Dialer).DialContext}
+	plaintext := func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil }
+	f := &Updater{
+		Node:            l,
+		Log:             slog.New(slog.DiscardHandler),
+		DecryptSettings: plaintext,
+		Dial:            new(net.Dialer).DialContext,
+	}
 	run := func() (stop func()) {
-		return memlog.Go(t, (&leader.Loop{Node: l, Log: f.Log, Jobs: []leader.Job{{Interval: time.Second, RunOnChange: true, Reconcile: f.Reconcile, Wait: f.Wait}}}).Run)
+		return memlog.Go(t, (&leader.Loop{
+			Node: l,
+			Log:  f.Log,
+			Jobs: []leader.Job{{Interval: time.Second, RunOnChange: true, Reconcile: f.Reconcile, Wait: f.Wait}},
+		}).Run)
 	}
 	stop := run()
 	at := l.State().Config.Provider("other")
@@ -60,26 +74,27 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		}
 		return out, err
 	}
-	written := func(want ...string) *zone.ExternalRecord {
+	awaitWritten := func(want ...string) *zone.ExternalRecord {
 		t.Helper()
 		var got []string
 		var err error
 		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(20 * time.Millisecond) {
 			got, err = answers()
-			for _, item := range l.State().ExternalRecords() {
-				if err == nil && slices.Equal(got, want) && item.Written {
-					return item
+			for _, record := range l.State().ExternalRecords() {
+				if err == nil && slices.Equal(got, want) && record.Written {
+					return record
 				}
 			}
 		}
 		t.Fatalf("the server answers %v (%v), want %v", got, err, want)
 		return nil
 	}
-	old := written("192.0.2.1", "2001:db8::1")
+	old := awaitWritten("192.0.2.1", "2001:db8::1")
 	l.Must(t, pool.OverrideRequest{Pool: "web", Target: "a", State: entry.OverrideDown, By: "anna", Reason: "test"})
-	written("192.0.2.2")
+	awaitWritten("192.0.2.2")
 	stop()
-	if _, err := f.write(t.Context(), old, at); err == nil || !strings.Contains(err.Error(), "is newer than the update of this witness") {
+	if _, err := f.writeRecord(t.Context(), old, at); err == nil ||
+		!strings.Contains(err.Error(), "is newer than the update of this witness") {
 		t.Errorf("an old plan is written over a new one: %v", err)
 	}
 	if got, err := answers(); err != nil || !slices.Equal(got, []string{"192.0.2.2"}) {
@@ -88,14 +103,18 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 	if provider.RecheckDelay(driver) == 0 {
 		return
 	}
-	slept := []libdns.Record{libdns.TXT{Name: "_quorate.www", Text: fmt.Sprint("quorate entry ", old.Index)}, libdns.Address{Name: "www", IP: netip.MustParseAddr("192.0.2.1")}}
-	must.NoError(t, p.ReplaceRecords(t.Context(), "corp.test", nil, slept))
-	clear(f.look) // as for the next leader
+	staleRecords := []libdns.Record{
+		libdns.TXT{Name: "_quorate.www", Text: fmt.Sprint("quorate entry ", old.Index)},
+		libdns.Address{Name: "www", IP: netip.MustParseAddr("192.0.2.1")},
+	}
+	must.NoError(t, p.ReplaceRecords(t.Context(), "corp.test", nil, staleRecords))
+	clear(f.recheckAt) // A new leader would start without these times.
 	run()
-	written("192.0.2.2")
+	awaitWritten("192.0.2.2")
 }
 
-// fakePowerDNS keeps the sets of a zone as PowerDNS does; the real one is in the tests of the driver.
+// fakePowerDNS stores the record sets of a zone as PowerDNS does. The tests of the driver use the
+// real server.
 func fakePowerDNS(t *testing.T) http.HandlerFunc {
 	type set struct {
 		Name       string            `json:"name"`
@@ -133,26 +152,43 @@ func fakePowerDNS(t *testing.T) http.HandlerFunc {
 	}
 }
 
-// PowerDNS knows no condition: what a leader that slept has put back is found, and written anew.
-func TestExternalRecordIsLookedAtAgain(t *testing.T) {
+// PowerDNS has no conditional writes, so the updater must detect and correct a stale write of a
+// paused leader.
+func TestExternalRecordIsRechecked(t *testing.T) {
 	server := httptest.NewServer(fakePowerDNS(t))
 	defer server.Close()
-	followPool(t, "powerdns", map[string]string{"url": server.URL, "token": secret})
+	checkRecordFollowsPool(t, "powerdns", map[string]string{"url": server.URL, "token": secret})
 }
 
-// Another installation of Quorate is the other name server.
+// The provider is another Quorate installation, which accepts RFC 2136 updates.
 func TestExternalRecord(t *testing.T) {
 	other := memlog.New("x")
 	other.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.MaxFeatureLevel},
-		witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "corp.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})
-	source := &view.Source{Node: other, ContactAge: func() time.Duration { return 0 }, Builder: new(view.Builder), Log: slog.New(slog.DiscardHandler)}
+		witness.Configure{
+			Config: witness.Config{
+				Zones: []zone.ZoneSpec{{Name: "corp.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
+			},
+		})
+	source := &view.Source{
+		Node:       other,
+		ContactAge: func() time.Duration { return 0 },
+		Builder:    new(view.Builder),
+		Log:        slog.New(slog.DiscardHandler),
+	}
 	writer := &view.Writer{Node: other}
 	server, err := dnsfailover.NewServer(dnsfailover.Config{
 		Addrs: []string{"127.0.0.1:0"}, Source: source,
-		Updates: dnsfailover.UpdateConfig{Keys: []dnsfailover.TSIGKey{{Name: "k", Secret: secret}}, Write: writer.Write},
+		Updates: dnsfailover.UpdateConfig{
+			Keys:  []dnsfailover.TSIGKey{{Name: "k", Secret: secret}},
+			Write: writer.Write,
+		},
 	})
 	must.NoError(t, err)
 	memlog.Go(t, server.Run)
 	<-server.Ready()
-	followPool(t, "rfc2136", map[string]string{"server": server.Addrs()[0].String(), "key": "k", "secret": secret})
+	checkRecordFollowsPool(t, "rfc2136", map[string]string{
+		"server": server.Addrs()[0].String(),
+		"key":    "k",
+		"secret": secret,
+	})
 }
