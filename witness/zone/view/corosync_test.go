@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
-// TestNamesFollowTheVote: the names of a corosync cluster are those of the
-// partition that has the vote, and nobody's while it is on its way.
+// The primary name of a corosync cluster lists the nodes of the partition that has the vote. It is
+// empty while the vote is being moved.
 func TestNamesFollowTheVote(t *testing.T) {
 	cfg := testConfig()
 	spec := &cfg.Clusters[0]
@@ -22,12 +22,12 @@ func TestNamesFollowTheVote(t *testing.T) {
 	}
 	st := memlog.New()
 	st.Must(t, witness.Configure{Config: cfg})
-	say := func(node uint32, op corosync.QnetdOp) {
+	send := func(node uint32, op corosync.QnetdOp) {
 		t.Helper()
 		op.Cluster, op.Node, op.Conn = "demo", node, 1
 		st.Must(t, corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
-	names := func(when string, want ...string) {
+	expectPrimaries := func(when string, want ...string) {
 		t.Helper()
 		var got []string
 		for _, line := range strings.Split(zoneText(t, new(Builder), st.State(), "db.test."), "\n") {
@@ -41,17 +41,41 @@ func TestNamesFollowTheVote(t *testing.T) {
 		}
 	}
 	for node := uint32(1); node <= 2; node++ {
-		say(node, corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}})
-		say(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Number: 1, Nodes: []uint32{1, 2}, Initial: true})
-		say(node, corosync.QnetdOp{Kind: corosync.QnetdMembership, Number: 2, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}})
+		send(node, corosync.QnetdOp{
+			Kind:       corosync.QnetdInit,
+			Algorithm:  vote.FFSplit,
+			Heartbeat:  8000,
+			TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
+		})
+		send(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Number: 1, Nodes: []uint32{1, 2}, Initial: true})
+		send(node, corosync.QnetdOp{
+			Kind:   corosync.QnetdMembership,
+			Number: 2,
+			Nodes:  []uint32{1, 2},
+			Ring:   vote.Ring{Node: 1, Seq: 9},
+		})
 	}
-	names("together", "10.0.1.1", "10.0.1.2")
-	say(2, corosync.QnetdOp{Kind: corosync.QnetdMembership, Number: 3, Nodes: []uint32{2}, Ring: vote.Ring{Node: 2, Seq: 13}})
-	names("one has seen a cut", "10.0.1.1", "10.0.1.2")
-	say(1, corosync.QnetdOp{Kind: corosync.QnetdMembership, Number: 3, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 13}})
-	names("the loser has been told")
-	say(2, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Number: 4, VoteSeq: corosync.QuorumOf(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
-	names("decided", "10.0.1.1")
+	expectPrimaries("together", "10.0.1.1", "10.0.1.2")
+	send(2, corosync.QnetdOp{
+		Kind:   corosync.QnetdMembership,
+		Number: 3,
+		Nodes:  []uint32{2},
+		Ring:   vote.Ring{Node: 2, Seq: 13},
+	})
+	expectPrimaries("one has seen a cut", "10.0.1.1", "10.0.1.2")
+	send(1, corosync.QnetdOp{
+		Kind:   corosync.QnetdMembership,
+		Number: 3,
+		Nodes:  []uint32{1},
+		Ring:   vote.Ring{Node: 1, Seq: 13},
+	})
+	expectPrimaries("the loser has been told")
+	send(2, corosync.QnetdOp{
+		Kind:    corosync.QnetdAnswered,
+		Number:  4,
+		VoteSeq: corosync.QuorumOf(st.State().Cluster("demo")).Node(2).Session.VoteSeq,
+	})
+	expectPrimaries("decided", "10.0.1.1")
 	if zone := zoneText(t, new(Builder), st.State(), "db.test."); !strings.Contains(zone, `"epoch=2 primary=pg1"`) {
 		t.Errorf("the zone does not tell the holder:\n%s", zone)
 	}

@@ -1,6 +1,7 @@
-// Package view says what the DNS server of a witness answers: it turns the replicated
-// state into a view for dnsfailover, and checks what a configuration declares for DNS.
+// Package view translates the replicated state into the view from which the DNS server of a witness
+// answers. It also validates the DNS parts of a configuration.
 //
-// Both sides stay apart: the state machine holds texts and knows no DNS, the server knows
-// nothing of clusters but their names and addresses. Start with [Builder.View].
+// The package keeps the two sides independent. The state machine stores records as text and does
+// not parse DNS, and the server in package dnsfailover knows only the names and addresses of
+// clusters. Start reading at [Builder.View].
 package view

@@ -28,16 +28,18 @@ func newFixture(t testing.TB, cfg witness.Config) *fixture {
 	return f
 }
 
-// confirmOff has a person say that a host is off.
+// confirmOff confirms as an operator that a host is off.
 func (f *fixture) confirmOff(host string) {
 	f.T.Helper()
-	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: host, By: "anna", Reason: "test"}})
+	f.Must(cluster.RequestCmd{
+		Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: host, By: "anna", Reason: "test"},
+	})
 	f.Must(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: f.State()})})
 }
 
 func (f *fixture) view() *dnsfailover.View { return must.Get(f.builder.View(f.State()))(f.T) }
 
-// zoneText is a zone as in a zone file.
+// zoneText returns a zone of the state as zone file text.
 func zoneText(t testing.TB, b *Builder, s *witness.State, zone string) string {
 	t.Helper()
 	var text strings.Builder
@@ -45,6 +47,7 @@ func zoneText(t testing.TB, b *Builder, s *witness.State, zone string) string {
 	return text.String()
 }
 
+// wantAll fails the test unless text contains all parts.
 func wantAll(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, want := range parts {
@@ -54,14 +57,22 @@ func wantAll(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func config(records string) witness.Config {
+// configWithRecords returns a configuration with one cluster and the zone db.test, which has the
+// given static records.
+func configWithRecords(records string) witness.Config {
 	return witness.Config{
 		Hosts: []host.Host{{Name: "db1", Addresses: []string{"10.0.1.1"}}},
 		Zones: []zone.ZoneSpec{{Name: "db.test", Records: records, NS: []zone.NameServer{
-			{Name: "ns1", Address: "10.0.0.1"}, {Name: "NS1", Address: "10.0.0.2"}, {Name: "ns1", Address: "2001:db8::1"},
+			{Name: "ns1", Address: "10.0.0.1"},
+			{Name: "NS1", Address: "10.0.0.2"},
+			{Name: "ns1", Address: "2001:db8::1"},
 		}}},
 		Clusters: []cluster.ClusterSpec{{
-			Name: "demo", Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test.", Members: []cluster.MemberSpec{{Name: "pg1", Host: "db1"}},
+			Name:    "demo",
+			Kind:    patroni.Name,
+			Fencing: cluster.FencingNone,
+			Zone:    "db.test.",
+			Members: []cluster.MemberSpec{{Name: "pg1", Host: "db1"}},
 		}},
 	}
 }

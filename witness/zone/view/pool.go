@@ -13,13 +13,16 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 )
 
-// poolView shows the targets that the witnesses agreed on. off are the addresses of hosts that are off.
-func poolView(s *witness.State, p *pool.Pool, off []netip.Addr) dnsfailover.PoolView {
-	view := poolSpec(s.Config, p.Spec, func(host string) bool { return s.Host(host).Fenced })
-	for i := range view.AllTargets { // its data may name that host
+// poolView returns the DNS view of a pool, with the targets that the witnesses have chosen.
+// fencedAddrs are the addresses of the hosts that are confirmed off.
+func poolView(s *witness.State, p *pool.Pool, fencedAddrs []netip.Addr) dnsfailover.PoolView {
+	view := configuredPoolView(s.Config, p.Spec, func(host string) bool { return s.Host(host).Fenced })
+	// A target whose addresses are all fenced counts as fenced, because its other records may name
+	// that host.
+	for i := range view.AllTargets {
 		t := &view.AllTargets[i]
-		on := func(a netip.Addr) bool { return !slices.Contains(off, a.Unmap()) }
-		t.Fenced = t.Fenced || len(t.Addrs) > 0 && !slices.ContainsFunc(t.Addrs, on)
+		isUnfenced := func(a netip.Addr) bool { return !slices.Contains(fencedAddrs, a.Unmap()) }
+		t.Fenced = t.Fenced || len(t.Addrs) > 0 && !slices.ContainsFunc(t.Addrs, isUnfenced)
 	}
 	pick := func(names []string) (out []dnsfailover.PoolTarget) {
 		for _, t := range view.AllTargets {
@@ -29,19 +32,28 @@ func poolView(s *witness.State, p *pool.Pool, off []netip.Addr) dnsfailover.Pool
 		}
 		return out
 	}
-	view.Index, view.Targets, view.LastTargets = p.Index, pick(p.Chosen), pick(p.LastChosen)
+	view.Index = p.Index
+	view.Targets = pick(p.Chosen)
+	view.LastTargets = pick(p.LastChosen)
 	if p.Spec.RoutingPolicy == pool.RoutingNetwork {
-		nearBy(s.Config, p.Spec, view.Targets)
+		assignSiteNetworks(s.Config, p.Spec, view.Targets)
 	}
 	if p.LowTTL {
-		view.Policy.TTL = lowTTL(&p.Spec.DNSPolicy, s.Config, p.Spec.Zone)
+		view.Policy.TTL = degradedTTL(&p.Spec.DNSPolicy, s.Config, p.Spec.Zone)
 	}
 	return view
 }
 
-// poolSpec is a pool as it is declared.
-func poolSpec(cfg *witness.Config, spec *pool.PoolSpec, fenced func(host string) bool) dnsfailover.PoolView {
-	view := dnsfailover.PoolView{Name: spec.Name, Zone: spec.Zone, Record: cmp.Or(spec.Record, spec.Name), Policy: policy(&spec.DNSPolicy)}
+// configuredPoolView returns the DNS view of a pool with all configured targets and no chosen ones.
+// A target without addresses uses those of its host. The function fenced reports whether a host is
+// confirmed off.
+func configuredPoolView(cfg *witness.Config, spec *pool.PoolSpec, fenced func(host string) bool) dnsfailover.PoolView {
+	view := dnsfailover.PoolView{
+		Name:   spec.Name,
+		Zone:   spec.Zone,
+		Record: cmp.Or(spec.Record, spec.Name),
+		Policy: convertPolicy(&spec.DNSPolicy),
+	}
 	switch spec.RoutingPolicy {
 	case pool.RoutingWeighted:
 		view.RoutingPolicy = dnsfailover.RoutingWeighted
@@ -50,19 +62,21 @@ func poolSpec(cfg *witness.Config, spec *pool.PoolSpec, fenced func(host string)
 	}
 	for i := range spec.Targets {
 		t := &spec.Targets[i]
-		out := dnsfailover.PoolTarget{Name: t.Name, Weight: uint32(t.Weight), Records: t.DNSRecords, Fenced: t.Host != "" && fenced(t.Host)}
+		isFenced := t.Host != "" && fenced(t.Host)
+		out := dnsfailover.PoolTarget{Name: t.Name, Weight: uint32(t.Weight), Records: t.DNSRecords, Fenced: isFenced}
 		addresses := t.Addresses
 		if h := cfg.Host(t.Host); h != nil && len(addresses) == 0 {
 			addresses = h.Addresses
 		}
-		out.Addrs = addrs(addresses)
-		out.Networks = prefixes(t.Networks)
+		out.Addrs = parseAddrs(addresses)
+		out.Networks = parsePrefixes(t.Networks)
 		view.AllTargets = append(view.AllTargets, out)
 	}
 	return view
 }
 
-func addrs(texts []string) (out []netip.Addr) {
+// parseAddrs parses IP addresses and skips invalid ones.
+func parseAddrs(texts []string) (out []netip.Addr) {
 	for _, text := range texts {
 		if addr, err := netip.ParseAddr(text); err == nil {
 			out = append(out, addr)
@@ -71,16 +85,18 @@ func addrs(texts []string) (out []netip.Addr) {
 	return out
 }
 
-// policy is what a declared policy says for good days.
-func policy(p *host.DNSPolicy) dnsfailover.RolePolicy {
+// convertPolicy converts a configured DNS policy for the DNS server, with the usual TTL instead of
+// the degraded one.
+func convertPolicy(p *host.DNSPolicy) dnsfailover.RolePolicy {
 	return dnsfailover.RolePolicy{
 		TTL: p.TTL, WhenEmpty: dnsfailover.Policy(p.WhenEmpty), WhenStale: dnsfailover.Policy(p.WhenStale),
-		MaxStale: time.Duration(p.MaxStale), Fallback: addrs(p.Fixed),
+		MaxStale: time.Duration(p.MaxStale), Fallback: parseAddrs(p.Fixed),
 	}
 }
 
-// lowTTL is the TTL for bad days: short, unless the policy says something else.
-func lowTTL(p *host.DNSPolicy, cfg *witness.Config, zone string) uint32 {
+// degradedTTL returns the TTL in seconds for a name whose answer may change soon. It is short
+// unless the policy sets another value.
+func degradedTTL(p *host.DNSPolicy, cfg *witness.Config, zone string) uint32 {
 	var ofZone uint32
 	if z := FindZone(cfg, zone); z != nil {
 		ofZone = z.TTL
@@ -89,13 +105,23 @@ func lowTTL(p *host.DNSPolicy, cfg *witness.Config, zone string) uint32 {
 	return low
 }
 
-// rolePolicy is the policy of the names of a role: its own, or else that of the cluster.
-func rolePolicy(s *witness.State, c *cluster.Cluster, own *host.DNSPolicy, empty string) dnsfailover.RolePolicy {
-	p := policy(own)
-	p.WhenEmpty = cmp.Or(p.WhenEmpty, dnsfailover.Policy(empty))
-	p.MaxStale = cmp.Or(p.MaxStale, time.Duration(c.Spec.MaxStale))
-	if c.PreparedChange != nil || own.TTL+own.DegradedTTL > 0 && c.IsDegraded() {
-		p.TTL = lowTTL(own, s.Config, c.Spec.Zone)
+// rolePolicy returns the DNS policy for the names of one role (primary or replica) of a cluster.
+// Settings that the role's own policy omits come from defaultWhenEmpty and from the cluster. The
+// degraded TTL applies while a change is prepared, or while the cluster is degraded if the role's
+// policy sets a TTL.
+func rolePolicy(
+	s *witness.State, c *cluster.Cluster, own *host.DNSPolicy, defaultWhenEmpty string,
+) dnsfailover.RolePolicy {
+	p := convertPolicy(own)
+	if p.WhenEmpty == "" {
+		p.WhenEmpty = dnsfailover.Policy(defaultWhenEmpty)
+	}
+	if p.MaxStale == 0 {
+		p.MaxStale = time.Duration(c.Spec.MaxStale)
+	}
+	hasOwnTTL := own.TTL+own.DegradedTTL > 0
+	if c.PreparedChange != nil || hasOwnTTL && c.IsDegraded() {
+		p.TTL = degradedTTL(own, s.Config, c.Spec.Zone)
 	}
 	return p
 }

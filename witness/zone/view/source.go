@@ -12,10 +12,11 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// Source shows the DNS server the answers that follow from the state.
+// Source provides the DNS server with the view for the current state of a witness. It implements
+// dnsfailover.Source.
 type Source struct {
 	Node witness.Node
-	// ContactAge says for how long this witness has had no contact with a quorum.
+	// ContactAge returns how long this witness has had no contact with a quorum.
 	ContactAge func() time.Duration
 	// InService reports whether the state may be served. While it may not, there are no zones, and
 	// resolvers query another witness. Nil means always.
@@ -26,39 +27,48 @@ type Source struct {
 	latest atomic.Pointer[builtView]
 }
 
-// builtView is a view, and what it was made of beside the state's DNS index.
+// builtView is a cached view, with the information that is needed to decide whether to rebuild it.
 type builtView struct {
 	*dnsfailover.View
-	lacks *secret.DataKey // the first data key there was when the key of a zone could not be opened
-	whole bool            // all could
+	// firstDataKey identifies the data keys, which decrypt the DNSSEC keys, at the time of the
+	// build.
+	firstDataKey *secret.DataKey
+	hasAllKeys   bool // hasAllKeys is true if all DNSSEC keys could be decrypted.
 }
 
 var _ dnsfailover.Source = (*Source)(nil)
 
-// View returns the picture for the present state. It is built once for each
-// entry that changes an answer, and again when this witness may have been given a data key
-// that it lacked.
+// View returns the view for the current state. The view is built once for each log entry that
+// changes an answer. If a DNSSEC key could not be decrypted, the view is also rebuilt when the data
+// keys change, because this witness may then have the missing key.
 func (d *Source) View() *dnsfailover.View {
 	s := d.Node.State()
 	if d.InService != nil && !d.InService() {
 		return &dnsfailover.View{Index: s.DNSIndex}
 	}
-	var keys *secret.DataKey // their slice is replaced when anything about them changes
+	// The slice of data keys is replaced on every change, so this pointer identifies its version.
+	var keys *secret.DataKey
 	if all := s.DataKeys(); len(all) > 0 {
 		keys = &all[0]
 	}
-	if v := d.latest.Load(); v != nil && v.Index == s.DNSIndex && (v.whole || v.lacks == keys) {
-		return v.View
+	if cached := d.latest.Load(); cached != nil && cached.Index == s.DNSIndex {
+		if cached.hasAllKeys || cached.firstDataKey == keys {
+			return cached.View
+		}
 	}
 	v, err := d.Builder.View(s)
 	if err != nil {
-		d.Log.Warn("some DNS names are not served because of errors in their configuration or DNSSEC keys", "index", s.DNSIndex, "err", err)
+		d.Log.Warn("some DNS names are not served because of errors in their configuration or DNSSEC keys",
+			"index", s.DNSIndex, "err", err)
 	}
 	d.latest.Store(&builtView{v, keys, !errors.Is(err, ErrKeyUnavailable)})
 	return v
 }
 
-func (d *Source) Changed() <-chan struct{}        { return d.Node.Changed() }
+// Changed returns a channel that signals the next change of the state.
+func (d *Source) Changed() <-chan struct{} { return d.Node.Changed() }
+
+// QuorumContactAge returns how long this witness has had no contact with a quorum.
 func (d *Source) QuorumContactAge() time.Duration { return d.ContactAge() }
 
 // ZoneText returns a zone as RFC 1035 text, as this witness serves it.

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// A witness that cannot open the key of a zone tries again when it may have been given the data key, not
-// with each entry of the log: that would be a build of all zones and a line in its journal each time.
+// A witness that cannot decrypt a DNSSEC key retries only when the data keys change. A retry for
+// each log entry would rebuild all zones and log a warning each time.
 func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	st := memlog.New()
 	st.Must(t,

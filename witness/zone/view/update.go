@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// UpdateConfig has the keys with which programs may write records (RFC 2136). All
-// witnesses need the same ones.
+// UpdateConfig holds the TSIG keys with which clients may send dynamic updates (RFC 2136). All
+// witnesses need the same keys.
 type UpdateConfig struct {
 	Keys []UpdateKey `yaml:"keys"`
 }
@@ -20,10 +20,11 @@ type UpdateKey struct {
 	Name      string   `yaml:"name"`
 	Algorithm string   `yaml:"algorithm"`
 	Secret    string   `yaml:"secret"`
-	Zones     []string `yaml:"zones"` // empty = all
+	Zones     []string `yaml:"zones"` // Zones is empty if the key may write to all zones.
 }
 
-// TransferConfig has the keys as dnsfailover checks them.
+// TransferConfig returns the keys as a dnsfailover.TransferConfig, the form in which package
+// dnsfailover validates TSIG keys.
 func (c *UpdateConfig) TransferConfig() (t dnsfailover.TransferConfig) {
 	for _, k := range c.Keys {
 		t.Keys = append(t.Keys, dnsfailover.TSIGKey{Name: k.Name, Algorithm: k.Algorithm, Secret: k.Secret})
@@ -31,22 +32,30 @@ func (c *UpdateConfig) TransferConfig() (t dnsfailover.TransferConfig) {
 	return t
 }
 
-// ServerConfig returns what the DNS server needs; nothing without keys. refused is told of each update that is turned away.
-func (c *UpdateConfig) ServerConfig(node witness.Node, refused func(key, zone, client, why string)) dnsfailover.UpdateConfig {
+// ServerConfig returns the settings with which the DNS server writes dynamic updates to the Raft
+// log through node. Each key is restricted to its zones. Without keys, the result is empty. The
+// server calls refused for each update that it refuses.
+func (c *UpdateConfig) ServerConfig(
+	node witness.Node, refused func(key, zone, client, why string),
+) dnsfailover.UpdateConfig {
 	if len(c.Keys) == 0 {
 		return dnsfailover.UpdateConfig{}
 	}
-	may := map[string][]string{}
+	allowedZones := map[string][]string{}
 	out := dnsfailover.UpdateConfig{Keys: c.TransferConfig().Keys, OnRefused: refused}
 	for _, k := range c.Keys {
 		for _, zone := range k.Zones {
-			may[absolute(k.Name)] = append(may[absolute(k.Name)], absolute(zone))
+			allowedZones[absoluteName(k.Name)] = append(allowedZones[absoluteName(k.Name)], absoluteName(zone))
 		}
 	}
 	writer := &Writer{Node: node}
 	out.Write = func(ctx context.Context, c dnsfailover.Update) (uint64, error) {
-		if list := may[absolute(c.KeyName)]; len(list) > 0 && !slices.Contains(list, absolute(c.Zone)) {
-			return 0, fmt.Errorf("%w: TSIG key %s is not allowed to update zone %s (see the key's `zones` in witnessd.yaml)", dnsfailover.ErrRefused, c.KeyName, c.Zone)
+		zones := allowedZones[absoluteName(c.KeyName)]
+		if len(zones) > 0 && !slices.Contains(zones, absoluteName(c.Zone)) {
+			return 0, fmt.Errorf(
+				"%w: TSIG key %s is not allowed to update zone %s (see the key's `zones` in witnessd.yaml)",
+				dnsfailover.ErrRefused, c.KeyName, c.Zone,
+			)
 		}
 		return writer.Write(ctx, c)
 	}

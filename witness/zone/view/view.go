@@ -16,38 +16,46 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Builder makes views, and makes each of the one before and what has changed since. Its states
-// are those of one log. The zero value is ready.
+// Builder translates states into views for the DNS server. It derives each view from the previous
+// one and the changes since then, so all states must come from the same Raft log. The zero value is
+// ready to use.
 type Builder struct {
-	Keys map[string][]dnsfailover.SigningKey // by zone; the same on all witnesses
-	// Catalog is the name of a zone that lists all others for secondaries; "" = none.
+	// Keys holds additional DNSSEC keys by zone name. They must be the same on all witnesses.
+	Keys map[string][]dnsfailover.SigningKey
+	// Catalog is the name of the catalog zone, which lists all other zones for secondary servers.
+	// If it is empty, there is no catalog zone.
 	Catalog string
-	// SigningKeys returns the keys that the state has for a zone; nil knows of none.
+	// SigningKeys returns the DNSSEC keys that the state has for a zone. If it is nil, the keys in
+	// the state are not used.
 	SigningKeys func(s *witness.State, zone string) ([]dnsfailover.SigningKey, error)
 
-	mu    sync.Mutex
-	texts map[string]text // by zone
-	last  *follower
+	mu          sync.Mutex
+	recordCache map[string]parsedRecords // recordCache is indexed by zone name.
+	tracker     *changeTracker
 }
 
-// ErrKeyUnavailable says that a key cannot be opened: the view is worth another try with other data keys.
+// ErrKeyUnavailable means that a DNSSEC key cannot be decrypted. Building the view again may
+// succeed after the data keys have changed.
 var ErrKeyUnavailable = errors.New("its DNSSEC keys cannot be decrypted yet")
 
-// View translates a state into what is answered for it. The error joins what is not
-// served as declared; the view is never nil.
+// View translates a state into the zones that the DNS server answers from. The view is never nil.
+// The error lists everything that cannot be served as configured.
 func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var zones []dnsfailover.ZoneSpec
-	var fault error
+	var keyErr error
 	for i := range s.Config.Zones {
-		z := spec(&s.Config.Zones[i])
-		z.Serial, z.SignedAt = s.Serial(), time.UnixMilli(s.DNSWall)
-		z.Keys, z.Records = b.Keys[absolute(z.Name)], b.read(s, &s.Config.Zones[i])
+		z := convertZoneSpec(&s.Config.Zones[i])
+		z.Serial = s.Serial()
+		z.SignedAt = time.UnixMilli(s.DNSWall)
+		z.Keys = b.Keys[absoluteName(z.Name)]
+		z.Records = b.loadRecords(s, &s.Config.Zones[i])
 		if b.SigningKeys != nil {
-			keys, err := b.SigningKeys(s, absolute(z.Name))
+			keys, err := b.SigningKeys(s, absoluteName(z.Name))
 			if err != nil {
-				fault = errors.Join(fault, fmt.Errorf("zone %s is not served because %w. Cause: %w", z.Name, ErrKeyUnavailable, err))
+				keyErr = errors.Join(keyErr,
+					fmt.Errorf("zone %s is not served because %w. Cause: %w", z.Name, ErrKeyUnavailable, err))
 			}
 			z.Keys = append(slices.Clip(z.Keys), keys...)
 		}
@@ -56,45 +64,47 @@ func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
 	if b.Catalog != "" && len(zones) > 0 {
 		zones = append(zones, dnsfailover.CatalogZone(b.Catalog, s.CatalogSerial(), zones))
 	}
-	if b.last == nil || !b.last.follow(s) {
-		b.last = newFollower(s, zones)
+	if b.tracker == nil || !b.tracker.advanceTo(s) {
+		b.tracker = newChangeTracker(s, zones)
 	}
-	view, err := b.last.editor.View(s.DNSIndex, zones, b.last.views, b.last.off)
-	return view, errors.Join(fault, err)
+	view, err := b.tracker.viewBuilder.View(s.DNSIndex, zones, b.tracker.poolViews, b.tracker.fencedAddrs)
+	return view, errors.Join(keyErr, err)
 }
 
-// text is what the static records of a zone were read from.
-type text struct {
-	declared, written string
-	records           []dnsfailover.RRset
+// parsedRecords caches the static records of a zone, with the texts that they were parsed from.
+type parsedRecords struct {
+	configuredText, dynamicText string
+	records                     []dnsfailover.RRset
 }
 
-// read returns the static records of a zone. It reads them when they have changed.
-func (b *Builder) read(s *witness.State, z *zone.ZoneSpec) []dnsfailover.RRset {
-	name, written := absolute(z.Name), s.DynamicRecordsText(z.Name)
-	if t, ok := b.texts[name]; ok && t.declared == z.Records && t.written == written {
+// loadRecords returns the static records of a zone: the configured ones and those from dynamic
+// updates. It parses them again only if their text has changed.
+func (b *Builder) loadRecords(s *witness.State, z *zone.ZoneSpec) []dnsfailover.RRset {
+	name, dynamic := absoluteName(z.Name), s.DynamicRecordsText(z.Name)
+	if t, ok := b.recordCache[name]; ok && t.configuredText == z.Records && t.dynamicText == dynamic {
 		return t.records
 	}
-	// Faults were refused before it was applied. What a later configuration has no room
-	// for beside its own records is left out.
-	records, faults := dnsfailover.ParseRecords(spec(z), together(z, written))
-	if len(faults) > 0 {
-		declared, left := apart(z, written)
-		records, faults = dnsfailover.ParseRecords(spec(z), together(z, dnsfailover.FormatRecords(name, left)))
-		if len(faults) > 0 {
-			records = declared
+	// Invalid records were rejected before they reached the state. However, a later configuration
+	// may conflict with dynamic records, and those are then left out.
+	records, errs := dnsfailover.ParseRecords(convertZoneSpec(z), joinRecordTexts(z, dynamic))
+	if len(errs) > 0 {
+		configured, compatible := parseCompatibleRecords(z, dynamic)
+		compatibleText := dnsfailover.FormatRecords(name, compatible)
+		records, errs = dnsfailover.ParseRecords(convertZoneSpec(z), joinRecordTexts(z, compatibleText))
+		if len(errs) > 0 {
+			records = configured
 		}
 	}
-	if b.texts == nil {
-		b.texts = map[string]text{}
+	if b.recordCache == nil {
+		b.recordCache = map[string]parsedRecords{}
 	}
-	b.texts[name] = text{z.Records, written, records}
+	b.recordCache[name] = parsedRecords{z.Records, dynamic, records}
 	return records
 }
 
-// spec is a declared zone without its records. A name server may be declared once for
-// each of its addresses.
-func spec(z *zone.ZoneSpec) dnsfailover.ZoneSpec {
+// convertZoneSpec converts a configured zone for the DNS server, without its records. A name server
+// may be configured once for each of its addresses, so entries with the same name are merged.
+func convertZoneSpec(z *zone.ZoneSpec) dnsfailover.ZoneSpec {
 	out := dnsfailover.ZoneSpec{Name: z.Name, Admin: z.Admin, TTL: z.TTL, NegativeTTL: z.NegativeTTL}
 	for _, ns := range z.NS {
 		addr, err := netip.ParseAddr(ns.Address)
@@ -111,59 +121,68 @@ func spec(z *zone.ZoneSpec) dnsfailover.ZoneSpec {
 	return out
 }
 
-// absolute returns the name of a zone as it is compared.
-func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zone, ".")) + "." }
+// absoluteName returns a DNS name in lower case and with a final dot, so that names can be
+// compared.
+func absoluteName(zone string) string { return strings.ToLower(strings.TrimSuffix(zone, ".")) + "." }
 
+// clusterView returns the DNS view of a cluster: its members, which of them are published as
+// primary and as replicas, and the policies of these names. LastPrimary is the current or most
+// recent primary while it is not writable, for the last-good policy.
 func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
 		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: c.Traits().DefaultPort == 0,
 		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryDNSPolicy, c.Spec.DNSWhenNoPrimary),
 		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaDNSPolicy, ""),
 	}
-	if c.Spec.SRVService != "" { // the port is that of a fallback, which is no member
-		view.NoService, view.Service, view.Port = false, "_"+c.Spec.SRVService+"._tcp", c.Spec.Members[0].Port
+	if c.Spec.SRVService != "" {
+		view.NoService = false
+		view.Service = "_" + c.Spec.SRVService + "._tcp"
+		view.Port = c.Spec.Members[0].Port // This port is for fallback addresses, which are not members.
 	}
-	writes, reads := s.WritablePrimary(c), s.ReplicaFilter(c)
+	writablePrimary := s.WritablePrimary(c)
+	isReadableReplica := s.ReplicaFilter(c)
 	if view.PrimaryPolicy.WhenEmpty == "" {
-		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // docs/dev/dns.md compares the policies.
+		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // See docs/dev/dns.md for the reasons.
 	}
 	for _, m := range c.Spec.Members {
-		t := target(s, c, m)
+		t := memberTarget(s, c, m)
 		view.Members = append(view.Members, t)
-		if !c.Traits().SinglePrimary { // several hold it together
+		if !c.Traits().SinglePrimary { // Several members can be primary at the same time.
 			if s.IsServing(c, m.Name) {
 				view.Primaries = append(view.Primaries, t)
 			}
 			continue
 		}
+		isLatestPrimary := m.Name == c.Primary || m.Name == c.LastPrimary && c.Primary == ""
 		switch {
-		case m.Name == writes:
+		case m.Name == writablePrimary:
 			view.Primary = &t
-		case (m.Name == c.Primary || m.Name == c.LastPrimary && c.Primary == "") && !s.IsStandbyCluster(c):
+		case isLatestPrimary && !s.IsStandbyCluster(c):
 			view.LastPrimary = &t
-		case reads(m.Name):
+		case isReadableReplica(m.Name):
 			view.Replicas = append(view.Replicas, t)
 		}
 	}
 	return view
 }
 
-// target gives a member its addresses: those declared for its host, or what
-// the member itself reports.
-func target(s *witness.State, c *cluster.Cluster, m cluster.MemberSpec) dnsfailover.Target {
+// memberTarget returns a cluster member as a DNS target with the configured addresses of its host.
+// If no port is configured, the port comes from the connection URL that the member reports.
+func memberTarget(s *witness.State, c *cluster.Cluster, m cluster.MemberSpec) dnsfailover.Target {
 	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Records: m.DNSRecords}
 	if h := s.HostSpec(m.Host); h != nil {
-		t.Addrs = addrs(h.Addresses)
+		t.Addrs = parseAddrs(h.Addresses)
 	}
 	if reported := c.MemberNamed(m.Name); reported != nil && t.Port == 0 {
 		if u, err := url.Parse(reported.ConnURL); err == nil {
-			t.Port = portOf(u)
+			t.Port = parsePort(u)
 		}
 	}
 	return t
 }
 
-func portOf(u *url.URL) uint16 {
+// parsePort returns the port of a URL, or 0 if it has none.
+func parsePort(u *url.URL) uint16 {
 	var port uint16
 	for _, r := range u.Port() {
 		port = port*10 + uint16(r-'0')

@@ -20,18 +20,19 @@ import (
 	"github.com/quorate/quorate/witness/sim"
 )
 
-// In hostile schedules nothing that DNS shows of a cluster changes without ChangedAnswers and the serial telling of it.
-func TestNoChangeGoesUntold(t *testing.T) {
+// In simulated failure schedules, every change in the DNS view of a cluster is reported by
+// DNSChangesSince and changes the DNS index.
+func TestEveryDNSChangeIsReported(t *testing.T) {
 	changes := 0
 	check := func(prev, next *witness.State) {
-		told, _, all := next.DNSChangesSince(prev.DNSCheckpoint())
+		reported, _, all := next.DNSChangesSince(prev.DNSCheckpoint())
 		for name, c := range next.Clusters() {
 			if all || t.Failed() {
 				return
 			}
 			if was, is := clusterView(prev, prev.Cluster(name)), clusterView(next, c); !reflect.DeepEqual(was, is) {
-				if changes++; !slices.Contains(told, name) || prev.DNSIndex == next.DNSIndex {
-					t.Errorf("entry %d tells of %v, and changes\n%+v to\n%+v", next.Index, told, was, is)
+				if changes++; !slices.Contains(reported, name) || prev.DNSIndex == next.DNSIndex {
+					t.Errorf("entry %d tells of %v, and changes\n%+v to\n%+v", next.Index, reported, was, is)
 				}
 			}
 		}
@@ -49,13 +50,21 @@ func TestNoChangeGoesUntold(t *testing.T) {
 type fleet struct{ s *witness.State }
 
 func fleetConfig(n int) witness.Config {
-	cfg := config("app A 10.1.0.0\ndb CNAME primary.c0")
+	cfg := configWithRecords("app A 10.1.0.0\ndb CNAME primary.c0")
 	cfg.Hosts, cfg.Clusters = nil, nil
 	for i := range n {
-		c := cluster.ClusterSpec{Name: fmt.Sprint("c", i), Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test"}
+		c := cluster.ClusterSpec{
+			Name:    fmt.Sprint("c", i),
+			Kind:    patroni.Name,
+			Fencing: cluster.FencingNone,
+			Zone:    "db.test",
+		}
 		for m := range 3 {
 			name := fmt.Sprintf("h%d-%d", i, m)
-			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.%d.%d.%d", m+1, i>>8, i&255)}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{
+				Name:      name,
+				Addresses: []string{fmt.Sprintf("10.%d.%d.%d", m+1, i>>8, i&255)},
+			})
 			c.Members = append(c.Members, cluster.MemberSpec{Name: fmt.Sprint("pg", m), Host: name})
 		}
 		cfg.Clusters = append(cfg.Clusters, c)
@@ -73,9 +82,9 @@ func newFleet(t testing.TB, n int) *fleet {
 	f.apply(witness.Configure{Config: fleetConfig(n)})
 	for i := range n {
 		for m := range 3 {
-			f.put(i, fmt.Sprint("members/pg", m), `{"role":"replica","state":"running"}`)
+			f.putKey(i, fmt.Sprint("members/pg", m), `{"role":"replica","state":"running"}`)
 		}
-		f.put(i, "leader", "pg0")
+		f.putKey(i, "leader", "pg0")
 	}
 	if c := f.s.Cluster(fmt.Sprint("c", n-1)); c == nil || c.Primary != "pg0" {
 		t.Fatalf("the last cluster is %+v", c)
@@ -83,17 +92,29 @@ func newFleet(t testing.TB, n int) *fleet {
 	return f
 }
 
-// apply applies a command a second after the last one; it may be refused.
+// apply applies a command one second after the previous one, and ignores a rejection.
 func (f *fleet) apply(cmd entry.Command) {
-	f.s, _, _ = f.s.Apply(entry.Entry{Index: f.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: f.s.Now.Add(1e9)}, Cmd: cmd})
+	f.s, _, _ = f.s.Apply(entry.Entry{
+		Index: f.s.Index + 1,
+		Term:  1,
+		Stamp: entry.Stamp{Time: f.s.Now.Add(1e9)},
+		Cmd:   cmd,
+	})
 }
 
-func (f *fleet) put(c int, key, value string) {
+func (f *fleet) putKey(c int, key, value string) {
 	f.apply(memlog.PutTxn(fmt.Sprintf("/service/c%d/%s", c, key), value, 0))
 }
 
-func (f *fleet) fence(c, member int) {
-	f.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h%d-%d", c, member), By: "anna", Reason: "test"}})
+func (f *fleet) fenceMember(c, member int) {
+	f.apply(cluster.RequestCmd{
+		Request: cluster.Request{
+			Kind:   cluster.RequestConfirmOff,
+			Host:   fmt.Sprintf("h%d-%d", c, member),
+			By:     "anna",
+			Reason: "test",
+		},
+	})
 	if plan := witness.Decide(witness.View{State: f.s, Presence: host.Presence{Now: f.s.Now}}); plan != nil {
 		f.apply(cluster.DecisionCmd{Decision: *plan})
 	}
@@ -103,21 +124,27 @@ func (f *fleet) view(t testing.TB, b *Builder) *dnsfailover.View {
 	return must.Get(b.View(f.s))(t)
 }
 
-// A witness that has followed the log, skipping states, has the zone of one that has just started.
-func TestFollowingEqualsBuilding(t *testing.T) {
+// A builder that follows the log and skips some states produces the same zone as a new builder.
+func TestIncrementalViewEqualsFullBuild(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	pick := func(of ...string) string { return of[rnd.IntN(len(of))] }
 	f, b, fenced := newFleet(t, 3), new(Builder), 0
 	for step := range 1500 {
 		switch c, m := rnd.IntN(3), rnd.IntN(3); rnd.IntN(12) {
 		case 0, 1:
-			f.put(c, "leader", pick("pg0", "pg1", "pg2", ""))
+			f.putKey(c, "leader", pick("pg0", "pg1", "pg2", ""))
 		case 2:
-			f.put(c, "config", pick(`{}`, `{"pause":true}`, `{"standby_cluster":{"host":"192.0.2.1"}}`))
+			f.putKey(c, "config", pick(`{}`, `{"pause":true}`, `{"standby_cluster":{"host":"192.0.2.1"}}`))
 		case 3:
-			f.fence(c, m)
+			f.fenceMember(c, m)
 		case 4:
-			f.apply(pool.OverrideRequest{Pool: "web", Target: pick("a", "b"), State: pick(entry.OverrideDown, entry.OverrideUp), By: "anna", Reason: "test"})
+			f.apply(pool.OverrideRequest{
+				Pool:   "web",
+				Target: pick("a", "b"),
+				State:  pick(entry.OverrideDown, entry.OverrideUp),
+				By:     "anna",
+				Reason: "test",
+			})
 			for _, verdict := range witness.DecidePools(witness.View{State: f.s}) {
 				f.apply(verdict)
 			}
@@ -126,8 +153,10 @@ func TestFollowingEqualsBuilding(t *testing.T) {
 				f.apply(witness.Configure{Config: fleetConfig(3 + m)})
 			}
 		default:
-			f.put(c, fmt.Sprint("members/pg", m), fmt.Sprintf(`{"role":%q,"state":%q,%s}`, pick("primary", "replica"), pick("running", "stopped"),
-				pick(`"timeline":1`, `"api_url":1`, `"replication_state":1`, `"tags":{"noloadbalance":true}`, `"conn_url":"postgres://h:6432"`)))
+			f.putKey(c, fmt.Sprint("members/pg", m),
+				fmt.Sprintf(`{"role":%q,"state":%q,%s}`, pick("primary", "replica"), pick("running", "stopped"),
+					pick(`"timeline":1`, `"api_url":1`, `"replication_state":1`, `"tags":{"noloadbalance":true}`,
+						`"conn_url":"postgres://h:6432"`)))
 		}
 		if rnd.IntN(3) > 0 {
 			continue
@@ -148,16 +177,17 @@ func TestFollowingEqualsBuilding(t *testing.T) {
 	}
 }
 
-// Allocations stand for work: a failover takes as many among 300 clusters as among 10, though all have renewed their keys.
+// The work for a failover, measured in allocations, is about the same among 300 clusters as among
+// 10, although all clusters have renewed their keys.
 func TestViewCostsWhatChanged(t *testing.T) {
 	cost := func(n int) float64 {
 		f, b := newFleet(t, n), new(Builder)
 		before := *f
 		for i := range n {
-			f.put(i, "members/pg2", `{"role":"replica","state":"running","xlog_location":7}`)
+			f.putKey(i, "members/pg2", `{"role":"replica","state":"running","xlog_location":7}`)
 		}
-		f.fence(5, 0)
-		f.put(5, "leader", "pg1")
+		f.fenceMember(5, 0)
+		f.putKey(5, "leader", "pg1")
 		return testing.AllocsPerRun(5, func() { before.view(t, b); f.view(t, b) })
 	}
 	if few, many := cost(10), cost(300); many > 1.3*few {

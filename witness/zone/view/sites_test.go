@@ -12,10 +12,10 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 )
 
-// The clients of a site are sent to the targets there; when those are down, or the site has none, to others of its
-// jurisdiction, and then to any.
+// Clients get the targets at their own site. If the site has no healthy target, they get targets in
+// the same jurisdiction, and otherwise any target.
 func TestClientsOfASite(t *testing.T) {
-	cfg := config("")
+	cfg := configWithRecords("")
 	cfg.Sites = []host.Site{
 		{Name: "paris", Jurisdiction: "EU", Networks: []string{"10.1.0.0/16", "2001:db8:1::/48"}},
 		{Name: "rome", Jurisdiction: "EU", Networks: []string{"10.2.0.0/16"}},
@@ -24,25 +24,51 @@ func TestClientsOfASite(t *testing.T) {
 		{Name: "moon", Networks: []string{"10.5.0.0/16"}},
 		{Name: "mars"},
 	}
-	p := pool.PoolSpec{Name: "web", Zone: "db.test", RoutingPolicy: pool.RoutingNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}}
+	p := pool.PoolSpec{
+		Name:          "web",
+		Zone:          "db.test",
+		RoutingPolicy: pool.RoutingNetwork,
+		Check:         pool.CheckSpec{Kind: pool.CheckNone},
+	}
 	for i, site := range []string{"paris", "rome", "boston", "mars"} {
 		name := site[:1]
-		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: site, Addresses: []string{"192.0.2." + string(rune('1'+i))}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{
+			Name:      name,
+			Site:      site,
+			Addresses: []string{"192.0.2." + string(rune('1'+i))},
+		})
 		p.Targets = append(p.Targets, pool.TargetSpec{Name: name, Host: name})
 	}
 	cfg.Pools = []pool.PoolSpec{p}
 	f := newFixture(t, cfg)
 	for _, step := range []struct {
-		down string // from here on
+		down string // This target is down from this step on.
 		want map[string]string
 	}{
-		{"", map[string]string{"10.1.0.9": "1", "2001:db8:1::9": "1", "10.2.0.9": "2", "10.3.0.9": "3", "10.4.0.9": "12", "10.5.0.9": "4", "10.9.0.9": "4"}},
+		{
+			"",
+			map[string]string{
+				"10.1.0.9":      "1",
+				"2001:db8:1::9": "1",
+				"10.2.0.9":      "2",
+				"10.3.0.9":      "3",
+				"10.4.0.9":      "12",
+				"10.5.0.9":      "4",
+				"10.9.0.9":      "4",
+			},
+		},
 		{"p", map[string]string{"10.1.0.9": "2", "10.2.0.9": "2", "10.3.0.9": "3", "10.4.0.9": "2"}},
 		{"b", map[string]string{"10.1.0.9": "2", "10.3.0.9": "4"}},
 		{"r", map[string]string{"10.1.0.9": "4", "10.2.0.9": "4"}},
 	} {
 		if step.down != "" {
-			f.Must(pool.OverrideRequest{Pool: "web", Target: step.down, State: entry.OverrideDown, By: "anna", Reason: "test"})
+			f.Must(pool.OverrideRequest{
+				Pool:   "web",
+				Target: step.down,
+				State:  entry.OverrideDown,
+				By:     "anna",
+				Reason: "test",
+			})
 		}
 		for _, verdict := range witness.DecidePools(witness.View{State: f.State()}) {
 			f.Must(verdict)
@@ -62,17 +88,33 @@ func TestClientsOfASite(t *testing.T) {
 }
 
 func TestNetworksOfSitesAreChecked(t *testing.T) {
-	cfg := config("")
+	cfg := configWithRecords("")
 	cfg.Hosts[0].Site = "paris"
-	cfg.Pools = []pool.PoolSpec{{Name: "web", Zone: "db.test", RoutingPolicy: pool.RoutingNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Host: "db1"}}}}
-	for network, want := range map[string]string{"": "but no client networks", "10.1.0.0": "is not a network", "10.1.0.0/16": ""} {
+	cfg.Pools = []pool.PoolSpec{
+		{
+			Name:          "web",
+			Zone:          "db.test",
+			RoutingPolicy: pool.RoutingNetwork,
+			Check:         pool.CheckSpec{Kind: pool.CheckNone},
+			Targets:       []pool.TargetSpec{{Name: "a", Host: "db1"}},
+		},
+	}
+	for network, want := range map[string]string{
+		"":            "but no client networks",
+		"10.1.0.0":    "is not a network",
+		"10.1.0.0/16": "",
+	} {
 		cfg.Sites = []host.Site{{Name: "paris"}}
 		if network != "" {
 			cfg.Sites[0].Networks = []string{network}
 		}
-		faults := cfg.Validate(nil)
-		if want == "" && len(faults) > 0 || want != "" && (len(faults) != 1 || !strings.Contains(faults[0].Msg, want)) {
-			t.Errorf("%q: %v, want %q", network, faults, want)
+		errs := cfg.Validate(nil)
+		isExpected := len(errs) == 0
+		if want != "" {
+			isExpected = len(errs) == 1 && strings.Contains(errs[0].Msg, want)
+		}
+		if !isExpected {
+			t.Errorf("%q: %v, want %q", network, errs, want)
 		}
 	}
 }
