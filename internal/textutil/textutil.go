@@ -9,25 +9,25 @@ import (
 	"time"
 )
 
-// FormatCount words a number of things: 1 host, 3 hosts, 2 witnesses, 4 entries. What is
-// the word for one of them.
-func FormatCount[N int | uint64](n N, what string) string {
+// FormatCount returns a number followed by a noun in the matching form, such as "1 host", "3
+// hosts", "2 witnesses" or "4 entries". noun is the singular.
+func FormatCount[N int | uint64](n N, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	stem, y := strings.CutSuffix(what, "y")
+	stem, endsInY := strings.CutSuffix(noun, "y")
 	switch {
-	case y && !strings.ContainsAny(stem[max(len(stem)-1, 0):], "aeiou"):
-		what = stem + "ies"
-	case strings.HasSuffix(what, "s"):
-		what += "es"
+	case endsInY && !strings.ContainsAny(stem[max(len(stem)-1, 0):], "aeiou"):
+		noun = stem + "ies"
+	case strings.HasSuffix(noun, "s"):
+		noun += "es"
 	default:
-		what += "s"
+		noun += "s"
 	}
-	return fmt.Sprintf("%d %s", n, what)
+	return fmt.Sprintf("%d %s", n, noun)
 }
 
-// IsOrAre agrees with a number.
+// IsOrAre returns "is" if n is 1, and "are" otherwise.
 func IsOrAre(n int) string {
 	if n == 1 {
 		return "is"
@@ -35,15 +35,9 @@ func IsOrAre(n int) string {
 	return "are"
 }
 
-// Either returns a if first, else b.
-func Either[T any](first bool, a, b T) T {
-	if first {
-		return a
-	}
-	return b
-}
-
-// FormatAge words an age; a very long one means never.
+// FormatAge formats the time since an event, rounded to 100 ms below one minute and to a second
+// otherwise. An age of more than ten years means that the event never happened, and gives "an
+// unknown time".
 func FormatAge(d time.Duration) string {
 	switch {
 	case d > 10*365*24*time.Hour:
@@ -54,7 +48,8 @@ func FormatAge(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
-// JoinFirst lists the first names, and how many more there are.
+// JoinFirst joins the first n names with commas, and adds how many more there are, as in "a, b and
+// 3 more".
 func JoinFirst(names []string, n int) string {
 	if len(names) <= n {
 		return strings.Join(names, ", ")
@@ -62,7 +57,8 @@ func JoinFirst(names []string, n int) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:n], ", "), len(names)-n)
 }
 
-// ReasonSuffix returns a reason as the end of a sentence; "" for none.
+// ReasonSuffix returns ": " followed by reason, for the end of a sentence. It returns "" if reason
+// is blank.
 func ReasonSuffix(reason string) string {
 	if strings.TrimSpace(reason) == "" {
 		return ""
@@ -70,7 +66,7 @@ func ReasonSuffix(reason string) string {
 	return ": " + reason
 }
 
-// OrUnnamedUser names whoever has not said who they are.
+// OrUnnamedUser returns the name of a user, or "an unnamed user" if the name is empty.
 func OrUnnamedUser(by string) string {
 	if by == "" {
 		return "an unnamed user"
@@ -78,43 +74,49 @@ func OrUnnamedUser(by string) string {
 	return by
 }
 
-// OrDefault returns the first unless it is "".
-func OrDefault(host, name string) string {
-	if host == "" {
-		return name
+// OrDefault returns value, or fallback if value is empty.
+func OrDefault(value, fallback string) string {
+	if value == "" {
+		return fallback
 	}
-	return host
+	return value
 }
 
-// MaxNameBytes bounds the names and texts of a refused command, which nobody has
-// checked.
+// MaxNameBytes limits the names and texts that are kept from a rejected command, because they have
+// not been validated.
 const MaxNameBytes = 200
 
 // TruncateName truncates a name from untrusted input after MaxNameBytes bytes.
 func TruncateName(s string) string { return Truncate(s, MaxNameBytes+len(ellipsis)) }
 
-// ToValidUTF8 returns what clients wrote as text. Other bytes must not get into the
-// state: JSON would change them, and a restored witness would differ.
+// ToValidUTF8 converts bytes from a client to a string, replacing invalid UTF-8 with U+FFFD.
+// Invalid UTF-8 must not enter the replicated state: JSON encoding would change it, so a restored
+// witness would differ from the others.
 func ToValidUTF8(raw []byte) string { return strings.ToValidUTF8(string(raw), "\uFFFD") }
 
 // TruncateDetail truncates a message from a device or a server after 300 bytes.
 func TruncateDetail(detail string) string { return Truncate(detail, 300+len(ellipsis)) }
 
-// IsValidName says whether a name has 1 to 63 letters, digits, '-', '_' and '.'.
+// IsValidName reports whether s consists of 1 to 63 ASCII letters, digits, dashes, underscores and
+// dots.
 func IsValidName(s string) bool {
 	if len(s) == 0 || len(s) > 63 {
 		return false
 	}
 	for _, r := range s {
-		ok := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' || r == '_' || r == '.'
-		if !ok {
+		isLower := r >= 'a' && r <= 'z'
+		isUpper := r >= 'A' && r <= 'Z'
+		isDigit := r >= '0' && r <= '9'
+		isAlphanumeric := isLower || isUpper || isDigit
+		isPunctuation := r == '-' || r == '_' || r == '.'
+		if !isAlphanumeric && !isPunctuation {
 			return false
 		}
 	}
 	return true
 }
 
-// FQDN returns a DNS name as it is compared: in lower case, with a final dot.
+// FQDN returns the canonical form of a DNS name for comparisons: in lower case, with a final dot.
 func FQDN(name string) string {
 	name = strings.ToLower(name)
 	if !strings.HasSuffix(name, ".") {
@@ -123,7 +125,7 @@ func FQDN(name string) string {
 	return name
 }
 
-// CollectValues collects the values of a sequence.
+// CollectValues returns the values of a key-value sequence, in order.
 func CollectValues[K cmp.Ordered, V any](seq iter.Seq2[K, V]) []V {
 	var out []V
 	for _, v := range seq {
@@ -132,7 +134,8 @@ func CollectValues[K cmp.Ordered, V any](seq iter.Seq2[K, V]) []V {
 	return out
 }
 
-// SortedKeys returns the keys of a map in an order that is the same on every witness.
+// SortedKeys returns the keys of a map in sorted order, so that iterating over them is
+// deterministic on every witness.
 func SortedKeys[V any](m map[string]V) []string {
 	keys := make([]string, 0, len(m))
 	for k := range m {
@@ -142,7 +145,8 @@ func SortedKeys[V any](m map[string]V) []string {
 	return keys
 }
 
-// LargestOwner returns the owner who has most of some things; of equal ones, who got there first.
+// LargestOwner returns the owner that has the most items in all. In a tie, it returns the owner
+// that reached that count first. It returns "" if there are no items.
 func LargestOwner[T any](all []T, owner func(T) string) (most string) {
 	count := map[string]int{}
 	for _, item := range all {
@@ -175,8 +179,8 @@ const MaxNoteBytes = 500
 
 const ellipsis = "…"
 
-// Truncate returns s as valid UTF-8 of at most limit bytes. A shortened text ends with an ellipsis, for
-// which limit must be at least 3.
+// Truncate returns s as valid UTF-8 of at most limit bytes. A shortened text ends with an ellipsis,
+// for which limit must be at least 3.
 func Truncate(s string, limit int) string {
 	s = strings.ToValidUTF8(s, "\uFFFD")
 	if len(s) <= limit {
