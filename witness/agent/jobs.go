@@ -40,7 +40,7 @@ var jobMessages = map[core.JobKind]struct{ done, failed string }{
 // job.DemoteTimeout limits every kind of job, not only a demotion.
 func (h *leaseHandler) runJob(parent context.Context, job *core.Job) (result core.JobResult) {
 	parent = hook.WithScope(parent, h.hookScope(job.Holder))
-	ctx, cancel := context.WithTimeout(parent, job.DemoteTimeout)
+	ctx, cancel := context.WithTimeout(parent, job.Timeout)
 	defer cancel()
 	switch job.Kind {
 	case core.JobStatus:

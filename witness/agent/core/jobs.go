@@ -38,10 +38,10 @@ type Job struct {
 	Kind   JobKind
 	Term   uint64
 	Holder driver.Holder
-	// DemoteTimeout limits a job of any kind. For JobDemote, it is 0 or negative if it is too late
+	// Timeout limits a job of any kind. For JobDemote, it is 0 or negative if it is too late
 	// for Demote, so that the service is stopped at once.
-	DemoteTimeout time.Duration
-	Reason        string // Reason is the reason for a JobDemote.
+	Timeout time.Duration
+	Reason  string // Reason is the reason for a JobDemote.
 	// AlreadyStopped tells JobDemote that the service was just found stopped. An administrator may
 	// be starting it again, so it must not be killed.
 	AlreadyStopped bool
@@ -93,7 +93,7 @@ func (c *Core) chooseJob(now time.Duration) *Job {
 	isCheckDue := now >= c.nextCheckAt && dueKind == ""
 	if !c.statusFresh || isCheckDue {
 		job := c.newJob(JobStatus)
-		job.DemoteTimeout = shortTimeout
+		job.Timeout = shortTimeout
 		return job
 	}
 	if dueKind == "" {
@@ -101,7 +101,7 @@ func (c *Core) chooseJob(now time.Duration) *Job {
 	}
 	job := c.newJob(dueKind)
 	if t != nil {
-		job.DemoteTimeout = shortTimeout
+		job.Timeout = shortTimeout
 	}
 	return job
 }
@@ -110,7 +110,7 @@ func (c *Core) chooseJob(now time.Duration) *Job {
 // otherwise the lease holder that the witnesses have last reported.
 func (c *Core) newJob(kind JobKind) *Job {
 	response := c.lastResponse
-	job := &Job{Kind: kind, DemoteTimeout: c.JobTimeout, endedEpoch: c.endedEpoch, inMaintenance: response.Maintenance}
+	job := &Job{Kind: kind, Timeout: c.JobTimeout, endedEpoch: c.endedEpoch, inMaintenance: response.Maintenance}
 	job.Holder = driver.Holder{
 		Lease:  c.Lease,
 		Member: response.Holder,
@@ -140,9 +140,9 @@ func (c *Core) newDemotionJob(now time.Duration, t *term) *Job {
 	job.Reason = t.endReason
 	job.AlreadyStopped = t.stopped
 	expiry := cmp.Or(t.armedExpiry, t.expiry)
-	job.DemoteTimeout = c.selfFenceAt(expiry) - now
+	job.Timeout = c.selfFenceAt(expiry) - now
 	if t.mustKill {
-		job.DemoteTimeout = 0
+		job.Timeout = 0
 	}
 	return job
 }

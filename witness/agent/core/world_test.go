@@ -167,7 +167,7 @@ func (w *world) stepMachine(m *machine) {
 	} else if job != nil {
 		// This is the worst case: a status is read when the job starts, and a change takes effect
 		// when the job ends.
-		result, delay := w.checkStatus(m), min(w.randomDelay(), max(job.DemoteTimeout, 0))
+		result, delay := w.checkStatus(m), min(w.randomDelay(), max(job.Timeout, 0))
 		w.scheduleAfter(delay, func() {
 			w.deliverToAgent(m, agent, func() {
 				if job.Kind != core.JobStatus {
@@ -299,7 +299,7 @@ func (w *world) runJob(m *machine, job *core.Job) core.JobResult {
 	case job.Kind == core.JobDemote || job.Kind == core.JobDisarm:
 		m.selfFenceAt = 0
 		m.disarmedTerm = job.Term
-		if job.Kind == core.JobDemote && (m.hung || job.DemoteTimeout <= 0) {
+		if job.Kind == core.JobDemote && (m.hung || job.Timeout <= 0) {
 			m.role, m.hung = driver.RoleStopped, false
 		} else if job.Kind == core.JobDemote && m.role == driver.RolePrimary && !m.ignoresDemote {
 			m.role = driver.RoleReplica
