@@ -22,10 +22,10 @@ import (
 // docs/dev/witness-lifecycle.md gives the reason for each change.
 type Restore struct {
 	ClusterID uint64 `json:"id"` // ClusterID must be new, so that witnesses of the old cluster are refused.
-	// Level is the lowest feature level of the new cluster.
-	Level  int    `json:"level"`
-	Source string `json:"from"` // Source describes where the state came from, for the event.
-	By     string `json:"by,omitempty"`
+	// FeatureLevel is the lowest feature level of the new cluster.
+	FeatureLevel int    `json:"level"`
+	Source       string `json:"from"` // Source describes where the state came from, for the event.
+	By           string `json:"by,omitempty"`
 	// LostWitnesses names the witnesses without which a survivor continues. Their names are
 	// retired. It is nil if all witnesses are new, including their names.
 	LostWitnesses []string `json:"lost,omitempty"`
@@ -50,7 +50,7 @@ func (tx *applier) applyRestore(c Restore) {
 			"a restore requires the state of a witness cluster and a new cluster ID")
 		return
 	}
-	entry.MustSupportLevel(c.Level)
+	entry.MustSupportLevel(c.FeatureLevel)
 	if tx.State.HighestRevisionOrEpoch() >= tx.Entry.Index {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"a restore requires a Raft index above every epoch and revision of the restored state")
@@ -58,7 +58,7 @@ func (tx *applier) applyRestore(c Restore) {
 	}
 	oldClusterID := tx.State.ClusterID
 	tx.State.ClusterID = c.ClusterID
-	tx.State.FeatureLevel = max(tx.State.FeatureLevel, c.Level)
+	tx.State.FeatureLevel = max(tx.State.FeatureLevel, c.FeatureLevel)
 	tx.State.Incarnation++
 	tx.Emit(entry.Event{
 		Kind: "restored", Severity: entry.SeverityAlert,

@@ -50,11 +50,11 @@ func TestEveryRestoreStartsAboveEarlierIncarnations(t *testing.T) {
 		sc.SetState(from)
 		sc.FreezeClocks(now)
 		cmd := witness.Restore{
-			ClusterID: index,
-			Level:     entry.MaxFeatureLevel,
-			Source:    "a backup",
-			Node:      "n1",
-			PublicKey: "key",
+			ClusterID:    index,
+			FeatureLevel: entry.MaxFeatureLevel,
+			Source:       "a backup",
+			Node:         "n1",
+			PublicKey:    "key",
 		}
 		if res := sc.DoAtIndex(index, cmd); res.Err != nil {
 			t.Fatal(name, res.Err)
@@ -90,7 +90,7 @@ func TestEveryRestoreStartsAboveEarlierIncarnations(t *testing.T) {
 		Index: ahead,
 		Term:  9,
 		Stamp: entry.Stamp{Wall: now.UnixMilli()},
-		Cmd:   witness.Restore{ClusterID: 9, Level: entry.MaxFeatureLevel, Node: "n1", PublicKey: "key"},
+		Cmd:   witness.Restore{ClusterID: 9, FeatureLevel: entry.MaxFeatureLevel, Node: "n1", PublicKey: "key"},
 	})
 	if _, err := next.RestoreIndex(now, 0); err == nil {
 		t.Error("a life begins below one that had a clock ahead of time")

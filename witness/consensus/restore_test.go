@@ -21,7 +21,7 @@ func restoreEntry(lost ...string) func(*witness.State) (entry.Entry, error) {
 	return func(s *witness.State) (entry.Entry, error) {
 		cmd := witness.Restore{
 			ClusterID:     99,
-			Level:         entry.MaxFeatureLevel,
+			FeatureLevel:  entry.MaxFeatureLevel,
 			Source:        "a test",
 			LostWitnesses: lost,
 			Node:          "x",

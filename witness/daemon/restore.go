@@ -30,7 +30,7 @@ func newRestoreEntry(s *witness.State, index uint64, now time.Time, cmd witness.
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // rand.Read never fails.
 	cmd.ClusterID = binary.BigEndian.Uint64(id[:])>>1 | 1
-	cmd.Level = entry.MaxFeatureLevel
+	cmd.FeatureLevel = entry.MaxFeatureLevel
 	return entry.Entry{Index: index, Term: s.Term, Cmd: cmd, Stamp: entry.Stamp{Time: s.Now, Wall: now.UnixMilli()}}
 }
 

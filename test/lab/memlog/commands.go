@@ -87,11 +87,11 @@ func (l *Log) SetPrincipalCommand(name, kind string, roles ...string) access.Set
 // the current state.
 func (l *Log) RestoreCommand(node string) witness.Restore {
 	return witness.Restore{
-		ClusterID: l.State().ClusterID + 1,
-		Level:     entry.MaxFeatureLevel,
-		Source:    "a backup",
-		Node:      node,
-		PublicKey: "key",
+		ClusterID:    l.State().ClusterID + 1,
+		FeatureLevel: entry.MaxFeatureLevel,
+		Source:       "a backup",
+		Node:         node,
+		PublicKey:    "key",
 	}
 }
 

@@ -119,11 +119,11 @@ func (k *keyModel) backUpOrRestore() {
 	}
 	k.s, k.now = k.backup, k.backupTime
 	k.apply(witness.Restore{
-		ClusterID: k.s.ClusterID + 1,
-		Level:     entry.MaxFeatureLevel,
-		Source:    "a backup",
-		Node:      "w9",
-		PublicKey: "key",
+		ClusterID:    k.s.ClusterID + 1,
+		FeatureLevel: entry.MaxFeatureLevel,
+		Source:       "a backup",
+		Node:         "w9",
+		PublicKey:    "key",
 	})
 	k.actions = append(k.actions, fmt.Sprintf("restored to %s in hour %d", k.now, len(k.history)))
 	// Signatures of lost zone-signing keys cannot be validated again, so they are not checked.
