@@ -233,7 +233,7 @@ func administrativeLog() []entry.Entry {
 		membership.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 9},
 		membership.RecordChange{Op: membership.OpAdd, Name: "w2"},
 		membership.RecordChange{Op: membership.OpRemove, Name: "w2"},
-		audit.SetSigningKey{Node: "w1", PublicKey: public},
+		audit.SetSigningKey{Witness: "w1", PublicKey: public},
 		pool.OverrideRequest{Pool: "web", Target: "a", State: entry.OverrideDown, By: "anna", Reason: "x"},
 		host.Observe{
 			Witness: "w1",

@@ -36,7 +36,7 @@ var Commands = []entry.Handler[Tx]{
 func (tx Tx) applyNote(note Note) {
 	severity, isKnownKind := noteSeverities[note.Kind]
 	hasValidText := note.Text != "" && len(note.Text) <= textutil.MaxNoteBytes
-	if !isKnownKind || !hasValidText || len(note.Node) > textutil.MaxNameBytes {
+	if !isKnownKind || !hasValidText || len(note.Witness) > textutil.MaxNameBytes {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"a witness sent an invalid note for the audit log (unknown kind or invalid length)")
 		return
@@ -62,7 +62,7 @@ func (tx Tx) Restore(lost []string) {
 // Load fills the trail with the signers and the collector progress from a snapshot. It loads both
 // lists even if one is invalid, and returns the first error.
 func (s *Trail) Load(signers []*Signer, forwards []*ForwardProgress) error {
-	signersErr := entry.LoadMap(&s.signers, "signer", signers, func(signer *Signer) string { return signer.Node })
+	signersErr := entry.LoadMap(&s.signers, "signer", signers, func(signer *Signer) string { return signer.Witness })
 	collectorName := func(progress *ForwardProgress) string { return progress.Collector }
 	collectorsErr := entry.LoadMap(&s.collectorProgress, "collector", forwards, collectorName)
 	if signersErr != nil {

@@ -118,7 +118,7 @@ func newSigner(t *testing.T, node string) testSigner {
 func (g testSigner) publicKey() ed25519.PublicKey { return g.key.Public().(ed25519.PublicKey) }
 
 func (g testSigner) publishKeyCommand() audit.SetSigningKey {
-	return audit.SetSigningKey{Node: g.node, PublicKey: base64.StdEncoding.EncodeToString(g.publicKey())}
+	return audit.SetSigningKey{Witness: g.node, PublicKey: base64.StdEncoding.EncodeToString(g.publicKey())}
 }
 
 // signCheckpoint returns a signed checkpoint for the newest event of s.
@@ -161,7 +161,7 @@ func TestCheckpoints(t *testing.T) {
 		t.Errorf("%+v", rotated)
 	}
 	sc.ExpectRejected(w1.publishKeyCommand()) // A retired key cannot be published again.
-	sc.Must(audit.SetSigningKey{Node: "w1", Retire: true, Reason: "it was taken out"})
+	sc.Must(audit.SetSigningKey{Witness: "w1", Retire: true, Reason: "it was taken out"})
 	if g := sc.State().Signer("w1"); g.ActiveKey() != nil || len(g.Keys) != 2 {
 		t.Errorf("%+v", g)
 	}
@@ -171,7 +171,7 @@ func TestCheckpoints(t *testing.T) {
 // to a limit.
 func TestEventsWaitForArchives(t *testing.T) {
 	sc := newConfiguredScenario(t)
-	note := audit.Note{Node: "w1", Kind: audit.NoteResumed, Text: "x"}
+	note := audit.Note{Witness: "w1", Kind: audit.NoteResumed, Text: "x"}
 	w1, w2 := newSigner(t, "w1"), newSigner(t, "w2")
 	sc.Must(w1.publishKeyCommand())
 	sc.Must(w2.publishKeyCommand())
@@ -209,7 +209,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 	}
 	checkChain(t, sc.State())
 	write(3000)
-	sc.Must(audit.SetSigningKey{Node: "w2", Retire: true})
+	sc.Must(audit.SetSigningKey{Witness: "w2", Retire: true})
 	sc.Must(w1.signCheckpoint(sc.State()))
 	if n := kept(); n != 2000 {
 		t.Errorf("%d events are kept for a witness that is gone", n)

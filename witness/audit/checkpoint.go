@@ -18,8 +18,8 @@ type (
 	// active key. Retired public keys stay in the state, so that their signatures can still be
 	// verified.
 	SetSigningKey struct {
-		// Node is the name of the witness.
-		Node      string `json:"node"`
+		// Witness is the name of the witness.
+		Witness   string `json:"node"`
 		PublicKey string `json:"public,omitempty"` // PublicKey is the Ed25519 public key, in base64.
 		Retire    bool   `json:"retire,omitempty"`
 		Reason    string `json:"reason,omitempty"` // Reason explains why the key is retired.
@@ -41,15 +41,15 @@ type (
 	// Note is the command with which a witness reports a problem with the audit log, or the end of
 	// a problem. Kind is one of the Note constants, such as [NoteGap].
 	Note struct {
-		Node string `json:"node"`
-		Kind string `json:"kind"`
-		Text string `json:"text"`
+		Witness string `json:"node"`
+		Kind    string `json:"kind"`
+		Text    string `json:"text"`
 	}
 	// Signer holds the public keys and the latest checkpoint of one witness. While the witness has
 	// an active key, the state keeps the events that it has not archived yet, up to
 	// entry.MaxUnarchivedEvents.
 	Signer struct {
-		Node string `json:"node"`
+		Witness string `json:"node"`
 		// StartSeq was the newest event when the witness started to sign.
 		StartSeq uint64 `json:"from,omitempty"`
 		// Keys are ordered oldest first. Only the newest can be active.
@@ -174,8 +174,8 @@ func (s *Trail) MinArchivedSeq() uint64 {
 // applySetSigningKey publishes or retires a witness's signing key. A new key retires the previous
 // one. Publishing the active key again has no effect, and a retired key is never accepted again.
 func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
-	old := tx.State.Signer(cmd.Node)
-	next := Signer{Node: cmd.Node}
+	old := tx.State.Signer(cmd.Witness)
+	next := Signer{Witness: cmd.Witness}
 	if old != nil {
 		next = *old
 		next.Keys = slices.Clone(old.Keys)
@@ -194,7 +194,7 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"cannot publish the audit signing key, because the limit of %d signing witnesses is reached", maxSigners)
 		return
-	case cmd.Node == "" || len(cmd.Node) > textutil.MaxNameBytes:
+	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"cannot publish the audit signing key, because the witness name is invalid")
 		return
@@ -203,7 +203,7 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 	case slices.ContainsFunc(next.Keys, func(k SignerKey) bool { return k.PublicKey == cmd.PublicKey }):
 		tx.Err = entry.Errorf(entry.CodeConflict,
 			"audit signing key %s of witness %s is retired and cannot be used again. Create a new key",
-			KeyID(public), cmd.Node)
+			KeyID(public), cmd.Witness)
 		return
 	}
 	if activeKey != nil {
@@ -213,11 +213,11 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 	}
 	next.Keys = append(next.Keys, SignerKey{ID: KeyID(public), PublicKey: cmd.PublicKey, SinceIndex: tx.Entry.Index})
 	next.Keys = next.Keys[max(0, len(next.Keys)-maxSignerKeys):]
-	tx.State.signers = tx.State.signers.Set(cmd.Node, &next)
+	tx.State.signers = tx.State.signers.Set(cmd.Witness, &next)
 	tx.Emit(entry.Event{
 		Kind: "sign-key",
 		Message: message.New("audit.key-added",
-			"witness", cmd.Node, "key", KeyID(public), "public_key", cmd.PublicKey),
+			"witness", cmd.Witness, "key", KeyID(public), "public_key", cmd.PublicKey),
 	})
 }
 
@@ -227,15 +227,15 @@ func (tx Tx) retireSigningKey(cmd SetSigningKey, next *Signer) {
 	activeKey := next.ActiveKey()
 	if activeKey == nil {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "witness %s has no active key for signing the audit log",
-			textutil.TruncateName(cmd.Node))
+			textutil.TruncateName(cmd.Witness))
 		return
 	}
 	activeKey.UntilIndex = tx.Entry.Index
-	tx.State.signers = tx.State.signers.Set(cmd.Node, next)
+	tx.State.signers = tx.State.signers.Set(cmd.Witness, next)
 	tx.Emit(entry.Event{
 		Kind: "sign-key", Severity: entry.SeverityWarn,
 		Message: message.New("audit.key-retired",
-			"witness", cmd.Node, "key", activeKey.ID, "reason", textutil.TruncateName(cmd.Reason)),
+			"witness", cmd.Witness, "key", activeKey.ID, "reason", textutil.TruncateName(cmd.Reason)),
 	})
 	tx.TrimEvents()
 }

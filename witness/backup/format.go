@@ -291,7 +291,7 @@ func (b *Backup) verifySignatureWithState(s *witness.State) error {
 	}
 	for _, signer := range s.Signers() {
 		for _, k := range signer.Keys {
-			if b.isSignedWith(signer.Node, k.ID, k.PublicKey) {
+			if b.isSignedWith(signer.Witness, k.ID, k.PublicKey) {
 				return nil
 			}
 		}

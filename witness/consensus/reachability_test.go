@@ -154,7 +154,7 @@ func TestWhatWasMissedIsLate(t *testing.T) {
 		withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 			lead := l.awaitUpgraded()
 			note := func(text string) {
-				must.Get(lead.Propose(t.Context(), audit.Note{Node: "a", Kind: audit.NoteDisk, Text: text}))(t)
+				must.Get(lead.Propose(t.Context(), audit.Note{Witness: "a", Kind: audit.NoteDisk, Text: text}))(t)
 				time.Sleep(shortOrLong(2*lateAfter, time.Minute))
 			}
 			o := l.follower().opts

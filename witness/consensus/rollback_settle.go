@@ -97,7 +97,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			return
 		}
 		text := incident.formatEvent(n.opts.Name)
-		note := audit.Note{Node: n.opts.Name, Kind: audit.NoteRollback, Text: textutil.Truncate(text, maxNoteLength)}
+		note := audit.Note{Witness: n.opts.Name, Kind: audit.NoteRollback, Text: textutil.Truncate(text, maxNoteLength)}
 		n.guard.mu.Unlock()
 		if _, err := n.Propose(ctx, note); err == nil {
 			n.guard.mu.Lock()

@@ -103,7 +103,7 @@ func TestReplayedEventsAreLoggedAsPast(t *testing.T) {
 		defer f.Close()
 		s, stop := startWitness(t, cfg, slog.New(slog.NewTextHandler(f, nil)))
 		waitFor(t, text, func() bool {
-			_, err := s.node.Propose(t.Context(), audit.Note{Node: "w1", Kind: audit.NoteDisk, Text: text})
+			_, err := s.node.Propose(t.Context(), audit.Note{Witness: "w1", Kind: audit.NoteDisk, Text: text})
 			return err == nil
 		})
 		stop()

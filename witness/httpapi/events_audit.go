@@ -52,7 +52,7 @@ func (a *API) getAuditStatus(ctx context.Context, s *witness.State, _ *ReadInput
 		out.FirstSeq, out.ArchivedSeq = a.opts.Audit.ArchivedRange()
 	}
 	for _, g := range s.Signers() {
-		p := api.AuditCheckpoint{Witness: g.Node}
+		p := api.AuditCheckpoint{Witness: g.Witness}
 		if k := g.ActiveKey(); k != nil {
 			p.Key = k.ID
 		}
@@ -71,7 +71,7 @@ func (a *API) listAuditKeys(_ context.Context, s *witness.State, _ *ReadInput) (
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
 			out.Keys = append(out.Keys, api.AuditKey{
-				Witness: g.Node,
+				Witness: g.Witness,
 				ID:      k.ID,
 				Public:  k.PublicKey,
 				Since:   k.SinceIndex,

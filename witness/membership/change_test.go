@@ -243,8 +243,8 @@ func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
 		l.Must(membership.NodeKey{Node: name, PublicKey: "key of " + name})
 		public := make([]byte, ed25519.PublicKeySize)
 		binary.BigEndian.PutUint32(public, uint32(i))
-		l.Must(audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
-		l.Must(audit.SetSigningKey{Node: name, Retire: true, Reason: "replaced"})
+		l.Must(audit.SetSigningKey{Witness: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
+		l.Must(audit.SetSigningKey{Witness: name, Retire: true, Reason: "replaced"})
 		l.Must(membership.RecordChange{Op: membership.OpRemove, Name: name})
 	}
 }

@@ -41,7 +41,7 @@ func NewAuditCollector(
 		put("archived_sequence", float64(last))
 		for _, signer := range s.Signers() {
 			if signer.LastCheckpoint != nil {
-				put("checkpoint_sequence", float64(signer.LastCheckpoint.Seq), signer.Node)
+				put("checkpoint_sequence", float64(signer.LastCheckpoint.Seq), signer.Witness)
 			}
 		}
 		for _, progress := range s.AllCollectorProgress() {

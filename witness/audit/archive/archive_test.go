@@ -31,7 +31,7 @@ func newHistory(t testing.TB, signers ...string) *history {
 	h.mustApply(entry.Bootstrap{ClusterID: 0xabc, Level: entry.MaxFeatureLevel})
 	for _, name := range signers {
 		h.mustApply(audit.SetSigningKey{
-			Node:      name,
+			Witness:   name,
 			PublicKey: base64.StdEncoding.EncodeToString(privateKey(name).Public().(ed25519.PublicKey)),
 		})
 	}
@@ -371,7 +371,7 @@ func TestGap(t *testing.T) {
 	h := newHistory(t, "w1")
 	a := openArchive(t, t.TempDir())
 	h.emitAndArchive(a, 10)
-	h.mustApply(audit.SetSigningKey{Node: "w1", Retire: true}) // The state no longer keeps events for w1.
+	h.mustApply(audit.SetSigningKey{Witness: "w1", Retire: true}) // The state no longer keeps events for w1.
 	h.emitEvents(3000)
 	gap, err := a.Append(h.state)
 	if err != nil || gap == nil || gap.From != 13 {

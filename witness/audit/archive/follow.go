@@ -123,9 +123,9 @@ const maxPendingNotes = 20
 func (f *Follower) queueNote(kind, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	f.pendingNotes = append(f.pendingNotes, audit.Note{
-		Node: f.Archive.opts.Witness,
-		Kind: kind,
-		Text: textutil.Truncate(text, 500),
+		Witness: f.Archive.opts.Witness,
+		Kind:    kind,
+		Text:    textutil.Truncate(text, 500),
 	})
 	f.pendingNotes = f.pendingNotes[max(0, len(f.pendingNotes)-maxPendingNotes):]
 }

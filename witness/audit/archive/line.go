@@ -87,7 +87,7 @@ func SigningKeys(s *witness.State) []Key {
 	for _, signer := range s.Signers() {
 		for _, k := range signer.Keys {
 			out = append(out, Key{
-				Witness:    signer.Node,
+				Witness:    signer.Witness,
 				ID:         k.ID,
 				PublicKey:  k.PublicKey,
 				SinceIndex: k.SinceIndex,

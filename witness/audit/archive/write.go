@@ -114,10 +114,10 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 	checkpointSeqs := map[string]uint64{}
 	if !more {
 		for _, signer := range state.Signers() {
-			isNew := signer.LastCheckpoint != nil && signer.LastCheckpoint.Seq > a.lastCheckpointSeq[signer.Node]
+			isNew := signer.LastCheckpoint != nil && signer.LastCheckpoint.Seq > a.lastCheckpointSeq[signer.Witness]
 			if isNew && next.header != nil {
 				lines = append(lines, encodeLine(Line{Checkpoint: signer.LastCheckpoint})...)
-				checkpointSeqs[signer.Node] = signer.LastCheckpoint.Seq
+				checkpointSeqs[signer.Witness] = signer.LastCheckpoint.Seq
 			}
 		}
 	}

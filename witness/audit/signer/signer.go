@@ -155,7 +155,7 @@ func (n *Signer) nextCommand(state *witness.State, now time.Time) (entry.Command
 			key = newKey
 			n.mu.Unlock()
 		}
-		return audit.SetSigningKey{Node: n.opts.Node.Name(), PublicKey: key.publicKeyBase64()}, nil
+		return audit.SetSigningKey{Witness: n.opts.Node.Name(), PublicKey: key.publicKeyBase64()}, nil
 	}
 	if c := n.signDueCheckpoint(state, own, now); c != nil {
 		return *c, nil
@@ -205,20 +205,20 @@ func (n *Signer) nextKeyRetirement(state *witness.State, now time.Time) entry.Co
 		return nil
 	}
 	for _, signer := range state.Signers() {
-		if signer.ActiveKey() == nil || slices.Contains(witnesses, signer.Node) {
-			delete(n.removedSince, signer.Node)
+		if signer.ActiveKey() == nil || slices.Contains(witnesses, signer.Witness) {
+			delete(n.removedSince, signer.Witness)
 			continue
 		}
-		since, seen := n.removedSince[signer.Node]
+		since, seen := n.removedSince[signer.Witness]
 		switch {
 		case !seen:
-			n.removedSince[signer.Node] = now
+			n.removedSince[signer.Witness] = now
 		case now.Sub(since) >= retireKeyAfter:
-			delete(n.removedSince, signer.Node)
+			delete(n.removedSince, signer.Witness)
 			return audit.SetSigningKey{
-				Node:   signer.Node,
-				Retire: true,
-				Reason: "the witness no longer belongs to this witness cluster",
+				Witness: signer.Witness,
+				Retire:  true,
+				Reason:  "the witness no longer belongs to this witness cluster",
 			}
 		}
 	}
@@ -233,27 +233,27 @@ func (n *Signer) findMismatch(state *witness.State) entry.Command {
 	defer n.mu.Unlock()
 	for _, signer := range state.Signers() {
 		checkpoint := signer.LastCheckpoint
-		if checkpoint == nil || checkpoint.Seq <= n.comparedSeq[signer.Node] {
+		if checkpoint == nil || checkpoint.Seq <= n.comparedSeq[signer.Witness] {
 			continue
 		}
-		n.comparedSeq[signer.Node] = checkpoint.Seq
+		n.comparedSeq[signer.Witness] = checkpoint.Seq
 		ownHash, known := state.HashBefore(checkpoint.Seq + 1)
 		if !known {
 			continue
 		}
 		if ownHash == checkpoint.HeadHash {
-			delete(n.mismatches, signer.Node)
+			delete(n.mismatches, signer.Witness)
 			continue
 		}
-		if n.mismatches[signer.Node] != "" {
+		if n.mismatches[signer.Witness] != "" {
 			continue // The mismatch has already been reported.
 		}
 		text := fmt.Sprintf("the audit logs of two witnesses differ. Witness %s signed the hash %.16s… for event %d, "+
 			"but witness %s has %.16s… for it. Compare the output of `witnessctl audit export` from both witnesses",
-			signer.Node, checkpoint.HeadHash, checkpoint.Seq, n.opts.Node.Name(), ownHash)
-		n.mismatches[signer.Node] = text
+			signer.Witness, checkpoint.HeadHash, checkpoint.Seq, n.opts.Node.Name(), ownHash)
+		n.mismatches[signer.Witness] = text
 		n.opts.Log.Error(text)
-		return audit.Note{Node: n.opts.Node.Name(), Kind: audit.NoteMismatch, Text: text}
+		return audit.Note{Witness: n.opts.Node.Name(), Kind: audit.NoteMismatch, Text: text}
 	}
 	return nil
 }

@@ -124,7 +124,7 @@ func TestCheckpointMismatch(t *testing.T) {
 		w1, _ := c.startSigner("w1", t.TempDir())
 		at := c.Witness("w2")
 		liar := must.Get(Open(Options{Dir: t.TempDir(), Node: at}))(t)
-		must.Get(at.Propose(t.Context(), audit.SetSigningKey{Node: "w2", PublicKey: liar.pair.publicKeyBase64()}))(t)
+		must.Get(at.Propose(t.Context(), audit.SetSigningKey{Witness: "w2", PublicKey: liar.pair.publicKeyBase64()}))(t)
 		time.Sleep(time.Minute)
 		lie := audit.Checkpoint{ClusterID: "0000000000000007", Seq: 2, HeadHash: strings.Repeat("0", 64)}
 		must.NoError(t, liar.SignCheckpoint(&lie))

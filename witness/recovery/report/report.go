@@ -105,9 +105,9 @@ func Build(s *witness.State, options Options) (*Report, error) {
 	// The state does not record which witnesses vote or are reachable, so the map shows every
 	// witness with an active audit key as a live voter.
 	for _, signer := range s.Signers() {
-		if signer.ActiveKey() != nil && s.WitnessRemovalIndex(signer.Node) == 0 {
+		if signer.ActiveKey() != nil && s.WitnessRemovalIndex(signer.Witness) == 0 {
 			mapOptions.Witnesses = append(mapOptions.Witnesses, membership.WitnessInfo{
-				Name:  signer.Node,
+				Name:  signer.Witness,
 				Alive: true,
 				Voter: true,
 			})

@@ -60,7 +60,7 @@ func newFixture(t *testing.T) *fixture {
 		r.Witness(name).SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
 			return n.HandleRPC(ctx, "", req)
 		})
-		r.Must(t, audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
+		r.Must(t, audit.SetSigningKey{Witness: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
 		r.signers = append(r.signers, n)
 		r.trusted[base64.StdEncoding.EncodeToString(public)] = report.TrustedKey{Witness: name}
 	}
