@@ -65,7 +65,7 @@ type Manifest struct {
 // Signature is the signature of the manifest by the witness that created the backup.
 type Signature struct {
 	KeyID string `json:"key"` // KeyID identifies the signing key.
-	Sig   string `json:"sig"` // Sig is the Ed25519 signature of [SignedBytes], in base64.
+	Value string `json:"sig"` // Sig is the Ed25519 signature of [SignedBytes], in base64.
 }
 
 // SignedBytes returns the bytes that the signature of a manifest covers.
@@ -114,7 +114,7 @@ func Write(w io.Writer, content *Content, m Manifest, recipients []string, sign 
 	}
 	if sign != nil {
 		var signature Signature
-		signature.KeyID, signature.Sig = sign(func(string) []byte { return SignedBytes(manifest) })
+		signature.KeyID, signature.Value = sign(func(string) []byte { return SignedBytes(manifest) })
 		raw, err := json.Marshal(signature)
 		if err == nil {
 			err = writeTarFile(archive, signatureName, raw)
@@ -325,7 +325,7 @@ func (b *Backup) isSignedWith(node, id, key string) bool {
 	if b.Signature == nil || id != b.Signature.KeyID || node != b.Witness {
 		return false
 	}
-	sig, err := base64.StdEncoding.DecodeString(b.Signature.Sig)
+	sig, err := base64.StdEncoding.DecodeString(b.Signature.Value)
 	public, perr := audit.ParsePublicKey(key)
 	return errors.Join(err, perr) == nil && ed25519.Verify(public, SignedBytes(b.manifest), sig)
 }
