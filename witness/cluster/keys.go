@@ -160,7 +160,7 @@ func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
 		c := tx.State.Cluster(name)
 		if !c.Traits().ClientsWriteKeys {
 			return &entry.Error{
-				Code: entry.CodeGuarded, Rule: "leader-key.read-only",
+				Code: entry.CodeLeaderKeyProtected, Rule: "leader-key.read-only",
 				Msg: fmt.Sprintf("the etcd keys of %s are read-only. "+
 					"Its members acquire and release the lease through /v1/leases/%[1]s", name),
 			}
@@ -177,7 +177,7 @@ func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
 			return err
 		}
 		if err != nil {
-			err.Code = entry.CodeGuarded
+			err.Code = entry.CodeLeaderKeyProtected
 			tx.Emit(entry.Event{
 				Kind: "leader-key-refused", Severity: entry.SeverityWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule,
 				Message: err.Cause(),
@@ -302,7 +302,7 @@ func (tx Tx) chargeDNSChanges(events []kv.Event) *entry.Error {
 // ChargeDNSChange counts one change of a DNS answer against a cluster's rate limit, and returns an
 // error if the limit is exceeded. Changes of the primary have a separate limit from other changes.
 //
-// The error has entry.CodeGuarded, which is the only refusal that Patroni never mistakes for a
+// The error has entry.CodeLeaderKeyProtected, which is the only refusal that Patroni never mistakes for a
 // success, and that it retries.
 func (tx Tx) ChargeDNSChange(name string, changesPrimary bool) *entry.Error {
 	if !tx.State.Config.HasDNSNames() {
@@ -314,7 +314,7 @@ func (tx Tx) ChargeDNSChange(name string, changesPrimary bool) *entry.Error {
 	}
 	if limitName, ok := tx.TakeToken(limit, "cluster "+name); !ok {
 		return &entry.Error{
-			Code: entry.CodeGuarded, Rule: "budget.answers",
+			Code: entry.CodeLeaderKeyProtected, Rule: "budget.answers",
 			Msg: fmt.Sprintf("the write was refused by a rate limit. There are too many %s. "+
 				"The limit is one per second, because each change updates DNS. "+
 				"Find out which client is writing these keys",

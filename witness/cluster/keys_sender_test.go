@@ -43,10 +43,10 @@ func crmLedFrom(t *testing.T, address string) *memlog.Log {
 
 func TestAPatroniCannotUseTheNameOfAnotherHost(t *testing.T) {
 	l := crmLedFrom(t, "10.0.0.1")
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom("10.0.0.5", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")))
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom("10.0.0.5", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
 	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
 }
@@ -57,7 +57,7 @@ func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
 		for _, txn := range []cluster.Txn{
 			deleteLeader("pg-n1"), memlog.PutTxn(crmLeader, "pg-n1", 2), memlog.PutTxn(crmMembers+"pg-n1", "{}", 2),
 		} {
-			l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, txn))
+			l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress, sentFrom(copyAt, txn))
 		}
 		// Any host may write the config key, as patronictl does.
 		l.Must(sentFrom(copyAt, memlog.PutTxn("/service/crm/config", "{}", 0)))
@@ -79,8 +79,8 @@ func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
 		txn.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
 		return txn
 	}
-	l.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
-	l.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(memlog.PutTxn(crmMembers+"pg-n3", "{}", 2)))
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2(memlog.PutTxn(crmMembers+"pg-n3", "{}", 2)))
 	l.Must(asN2(memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 }
 
@@ -88,12 +88,12 @@ func TestACopyOfAPatroniStandbyCannotTakeTheLeaderKey(t *testing.T) {
 	const copyAt = "192.0.2.99"
 	l := crmLedFrom(t, "10.0.0.1")
 	l.Must(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom(copyAt, memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 
 	l.ExpireLease(t, 2) // The original has stopped, and its key is gone.
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")), cluster.LeaseGrant{ID: 3, TTL: 30})
-	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress,
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom(copyAt, memlog.CreateTxn(crmLeader, "pg-n2", 3)))
 	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 3)))
 }
@@ -105,7 +105,7 @@ func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
 	})
 	asN2 := remove
 	asN2.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
-	l.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleCredential, asN2)
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2)
 	l.Must(remove)
 }
 

@@ -76,7 +76,7 @@ func (tx Tx) checkAnnounced(cmd Txn, leases []int64) *entry.Error {
 		}
 		if cmd.AnnouncedIndex != 0 {
 			return &entry.Error{
-				Code: entry.CodeGuarded,
+				Code: entry.CodeLeaderKeyProtected,
 				Rule: "release.late",
 				Msg: "the leader key was not deleted, " +
 					"because the primary reclaimed it before the deletion took effect",

@@ -23,7 +23,7 @@ func announceRelease(t *testing.T) (*memlog.Log, cluster.Txn) {
 
 func TestLateReleaseEndsAsAnExpiredLease(t *testing.T) {
 	l, _ := announceRelease(t)
-	l.ExpectRejectedAs(entry.CodeGuarded, "leader-key.taken", memlog.PutDemoKey("leader", "pg2", 2))
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "leader-key.taken", memlog.PutDemoKey("leader", "pg2", 2))
 	l.ExpireLease(t, 1)
 	plan := witness.Decide(l.View())
 	if plan == nil || len(plan.Actions) != 1 || plan.Actions[0].Kind != cluster.ActionFenceOff {
@@ -34,13 +34,13 @@ func TestLateReleaseEndsAsAnExpiredLease(t *testing.T) {
 func TestReclaimedKeySurvivesALateRelease(t *testing.T) {
 	l, late := announceRelease(t)
 	l.Must(cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.PutDemoKey("leader", "pg1", 4))
-	l.ExpectRejectedAs(entry.CodeGuarded, "release.late", late)
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "release.late", late)
 	if l.State().IsReleasing(4) {
 		t.Error("the new lease cannot be renewed")
 	}
 	// The announcement of a later release does not make the old request valid.
 	l.ExpectRejectedAs(entry.CodeNoQuorum, cluster.RuleReleaseAnnounced, cluster.Txn{Req: late.Req, Remote: true})
-	l.ExpectRejectedAs(entry.CodeGuarded, "release.late", late)
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "release.late", late)
 }
 
 func TestLateReleaseDoesNotEndALaterEpoch(t *testing.T) {
@@ -49,5 +49,5 @@ func TestLateReleaseDoesNotEndALaterEpoch(t *testing.T) {
 	if l.State().IsReleasing(1) {
 		t.Error("the lease of the new epoch cannot be renewed")
 	}
-	l.ExpectRejectedAs(entry.CodeGuarded, "release.late", release)
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "release.late", release)
 }

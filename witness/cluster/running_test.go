@@ -111,7 +111,7 @@ func TestRunningHostBlocksPromotion(t *testing.T) {
 					d := losePrimary(t)
 					prove(d)
 					showLife(d)
-					d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+					d.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleHostRunning, promoteStandby)
 					h := d.View().Health("demo")
 					explains := strings.Contains(h.Reason, "h1 was reported off but is running")
 					if h.Status != health.Down || !explains ||
@@ -172,7 +172,7 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 				EvidenceKind: host.EvidenceObservedOff,
 			})
 		}
-		d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+		d.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleHostRunning, promoteStandby)
 	}
 }
 
@@ -240,7 +240,7 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 				}
 				exposeDevice(d)
 				if !hasRejoined {
-					d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+					d.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleHostRunning, promoteStandby)
 					d.reportMemberState("replica", "running")
 				}
 				d.Must(promoteStandby)

@@ -13,19 +13,19 @@ type Code = api.Code
 
 // The codes are those of the HTTP API.
 const (
-	CodeInvalid     = api.CodeInvalid
-	CodeNotFound    = api.CodeNotFound
-	CodeConflict    = api.CodeConflict
-	CodeRefused     = api.CodeRefused
-	CodeForbidden   = api.CodeForbidden
-	CodeUnknown     = api.CodeUnauthenticated
-	CodeGuarded     = api.CodeLeaderKeyProtected
-	CodeNoQuorum    = api.CodeNoQuorum
-	CodeUnconfirmed = api.CodeUnconfirmed
-	CodeInDoubt     = api.CodeInDoubt
-	CodeKV          = api.CodeKV
-	CodeExhausted   = api.CodeExhausted
-	CodeInternal    = api.CodeInternal
+	CodeInvalid            = api.CodeInvalid
+	CodeNotFound           = api.CodeNotFound
+	CodeConflict           = api.CodeConflict
+	CodeRefused            = api.CodeRefused
+	CodeForbidden          = api.CodeForbidden
+	CodeUnauthenticated    = api.CodeUnauthenticated
+	CodeLeaderKeyProtected = api.CodeLeaderKeyProtected
+	CodeNoQuorum           = api.CodeNoQuorum
+	CodeUnconfirmed        = api.CodeUnconfirmed
+	CodeInDoubt            = api.CodeInDoubt
+	CodeKV                 = api.CodeKV
+	CodeExhausted          = api.CodeExhausted
+	CodeInternal           = api.CodeInternal
 )
 
 // Error is a failure that is returned to a client or to another witness.

@@ -225,7 +225,7 @@ func translateRaftError(err error) error {
 	switch entryErr.Code {
 	case entry.CodeNoQuorum:
 		return fmt.Errorf("%w: %s", ErrNoLeader, entryErr.Msg)
-	case entry.CodeGuarded:
+	case entry.CodeLeaderKeyProtected:
 		return fmt.Errorf("%w: %s", ErrLeaderKeyProtected, strings.TrimSpace(entryErr.Error()))
 	}
 	return err // Errors of the key space already match the sentinel errors of package kv.

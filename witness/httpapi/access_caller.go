@@ -121,7 +121,7 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 		return err
 	}
 	if a.hasCredentialLapsed(callerOf(ctx)) {
-		return errorf(entry.CodeUnknown, "the session has ended. Sign in again")
+		return errorf(entry.CodeUnauthenticated, "the session has ended. Sign in again")
 	}
 	return a.checkPermission(ctx, s, permission, target)
 }

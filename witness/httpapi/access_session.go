@@ -162,7 +162,7 @@ func (a *API) admitBrowser(c *caller, r *http.Request) error {
 		if time.Now().UnixMilli() >= c.identity.ExpiresAt {
 			c.identity = access.Caller{}
 			c.responseHeader.Set("Connection", "close")
-			return errorf(entry.CodeUnknown,
+			return errorf(entry.CodeUnauthenticated,
 				"the client certificate has expired. Install a new certificate in the browser")
 		}
 	}

@@ -366,7 +366,7 @@ func TestDocumentation(t *testing.T) {
 		}
 	}
 	for _, code := range []entry.Code{
-		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded,
+		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeLeaderKeyProtected,
 		entry.CodeNoQuorum,
 		entry.CodeUnconfirmed, entry.CodeInDoubt, entry.CodeExhausted, entry.CodeInternal,
 	} {

@@ -56,12 +56,12 @@ var problems = map[entry.Code]struct {
 		"Permission denied",
 		"Nothing was changed. Ask an admin for the role that is named in the `detail` field.",
 	},
-	entry.CodeUnknown: {
+	entry.CodeUnauthenticated: {
 		http.StatusUnauthorized,
 		"Authentication required",
 		"Use a client certificate, or send a token in the header `Authorization: Bearer TOKEN`.",
 	},
-	entry.CodeGuarded: {
+	entry.CodeLeaderKeyProtected: {
 		http.StatusLocked,
 		"The leader key is protected",
 		"Patroni's leader key cannot be changed now. Wait until the old primary has been fenced.",
@@ -178,7 +178,7 @@ func (a *API) toAPIError(err error, subject string) *Error {
 	switch out.Code {
 	case entry.CodeNoQuorum:
 		out.Explain = "witnessctl status"
-	case entry.CodeRefused, entry.CodeUnconfirmed, entry.CodeGuarded, entry.CodeConflict:
+	case entry.CodeRefused, entry.CodeUnconfirmed, entry.CodeLeaderKeyProtected, entry.CodeConflict:
 		// The messages of these rules are complete, so they need no explanation.
 		ruleGroup, _, _ := strings.Cut(out.Rule, ".")
 		isSelfExplanatory := ruleGroup == "drill" || ruleGroup == "freeze" || ruleGroup == "rule"
@@ -209,7 +209,7 @@ func (c *caller) prepareProblem(e *Error) *Problem {
 		e.Effect = api.EffectUnknown
 	}
 	switch {
-	case e.Code == entry.CodeUnknown:
+	case e.Code == entry.CodeUnauthenticated:
 		c.responseHeader.Set("WWW-Authenticate", "Bearer")
 	case e.isTransient() && e.Code != entry.CodeInternal:
 		c.responseHeader.Set("Retry-After", "1") // A Raft election takes about one second.

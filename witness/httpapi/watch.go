@@ -127,7 +127,7 @@ func (a *API) serveWatch(w http.ResponseWriter, r *http.Request, serve http.Hand
 		var release func()
 		// This is a role check. Unauthenticated clients must not use up the slots of others.
 		if !c.isAuthenticated() {
-			err = errorf(entry.CodeUnknown, "waiting for a change requires authentication. "+
+			err = errorf(entry.CodeUnauthenticated, "waiting for a change requires authentication. "+
 				"Use a client certificate or a token, or omit `index` and `wait`")
 		} else if release, err = a.acquireSlotFromPool(r.Context(), false); err == nil {
 			// A watcher uses an ordinary slot, so it cannot use up the slots in which its principal

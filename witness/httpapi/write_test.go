@@ -311,7 +311,7 @@ func TestUnknownOutcome(t *testing.T) {
 
 func TestStatusTableIsComplete(t *testing.T) {
 	for _, code := range []entry.Code{
-		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded,
+		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeLeaderKeyProtected,
 		entry.CodeNoQuorum, entry.CodeUnconfirmed, entry.CodeKV, entry.CodeExhausted,
 	} {
 		if httpapi.StatusForCode(code) == http.StatusInternalServerError {

@@ -120,7 +120,7 @@ func (g *Authenticator) CheckRateLimit(caller access.Caller, address, bucket str
 // unencrypted port. The cookie of an ended session does not block the later methods, because a
 // browser sends it automatically.
 //
-// An error is an [entry.Error] with [entry.CodeUnknown] (unauthenticated), [entry.CodeExhausted]
+// An error is an [entry.Error] with [entry.CodeUnauthenticated] (unauthenticated), [entry.CodeExhausted]
 // (too many invalid tokens), or [entry.CodeNoQuorum] (this witness is behind the others).
 func (g *Authenticator) Authenticate(r *http.Request) (access.Caller, error) {
 	from := stripPort(r.RemoteAddr)
@@ -151,7 +151,7 @@ func (g *Authenticator) Authenticate(r *http.Request) (access.Caller, error) {
 	if cookie != "" {
 		return access.Caller{}, errSessionEnded
 	}
-	return access.Caller{}, newError(entry.CodeUnknown, "access.unknown",
+	return access.Caller{}, newError(entry.CodeUnauthenticated, "access.unknown",
 		"authentication is required. Use a client certificate or a token (--token or QUORATE_TOKEN)")
 }
 
@@ -258,7 +258,7 @@ func (g *Authenticator) recordLogin(caller access.Caller, method, from string) {
 // rejectUnauthenticated counts a failed login, and returns the error for the client. tokenID is the
 // ID of the presented token, or "".
 func (g *Authenticator) rejectUnauthenticated(rule, from, tokenID, format string, args ...any) error {
-	err := newError(entry.CodeUnknown, rule, format, args...)
+	err := newError(entry.CodeUnauthenticated, rule, format, args...)
 	g.activity.addDenial(
 		access.DenialRecord{Kind: access.DenialLogin, Principal: tokenID, Rule: err.Rule, Reason: err.Msg}, from,
 	)

@@ -135,7 +135,7 @@ func (g *Authenticator) startSession(h http.Header, r *http.Request, s session) 
 	return caller, nil
 }
 
-var errSessionEnded = newError(entry.CodeUnknown, "access.session", "the session has ended. Sign in again")
+var errSessionEnded = newError(entry.CodeUnauthenticated, "access.session", "the session has ended. Sign in again")
 
 // sessionCookieValue returns the value of the request's session cookie, or "".
 func (g *Authenticator) sessionCookieValue(r *http.Request) string {

@@ -220,7 +220,7 @@ func TestCookie(t *testing.T) {
 		both.Header.Set("Authorization", "Bearer qt_x_y")
 		must.Equal(t, p.isAllowed(both, access.PermissionRead), false, "a wrong token beside a session")
 		_, err := p.auth.SignIn(http.Header{}, plain, p.anna+"x")
-		must.Equal(t, entry.ErrorCode(err), entry.CodeUnknown)
+		must.Equal(t, entry.ErrorCode(err), entry.CodeUnauthenticated)
 		time.Sleep(time.Minute)
 		told := ""
 		for _, ev := range p.node.State().Events(0) {

@@ -158,7 +158,7 @@ func TestReplicaArrivesFirst(t *testing.T) {
 				cluster.LeaseGrant{ID: 3, TTL: 30})
 			for _, before := range c.refused {
 				l.Must(before...)
-				l.ExpectRejectedAs(entry.CodeGuarded, "promotion.migrating", second)
+				l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "promotion.migrating", second)
 			}
 			if l.Must(c.then...); c.holder != "" {
 				l.ExpectEvent("promoted", c.holder+" became the primary of crm (epoch 1)")
