@@ -37,7 +37,7 @@ func Execution(in *recovery.Execution) *api.Execution {
 		State:          in.State,
 		FinalState:     in.FinalState,
 		Reason:         in.Reason.String(),
-		NextStep:       in.NextStep.String(),
+		NextStep:       in.Remediation.String(),
 		Verdict:        verdict,
 		VerdictReason:  reason.String(),
 		Finalizing:     in.IsFinalizing(),

@@ -242,7 +242,7 @@ func (a *API) startExecution(
 			"The plan, a current primary or a member to be promoted has changed since the dry run. Repeat the dry run")
 	}
 	arrivedAt := max(a.backend.ElapsedAt(callerOf(ctx).arrived), 1)
-	res, err := a.propose(ctx, recovery.StartCommand{Execution: *e, ComposedAt: arrivedAt})
+	res, err := a.propose(ctx, recovery.StartCommand{Execution: *e, BuiltAt: arrivedAt})
 	// HTTP libraries retry a 503 automatically, which could start a second execution if there is no
 	// key.
 	mayHaveStarted := entry.ErrorCode(err) == entry.CodeNoQuorum && !wasNotProposed(err)

@@ -62,7 +62,7 @@ func (tx Tx) Start(cmd StartCommand) uint64 {
 	execution.State = Running
 	execution.FinalState = ""
 	execution.Reason = message.None
-	execution.NextStep = message.None
+	execution.Remediation = message.None
 	execution.UndoStepsAdded = false
 	execution.Started = tx.now()
 	execution.Ended = 0
@@ -169,7 +169,7 @@ func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
 	case execution.ConfigVersion != b.clusters.ConfigVersion:
 		return entry.Errorf(entry.CodeConflict,
 			"the plan was not started, because the configuration changed in the meantime. Try again")
-	case cmd.ComposedAt > 0 && b.clusters.Elapsed().Sub(cmd.ComposedAt) > entry.MaxLeaderlessDelay:
+	case cmd.BuiltAt > 0 && b.clusters.Elapsed().Sub(cmd.BuiltAt) > entry.MaxLeaderlessDelay:
 		return entry.Refusedf("request.late",
 			"the plan was not started, because the request took too long to reach the Raft leader. Try again")
 	}

@@ -13,9 +13,9 @@ type StartCommand struct {
 	Execution Execution `json:"execution"`
 	// Timeout sets the Deadline of the execution. 0 sets no deadline.
 	Timeout time.Duration `json:"within,omitempty"`
-	// ComposedAt is the value of the log's Elapsed clock when the execution was built. A command
+	// BuiltAt is the value of the log's Elapsed clock when the execution was built. A command
 	// that reaches the Raft log much later is rejected. 0 disables that check.
-	ComposedAt entry.Time `json:"arrived,omitempty"`
+	BuiltAt entry.Time `json:"arrived,omitempty"`
 }
 
 // CommandName implements entry.Command.

@@ -63,8 +63,8 @@ type Execution struct {
 	UndoStepsAdded bool `json:"tidied,omitempty"`
 	// Reason explains why the execution did not complete, or which steps failed.
 	Reason message.Message `json:"reason,omitzero"`
-	// NextStep tells the operator what to do after the execution has ended.
-	NextStep message.Message `json:"next_step,omitzero"`
+	// Remediation tells the operator what to do after the execution has ended.
+	Remediation message.Message `json:"next_step,omitzero"`
 
 	// Paused is the current pause, or nil. State remains Running during a pause.
 	Paused *Pause  `json:"paused,omitempty"`

@@ -93,14 +93,14 @@ func TestFailures(t *testing.T) {
 		r := newRig(t, plan(c.onFailure))
 		r.failingStep = c.fails
 		must.Contain(t,
-			r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "p"}), c.state, c.holders).NextStep.String(),
+			r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "p"}), c.state, c.holders).Remediation.String(),
 			c.way)
 		must.Contain(t, r.reportedSteps[len(r.reportedSteps)-1], " end")
 	}
 	r := newRig(t, plan("stop"))
 	r.patroniStalled = true
 	e := r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "p"}), recovery.Stopped, "nn")
-	must.Contain(t, fmt.Sprint(e.Reason, e.NextStep), "timed out after 2m0s", "the switchover of db may still complete")
+	must.Contain(t, fmt.Sprint(e.Reason, e.Remediation), "timed out after 2m0s", "the switchover of db may still complete")
 }
 
 func TestDeadlineRollsBack(t *testing.T) {
@@ -137,7 +137,7 @@ func TestAbortedFailoverGetsFollowUp(t *testing.T) {
 		if rollback {
 			wantState = recovery.Stopped
 		}
-		must.Contain(t, r.expectEnd(id, wantState, "ns").NextStep.String(), "witnessctl fence on db-n")
+		must.Contain(t, r.expectEnd(id, wantState, "ns").Remediation.String(), "witnessctl fence on db-n")
 		for r.playRound() {
 		}
 		must.Contain(t, strings.Join(r.reportedSteps, ", "), "follow-pool end", "backup-db")
@@ -155,7 +155,7 @@ func TestNextStepCoversOnlyRemainingClusters(t *testing.T) {
 	r := newRig(t, sitePlan)
 	r.failingStep = "resume-pool"
 	must.Contain(t,
-		r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "site"}), recovery.Stopped, "ns").NextStep.String(),
+		r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "site"}), recovery.Stopped, "ns").Remediation.String(),
 		"fix the cause and run `witnessctl plan run app --to s ")
 }
 

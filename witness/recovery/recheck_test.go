@@ -167,7 +167,7 @@ plans:
 			Reason:    "r",
 			Operator:  &recovery.Operator{Principal: "anna"},
 		})
-		must.Contain(t, r.expectEnd(id, recovery.Stopped, "ns").NextStep.String(), want)
+		must.Contain(t, r.expectEnd(id, recovery.Stopped, "ns").Remediation.String(), want)
 	}
 }
 

@@ -213,7 +213,7 @@ func (r *rig) expectEnd(id uint64, state, primaries string) *recovery.Execution 
 		r.State().Cluster("db").PreparedChange != nil {
 		r.T.Error("a drain or a low TTL is left")
 	}
-	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.NextStep == message.None {
+	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.Remediation == message.None {
 		r.T.Error("there is no way out")
 	}
 	memlog.CheckNoWording(r.T, r.Entries(), r.State())

@@ -91,7 +91,7 @@ func (tx Tx) finishExecution(execution *Execution) {
 		execution.Reason = message.Join(append(failures, manualSteps...))
 	}
 	execution.Reason = execution.Reason.Truncate(entry.MaxClientText)
-	execution.NextStep = tx.describeNextSteps(execution, manualSteps).Truncate(entry.MaxClientText)
+	execution.Remediation = tx.describeNextSteps(execution, manualSteps).Truncate(entry.MaxClientText)
 
 	severity := entry.SeverityWarn
 	switch {
@@ -102,7 +102,7 @@ func (tx Tx) finishExecution(execution *Execution) {
 	}
 	tx.emitEvent(execution, nil, "execution-"+execution.State, severity, "", message.New("execution.ended",
 		"state", execution.State, "took_seconds", execution.Ended.Sub(execution.Started), "cause", execution.Reason,
-		"next_steps", execution.NextStep))
+		"next_steps", execution.Remediation))
 }
 
 // delegateFollowUp allows a follow-up execution (ModeAfterFailover) for each change of primary that

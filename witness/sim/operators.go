@@ -242,7 +242,7 @@ func (w *world) startExecution(o *operator, request recovery.StartRequest) {
 		return
 	}
 	in := w.newIntent(raftLeader, o, request.Override)
-	cmd := recovery.StartCommand{Execution: *e, ComposedAt: raftLeader.clusterTime().Add(raftLeader.state.Leaderless)}
+	cmd := recovery.StartCommand{Execution: *e, BuiltAt: raftLeader.clusterTime().Add(raftLeader.state.Leaderless)}
 	raftLeader.proposeThen(cmd, func(res witness.Result) {
 		w.report.Executions++
 		w.intents[res.ID] = in

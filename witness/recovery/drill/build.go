@@ -66,7 +66,7 @@ func (v View) BuildStart(name string, who entry.Attribution) (Start, *entry.Erro
 			return Start{}, err
 		}
 	}
-	start := recovery.StartCommand{Execution: *execution, Timeout: spec.EffectiveTimeout(), ComposedAt: v.Elapsed}
+	start := recovery.StartCommand{Execution: *execution, Timeout: spec.EffectiveTimeout(), BuiltAt: v.Elapsed}
 	return Start{Start: start, Subject: subject}, nil
 }
 

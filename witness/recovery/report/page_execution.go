@@ -411,7 +411,7 @@ func (p *page) addFindings(e *recovery.Execution) {
 		deviations = append(deviations, []string{
 			"end of execution",
 			e.State,
-			strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Reason, e.NextStep), "; "),
+			strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Reason, e.Remediation), "; "),
 		})
 	}
 	p.addHeading("Data checks")
