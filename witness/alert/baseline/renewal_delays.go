@@ -18,10 +18,10 @@ const (
 // data for the time in which it was the leader.
 //
 // The zero value is ready to use. The layout is the file format.
-type RenewalDelays [periodCount]Period
+type RenewalDelays [periodCount]RenewalPeriod
 
-// Period holds the renewal delays of ten days.
-type Period struct {
+// RenewalPeriod holds the renewal delays of ten days.
+type RenewalPeriod struct {
 	Number uint16 `json:"number"` // Number counts the periods since 1970.
 	// ObservedSeconds is the time for which renewals were observed.
 	ObservedSeconds uint32 `json:"seconds"`
@@ -39,7 +39,7 @@ func (s *RenewalDelays) Add(t time.Time, gap, renewInterval time.Duration) {
 	number := periodNumber(t)
 	period := &s[number%periodCount]
 	if period.Number != number {
-		*period = Period{Number: number}
+		*period = RenewalPeriod{Number: number}
 	}
 	// Count the clock seconds that the gap spans, so that the fractions of many short gaps add up.
 	period.ObservedSeconds += uint32(t.Unix() - t.Add(-gap).Unix())
