@@ -10,7 +10,7 @@ type Frame struct {
 // malformed body, and [*MissingOptionsError] if options that the receiver needs are missing. The
 // message shares no memory with the frame, except for the body of an echo message.
 func Decode(f Frame) (Message, error) {
-	if !f.Type.Known() {
+	if !f.Type.IsKnown() {
 		return nil, &UnsupportedError{Type: f.Type}
 	}
 	o, bad := parseOptions(f.Body)

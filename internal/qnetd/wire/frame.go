@@ -42,7 +42,7 @@ func (r *Reader) Next() (Frame, error) {
 		r.skip = uint64(length)
 		return Frame{}, &TooLongError{Type: t, Length: total, Limit: r.limit}
 	}
-	if !t.Known() {
+	if !t.IsKnown() {
 		r.skip = uint64(length)
 		return Frame{}, &UnsupportedError{Type: t}
 	}

@@ -51,8 +51,8 @@ var typeNames = [...]string{
 // String returns the name that the protocol uses for the type.
 func (t Type) String() string { return nameOf("message", typeNames[:], int(t)) }
 
-// Known reports whether the type exists in version 3.0.3.
-func (t Type) Known() bool { return int(t) < len(typeNames) }
+// IsKnown reports whether the type exists in version 3.0.3.
+func (t Type) IsKnown() bool { return int(t) < len(typeNames) }
 
 // FromServer reports whether only a server sends the type. A server that receives such a message
 // responds with [UnexpectedMessage].
