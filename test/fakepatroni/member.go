@@ -43,8 +43,8 @@ type Member struct {
 	// loop iteration that contains it, even if they failed.
 	ObserveLatency func(renewal, turn time.Duration)
 
-	// Reconnects makes the member open new connections for each loop iteration.
-	Reconnects atomic.Bool
+	// ReconnectEachLoop makes the member open new connections for each loop iteration.
+	ReconnectEachLoop atomic.Bool
 	// PrimarySince is the time at which the member became primary, in Unix nanoseconds. It is 0
 	// while the member is not primary.
 	PrimarySince atomic.Int64
@@ -71,7 +71,7 @@ func (m *Member) Run(ctx context.Context) {
 	defer m.closeConnections()
 	for ctx.Err() == nil {
 		next := time.After(m.LoopWait)
-		if m.Reconnects.Load() {
+		if m.ReconnectEachLoop.Load() {
 			m.closeConnections()
 		}
 		// Patroni stays with a server that responds, even if the response is an error.

@@ -104,7 +104,7 @@ func runWithBadTenants(t *testing.T, n int, ttl time.Duration, attackName string
 		}
 	}
 	for _, p := range pairs[:n] {
-		p.members[0].Reconnects.Store(true)
+		p.members[0].ReconnectEachLoop.Store(true)
 	}
 	time.Sleep(5 * time.Second) // Give the attack time to use up its resources.
 	for _, p := range pairs[n:] {
