@@ -463,7 +463,7 @@ func TestAdministrativeLogIsAccepted(t *testing.T) {
 	l.SetState(bootstrappedState())
 	l.RestartAfterEachEntry = true
 	for _, e := range administrativeLog() {
-		l.AdvanceTo(e.Stamp.Time).Must(attributeToAnna(e.Cmd))
+		l.AdvanceTo(e.Stamp.Time).MustApply(attributeToAnna(e.Cmd))
 	}
 }
 

@@ -37,7 +37,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		drill.AddNote{},
 	} {
 		l := memlog.NewTwoSites(t)
-		l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"),
+		l.MustApply(l.SetPrincipalCommand("ann", access.KindUser, "operator"),
 			l.SetPrincipalCommand("bob", access.KindUser, "operator"))
 		overQuota := func(principal string, cmd entry.Command) bool {
 			err := l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: principal}, Cmd: cmd}).Err
@@ -58,7 +58,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 
 func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(l.SetPrincipalCommand("nodes", access.KindServiceAccount, "fencer cluster=crm"))
+	l.MustApply(l.SetPrincipalCommand("nodes", access.KindServiceAccount, "fencer cluster=crm"))
 	send := func(cmd entry.Command) *entry.Error {
 		return l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: "nodes"}, Cmd: cmd}).Err
 	}
@@ -67,7 +67,7 @@ func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
 			Kind: cluster.RequestFenceOff, Host: host, Requester: requester, Principal: "nodes", By: "x", Reason: "x",
 		}}
 	}
-	l.Must(cluster.RequestCmd{
+	l.MustApply(cluster.RequestCmd{
 		Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "n3", By: "x", Reason: "x"},
 	})
 	first := l.State().Index

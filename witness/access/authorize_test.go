@@ -88,7 +88,7 @@ func TestAuthorize(t *testing.T) {
 			} else if tc.roles == "" {
 				list = nil
 			}
-			l.Must(l.SetPrincipalCommand("x", kind, list...))
+			l.MustApply(l.SetPrincipalCommand("x", kind, list...))
 			got := l.State().Authorize(access.Caller{Name: "x", Kind: kind}, tc.may, tc.target)
 			if got.Allowed != (tc.rule == "") || !got.Allowed && got.Rule != tc.rule || got.Reason == "" {
 				t.Errorf("%+v, want rule %q", got, tc.rule)
@@ -101,15 +101,15 @@ func TestAuthorize(t *testing.T) {
 // provider users, and witnesses.
 func TestAuthorizeKindsOfCaller(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
+	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	token := func(id string, roles ...access.Grant) access.AddToken {
 		return access.AddToken{
 			Principal: "anna",
 			Token:     access.Token{ID: id, Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: roles},
 		}
 	}
-	l.Must(token("narrow", access.Grant{Role: "viewer", Cluster: "crm"}))
-	l.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w5"})
+	l.MustApply(token("narrow", access.Grant{Role: "viewer", Cluster: "crm"}))
+	l.MustApply(membership.RecordChange{Op: membership.OpRemove, Name: "w5"})
 	crm, pay := access.Target{Cluster: "crm"}, access.Target{Cluster: "pay"}
 	for name, tc := range map[string]struct {
 		who    access.Caller
@@ -250,8 +250,8 @@ func TestKeysOfANarrowToken(t *testing.T) {
 		"cluster:pay": nil,
 	} {
 		l := memlog.NewTwoSites(t)
-		l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, role))
-		l.Must(access.AddToken{
+		l.MustApply(l.SetPrincipalCommand("patroni", access.KindServiceAccount, role))
+		l.MustApply(access.AddToken{
 			Principal: "patroni",
 			Token: access.Token{
 				ID:        "t",
@@ -273,9 +273,9 @@ func TestRoleOfAScope(t *testing.T) {
 	cfg := l.Config()
 	cfg.Clusters[0].Scope, cfg.Clusters[1].Namespace = "main", "/service/web"
 	cfg.Clusters[0].Name, cfg.Clusters[1].Name = "orders", "shop"
-	l.Must(witness.Configure{Config: cfg})
+	l.MustApply(witness.Configure{Config: cfg})
 	for _, scope := range []string{"main", "web"} {
-		l.Must(l.SetPrincipalCommand("patroni-"+scope, access.KindServiceAccount, "cluster:"+scope))
+		l.MustApply(l.SetPrincipalCommand("patroni-"+scope, access.KindServiceAccount, "cluster:"+scope))
 		assertWritablePrefixes(l, access.Caller{Name: "patroni-" + scope, Kind: access.KindServiceAccount})
 	}
 }
@@ -285,9 +285,9 @@ func TestRoleOfAScope(t *testing.T) {
 // confirmation.
 func TestDeclaredByAnotherName(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
-	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
+	l.MustApply(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
+	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30})
+	l.MustApply(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
 	cfg := l.Config()
 	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
 		Name:        "shop",
@@ -296,8 +296,8 @@ func TestDeclaredByAnotherName(t *testing.T) {
 		PatroniSpec: cluster.PatroniSpec{Scope: "demo"},
 	})
 	l.ExpectRejectedAs(entry.CodeRefused, api.RuleConfigConfirm, witness.Configure{Config: cfg})
-	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo", "cluster:shop"))
-	l.Must(witness.Configure{Config: cfg})
+	l.MustApply(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo", "cluster:shop"))
+	l.MustApply(witness.Configure{Config: cfg})
 	caller := access.Caller{Name: "patroni", Kind: access.KindServiceAccount}
 	if got, _ := l.State().WritableKeyPrefixes(caller); !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("patroni may use %v", got)

@@ -20,10 +20,10 @@ func TestLastAdmin(t *testing.T) {
 	disabled.Principal.Disabled = true
 	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", disabled)
 	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
-	l.Must(l.SetPrincipalCommand("half", access.KindUser, "admin cluster=crm"))
+	l.MustApply(l.SetPrincipalCommand("half", access.KindUser, "admin cluster=crm"))
 	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
-	l.Must(access.RemovePrincipal{Name: "root", By: "anna"})
+	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
+	l.MustApply(access.RemovePrincipal{Name: "root", By: "anna"})
 
 	first := memlog.NewBootstrapped(t)
 	first.ExpectRejectedAs(entry.CodeRefused, "access.last-admin",
@@ -34,7 +34,7 @@ func TestInvalidPrincipals(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	bob := l.SetPrincipalCommand("bob", access.KindUser, "viewer")
 	bob.Principal.Certificates, bob.Principal.Logins = []string{"robert"}, []string{"bob@example.org"}
-	l.Must(bob)
+	l.MustApply(bob)
 	for name, edit := range map[string]func(*access.Principal){
 		"name":                func(p *access.Principal) { p.Name = "a b" },
 		"reserved":            func(p *access.Principal) { p.Name = "break-glass" },
@@ -65,11 +65,11 @@ func TestInvalidPrincipals(t *testing.T) {
 func TestOpenClusters(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	old := memlog.NewBootstrapped(t)
-	old.Must(witness.Configure{Config: *l.State().Config})
+	old.MustApply(witness.Configure{Config: *l.State().Config})
 	if caller, ok := old.State().AnonymousCaller(); !ok || !caller.AuthDisabled {
 		t.Errorf("before anybody is declared: %+v %v", caller, ok)
 	}
-	old.Must(old.SetPrincipalCommand("root", access.KindUser, "admin"))
+	old.MustApply(old.SetPrincipalCommand("root", access.KindUser, "admin"))
 	caller, ok := old.State().AnonymousCaller()
 	if !ok || caller.AuthDisabled {
 		t.Fatalf("%+v %v", caller, ok)
@@ -85,10 +85,10 @@ func TestOpenClusters(t *testing.T) {
 	check(access.PermissionFence, access.Target{Host: "n1"}, false)
 	check(access.PermissionSwitchover, access.Target{Cluster: "crm"}, false)
 	check(access.PermissionConfigure, access.Target{}, false)
-	old.Must(access.CloseClusterAccess{Cluster: "crm", By: "root"})
+	old.MustApply(access.CloseClusterAccess{Cluster: "crm", By: "root"})
 	caller, _ = old.State().AnonymousCaller()
 	check(access.PermissionKeys, access.Target{Cluster: "crm"}, false)
-	old.Must(access.CloseClusterAccess{Cluster: "pay", By: "root"})
+	old.MustApply(access.CloseClusterAccess{Cluster: "pay", By: "root"})
 	if _, ok := old.State().AnonymousCaller(); ok {
 		t.Error("everything is closed, and somebody may be anonymous")
 	}
@@ -101,9 +101,9 @@ func TestOpenClusters(t *testing.T) {
 // lock out a database that runs without being configured.
 func TestUnconfiguredClusterKeepsAnonymousAccess(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
-	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
-	l.Must(l.SetPrincipalCommand("root", access.KindUser, "admin"))
+	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30})
+	l.MustApply(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
+	l.MustApply(l.SetPrincipalCommand("root", access.KindUser, "admin"))
 	caller, ok := l.State().AnonymousCaller()
 	if got, _ := l.State().WritableKeyPrefixes(caller); !ok || !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("programs without a principal may use %v, %v", got, ok)
@@ -129,18 +129,18 @@ func TestAccessReport(t *testing.T) {
 			},
 		},
 	}
-	l.Must(r)
+	l.MustApply(r)
 	hasDenialEvent := len(l.LastEvents) == 2 &&
 		strings.Contains(l.LastEvents[1].Text(), "10000 logins from 10.9.9.9 (10000)")
 	if !hasDenialEvent || l.State().Principal("root").LastUsedHour != 500 {
 		t.Errorf("events %+v", l.LastEvents)
 	}
-	l.Must(r)
+	l.MustApply(r)
 	if len(l.LastEvents) != 0 {
 		t.Errorf("counted twice: %+v", l.LastEvents)
 	}
 	r.Seq = 2
-	l.Must(r)
+	l.MustApply(r)
 	if len(l.LastEvents) != 2 {
 		t.Errorf("the next report: %+v", l.LastEvents)
 	}
@@ -149,15 +149,15 @@ func TestAccessReport(t *testing.T) {
 // TestAccessSnapshot checks that tokens and break-glass codes survive a snapshot.
 func TestAccessSnapshot(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(access.AddToken{
+	l.MustApply(access.AddToken{
 		Principal: "root",
 		Token:     access.Token{ID: "t1", Hash: strings.Repeat("b", 64), CreatedBy: "root"},
 	})
-	l.Must(access.SetBreakGlassCodes{
+	l.MustApply(access.SetBreakGlassCodes{
 		Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}},
 		By:    "root",
 	})
-	l.Must(access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1})
+	l.MustApply(access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1})
 	back := memlog.RoundTripState(t, l.State())
 	if p, tok := back.PrincipalByToken("t1"); p == nil || tok == nil || p.Name != "root" ||
 		len(back.BreakGlassCodes()) != 1 {
@@ -169,7 +169,7 @@ func TestAccessSnapshot(t *testing.T) {
 // once.
 func TestBreakGlass(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(access.SetBreakGlassCodes{
+	l.MustApply(access.SetBreakGlassCodes{
 		Codes: []access.BreakGlassCode{
 			{ID: "g1", Hash: strings.Repeat("c", 64)},
 			{ID: "g2", Hash: strings.Repeat("d", 64)},
@@ -184,7 +184,7 @@ func TestBreakGlass(t *testing.T) {
 		Address: "10.0.0.9",
 		Token:   access.Token{ID: "s1", Hash: strings.Repeat("e", 64), ExpiresAt: 99, CreatedBy: "anna"},
 	}
-	l.Must(use)
+	l.MustApply(use)
 	if len(l.LastEvents) != 1 || l.LastEvents[0].Severity != entry.SeverityAlert {
 		t.Errorf("%+v", l.LastEvents)
 	}

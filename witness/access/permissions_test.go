@@ -34,7 +34,7 @@ func newLogWithClusters(t testing.TB, n int) (l *memlog.Log, names []string) {
 			Members: []cluster.MemberSpec{{Name: "pg", Host: name}},
 		})
 	}
-	l.Must(witness.Configure{Config: cfg, BaseVersion: l.State().ConfigVersion, By: "test"})
+	l.MustApply(witness.Configure{Config: cfg, BaseVersion: l.State().ConfigVersion, By: "test"})
 	for _, c := range cfg.Clusters {
 		names = append(names, c.Name)
 	}
@@ -49,8 +49,8 @@ func TestEffectivePermissions(t *testing.T) {
 		"admin cluster=c0,viewer", "viewer cluster=gone",
 	} {
 		caller := access.Caller{Name: fmt.Sprint("p", i), Kind: access.KindUser}
-		l.Must(l.SetPrincipalCommand(caller.Name, caller.Kind, strings.Split(roles, ",")...))
-		l.Must(access.AddToken{
+		l.MustApply(l.SetPrincipalCommand(caller.Name, caller.Kind, strings.Split(roles, ",")...))
+		l.MustApply(access.AddToken{
 			Principal: caller.Name,
 			Token: access.Token{
 				ID:    caller.Name,
@@ -81,7 +81,7 @@ func TestEffectivePermissions(t *testing.T) {
 
 func BenchmarkMay(b *testing.B) {
 	l, names := newLogWithClusters(b, 1000)
-	l.Must(l.SetPrincipalCommand("x", access.KindUser, "viewer", "operator tier=gold", "fencer"))
+	l.MustApply(l.SetPrincipalCommand("x", access.KindUser, "viewer", "operator tier=gold", "fencer"))
 	for b.Loop() {
 		l.State().EffectivePermissions(access.Caller{Name: "x", Kind: access.KindUser}, names)
 	}

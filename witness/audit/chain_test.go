@@ -20,7 +20,7 @@ import (
 // newConfiguredScenario returns a bootstrapped Raft log with one cluster.
 func newConfiguredScenario(t *testing.T) *scenario.Scenario {
 	sc := scenario.New(t)
-	sc.Must(entry.Bootstrap{ClusterID: 0xabc, Level: entry.MaxFeatureLevel})
+	sc.MustApply(entry.Bootstrap{ClusterID: 0xabc, Level: entry.MaxFeatureLevel})
 	sc.Run("config pg=pg1@h1,pg2@h2")
 	return sc
 }
@@ -139,7 +139,7 @@ func TestCheckpoints(t *testing.T) {
 	sc := newConfiguredScenario(t)
 	w1, other := newSigner(t, "w1"), newSigner(t, "w1")
 	sc.ExpectRejected(w1.signCheckpoint(sc.State())) // The key has not been published yet.
-	sc.Must(w1.publishKeyCommand())
+	sc.MustApply(w1.publishKeyCommand())
 	good := w1.signCheckpoint(sc.State())
 	changed, ofW2, elsewhere := good, good, good
 	changed.Seq = good.Seq - 1
@@ -149,19 +149,19 @@ func TestCheckpoints(t *testing.T) {
 		sc.ExpectRejected(bad)
 	}
 	events := sc.State().LastEventSeq()
-	sc.Must(good)
+	sc.MustApply(good)
 	sc.ExpectRejected(good)
 	if sc.State().LastEventSeq() != events {
 		t.Error("a checkpoint is an event, so there would be always one more to sign")
 	}
-	sc.Must(other.publishKeyCommand())
+	sc.MustApply(other.publishKeyCommand())
 	rotated := sc.State().Signer("w1")
 	retiredOldKey := len(rotated.Keys) == 2 && rotated.Keys[0].UntilIndex != 0
 	if !retiredOldKey || rotated.ActiveKey().ID != audit.KeyID(other.publicKey()) {
 		t.Errorf("%+v", rotated)
 	}
 	sc.ExpectRejected(w1.publishKeyCommand()) // A retired key cannot be published again.
-	sc.Must(audit.SetSigningKey{Witness: "w1", Retire: true, Reason: "it was taken out"})
+	sc.MustApply(audit.SetSigningKey{Witness: "w1", Retire: true, Reason: "it was taken out"})
 	if g := sc.State().Signer("w1"); g.ActiveKey() != nil || len(g.Keys) != 2 {
 		t.Errorf("%+v", g)
 	}
@@ -173,8 +173,8 @@ func TestEventsWaitForArchives(t *testing.T) {
 	sc := newConfiguredScenario(t)
 	note := audit.Note{Witness: "w1", Kind: audit.NoteResumed, Text: "x"}
 	w1, w2 := newSigner(t, "w1"), newSigner(t, "w2")
-	sc.Must(w1.publishKeyCommand())
-	sc.Must(w2.publishKeyCommand())
+	sc.MustApply(w1.publishKeyCommand())
+	sc.MustApply(w2.publishKeyCommand())
 	kept := func() uint64 {
 		for seq := range sc.State().Events(0) {
 			return sc.State().LastEventSeq() - seq + 1
@@ -184,7 +184,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 	alarms := 0
 	write := func(n int) {
 		for range n {
-			sc.Must(note)
+			sc.MustApply(note)
 			for _, ev := range sc.LastEvents {
 				if ev.Kind == audit.NoteGap {
 					alarms++
@@ -193,7 +193,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 		}
 	}
 	write(4000)
-	sc.Must(w1.signCheckpoint(sc.State()))
+	sc.MustApply(w1.signCheckpoint(sc.State()))
 	if n := kept(); n < 4000 || alarms != 0 {
 		t.Errorf("%d events are kept, and w2 has archived none; %d alarms", n, alarms)
 	}
@@ -202,15 +202,15 @@ func TestEventsWaitForArchives(t *testing.T) {
 		t.Errorf("%d events are kept, %d alarms", n, alarms)
 	}
 	checkChain(t, sc.State())
-	sc.Must(w1.signCheckpoint(sc.State()))
-	sc.Must(w2.signCheckpoint(sc.State()))
+	sc.MustApply(w1.signCheckpoint(sc.State()))
+	sc.MustApply(w2.signCheckpoint(sc.State()))
 	if n := kept(); n != 2000 {
 		t.Errorf("%d events are kept when all are archived", n)
 	}
 	checkChain(t, sc.State())
 	write(3000)
-	sc.Must(audit.SetSigningKey{Witness: "w2", Retire: true})
-	sc.Must(w1.signCheckpoint(sc.State()))
+	sc.MustApply(audit.SetSigningKey{Witness: "w2", Retire: true})
+	sc.MustApply(w1.signCheckpoint(sc.State()))
 	if n := kept(); n != 2000 {
 		t.Errorf("%d events are kept for a witness that is gone", n)
 	}

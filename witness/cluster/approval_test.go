@@ -33,21 +33,21 @@ func TestSecondPersonIsAnother(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := memlog.NewTwoSites(t)
-			l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
-			l.Must(l.SetPrincipalCommand("bob", access.KindUser, "approver"))
+			l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
+			l.MustApply(l.SetPrincipalCommand("bob", access.KindUser, "approver"))
 			bot := l.SetPrincipalCommand("bot", access.KindServiceAccount, "admin")
 			bot.Principal.Owner = "anna"
-			l.Must(bot)
-			l.Must(l.SetPrincipalCommand("chat", access.KindServiceAccount, "admin"))
+			l.MustApply(bot)
+			l.MustApply(l.SetPrincipalCommand("chat", access.KindServiceAccount, "admin"))
 			hash := strings.Repeat("c", 64)
-			l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
-			l.Must(access.UseBreakGlassCode{
+			l.MustApply(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
+			l.MustApply(access.UseBreakGlassCode{
 				ID:     "g1",
 				By:     "x",
 				Reason: "y",
 				Token:  access.Token{ID: "s1", Hash: hash, ExpiresAt: 1, CreatedBy: "x"},
 			})
-			l.Must(cluster.RequestCmd{Request: cluster.Request{
+			l.MustApply(cluster.RequestCmd{Request: cluster.Request{
 				Kind:       cluster.RequestFenceOff,
 				Host:       "s1",
 				By:         "x",
@@ -62,7 +62,7 @@ func TestSecondPersonIsAnother(t *testing.T) {
 			if plan == nil || !plan.AwaitApproval {
 				t.Fatalf("the tier wants a second person, the plan is %+v", plan)
 			}
-			l.Must(cluster.DecisionCmd{Decision: *plan})
+			l.MustApply(cluster.DecisionCmd{Decision: *plan})
 			err := l.Do(cluster.Approve{
 				Request:    id,
 				By:         "somebody",
@@ -83,11 +83,11 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	cfg := l.Config()
 	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
-	l.Must(witness.Configure{Config: cfg})
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "fencer"))
-	l.Must(l.SetPrincipalCommand("pacemaker", access.KindServiceAccount, "fencer cluster=crm"))
-	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.PutTxn("/service/crm/members/pg-n1", `{"role":"master"}`, 1),
+	l.MustApply(witness.Configure{Config: cfg})
+	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "fencer"))
+	l.MustApply(l.SetPrincipalCommand("pacemaker", access.KindServiceAccount, "fencer cluster=crm"))
+	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30})
+	l.MustApply(memlog.PutTxn("/service/crm/members/pg-n1", `{"role":"master"}`, 1),
 		memlog.CreateTxn("/service/crm/leader", "pg-n1", 1))
 	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
 		ver, err := witness.PreviewRequest(l.View(), cluster.Request{
@@ -119,7 +119,7 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 	}
 	memlog.ExpectOneValidationError(t, cfg, "clusters[0].approval: ")
 	now := memlog.NewEmpty(t)
-	now.Must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
+	now.MustApply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	now.ExpectRejected(witness.Configure{Config: cfg})
 }
 
@@ -127,17 +127,17 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 // user alone.
 func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 	for name, out := range map[string]func(l *memlog.Log){
-		"dropped":       func(l *memlog.Log) { l.Must(access.RemovePrincipal{Name: "eve", By: "root"}) },
-		"without roles": func(l *memlog.Log) { l.Must(l.SetPrincipalCommand("eve", access.KindUser)) },
+		"dropped":       func(l *memlog.Log) { l.MustApply(access.RemovePrincipal{Name: "eve", By: "root"}) },
+		"without roles": func(l *memlog.Log) { l.MustApply(l.SetPrincipalCommand("eve", access.KindUser)) },
 		"disabled": func(l *memlog.Log) {
 			eve := l.SetPrincipalCommand("eve", access.KindUser, "admin")
 			eve.Principal.Disabled = true
-			l.Must(eve)
+			l.MustApply(eve)
 		},
 	} {
 		l := memlog.NewTwoSites(t)
-		l.Must(l.SetPrincipalCommand("eve", access.KindUser, "admin"))
-		l.Must(cluster.RequestCmd{
+		l.MustApply(l.SetPrincipalCommand("eve", access.KindUser, "admin"))
+		l.MustApply(cluster.RequestCmd{
 			Request: cluster.Request{
 				Kind:      cluster.RequestConfirmOff,
 				Host:      "s1",

@@ -35,9 +35,9 @@ func deleteLeader(member string) cluster.Txn {
 // crmLedFrom returns a log in which pg-n1 has taken the leader key with lease 1.
 func crmLedFrom(t *testing.T, address string) *memlog.Log {
 	l := memlog.NewTwoSites(t)
-	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30})
-	l.Must(sentFrom(address, memlog.PutTxn(crmMembers+"pg-n1", `{"role":"primary","state":"running"}`, 1)))
-	l.Must(sentFrom(address, memlog.CreateTxn(crmLeader, "pg-n1", 1)))
+	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30})
+	l.MustApply(sentFrom(address, memlog.PutTxn(crmMembers+"pg-n1", `{"role":"primary","state":"running"}`, 1)))
+	l.MustApply(sentFrom(address, memlog.CreateTxn(crmLeader, "pg-n1", 1)))
 	return l
 }
 
@@ -45,10 +45,10 @@ func TestAPatroniCannotUseTheNameOfAnotherHost(t *testing.T) {
 	l := crmLedFrom(t, "10.0.0.1")
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom("10.0.0.5", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
-	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")))
+	l.MustApply(sentFrom("10.0.0.1", deleteLeader("pg-n1")))
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom("10.0.0.5", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
-	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
+	l.MustApply(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
 }
 
 func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
@@ -60,17 +60,17 @@ func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
 			l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress, sentFrom(copyAt, txn))
 		}
 		// Any host may write the config key, as patronictl does.
-		l.Must(sentFrom(copyAt, memlog.PutTxn("/service/crm/config", "{}", 0)))
+		l.MustApply(sentFrom(copyAt, memlog.PutTxn("/service/crm/config", "{}", 0)))
 	}
 }
 
 func TestARunningPatroniPrimaryOnAnotherHostIsReportedAndNotRefused(t *testing.T) {
 	l := crmLedFrom(t, "")
-	l.Must(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n1", "{}", 1)))
+	l.MustApply(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n1", "{}", 1)))
 	if ok, _ := l.State().CheckPrimaryAddress("n1"); ok {
 		t.Error("a power-off of n1 would count")
 	}
-	l.Must(sentFrom("10.0.0.2", deleteLeader("pg-n1")))
+	l.MustApply(sentFrom("10.0.0.2", deleteLeader("pg-n1")))
 }
 
 func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
@@ -81,21 +81,21 @@ func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
 	}
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2(memlog.PutTxn(crmMembers+"pg-n3", "{}", 2)))
-	l.Must(asN2(memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
+	l.MustApply(asN2(memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 }
 
 func TestACopyOfAPatroniStandbyCannotTakeTheLeaderKey(t *testing.T) {
 	const copyAt = "192.0.2.99"
 	l := crmLedFrom(t, "10.0.0.1")
-	l.Must(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
+	l.MustApply(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom(copyAt, memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 
 	l.ExpireLease(t, 2) // The original has stopped, and its key is gone.
-	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")), cluster.LeaseGrant{ID: 3, TTL: 30})
+	l.MustApply(sentFrom("10.0.0.1", deleteLeader("pg-n1")), cluster.LeaseGrant{ID: 3, TTL: 30})
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, api.RuleMemberAddress,
 		sentFrom(copyAt, memlog.CreateTxn(crmLeader, "pg-n2", 3)))
-	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 3)))
+	l.MustApply(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 3)))
 }
 
 func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
@@ -106,7 +106,7 @@ func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
 	asN2 := remove
 	asN2.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2)
-	l.Must(remove)
+	l.MustApply(remove)
 }
 
 func TestACorosyncNodeCannotUseTheIDOfAnotherHost(t *testing.T) {
@@ -141,7 +141,7 @@ func TestACorosyncSessionIsProtectedOnceItsAddressIsConfigured(t *testing.T) {
 	connect(1, original)
 	cfg := sc.Config()
 	cfg.Hosts[0].NATAddresses = []string{original}
-	sc.Must(witness.Configure{Config: cfg})
+	sc.MustApply(witness.Configure{Config: cfg})
 	if reply := connect(2, copyAt); reply.Code == 0 {
 		t.Error("the copy has replaced the session of the original")
 	}

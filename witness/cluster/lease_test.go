@@ -12,14 +12,14 @@ import (
 func newLogWithLeases(t *testing.T) *memlog.Log {
 	l := memlog.NewEmpty(t)
 	l.SetTerm(3)
-	l.Must(cluster.LeaseGrant{ID: 1, TTL: 20}, cluster.LeaseGrant{ID: 2, TTL: 20})
+	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 20}, cluster.LeaseGrant{ID: 2, TTL: 20})
 	return l
 }
 
 // checkpointLease records how many milliseconds a lease has left.
 func checkpointLease(l *memlog.Log, id, rest int64) {
 	lease, _ := l.State().KV.Lease(id)
-	l.Must(cluster.LeaseCheckpoint{
+	l.MustApply(cluster.LeaseCheckpoint{
 		Term:      3,
 		Remaining: []cluster.RemainingTTL{{ID: id, Epoch: lease.Epoch, RemainingMS: rest}},
 	})

@@ -51,12 +51,12 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 		"another has its role":            {nil, []string{"patroni viewer", "new cluster:pg"}, 0, false},
 	} {
 		sc := newTwoClusterScenario(t)
-		sc.Must(c.cmds...)
+		sc.MustApply(c.cmds...)
 		for _, text := range c.roles {
 			name, role, _ := strings.Cut(text, " ")
-			sc.Must(sc.SetPrincipalCommand(name, access.KindServiceAccount, role))
+			sc.MustApply(sc.SetPrincipalCommand(name, access.KindServiceAccount, role))
 		}
-		sc.Must(cluster.LeaseRevoke{ID: 1})
+		sc.MustApply(cluster.LeaseRevoke{ID: 1})
 		view := witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}
 		ver := witness.Evaluate(view, "pg")
 		isBlocked := ver.DecisiveRule == "candidate.promotable"

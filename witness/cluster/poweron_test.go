@@ -30,7 +30,7 @@ func startFailover(t *testing.T) *failover {
 // applyDecisions applies all decisions that are due, and returns the first pending action, or nil.
 func (f *failover) applyDecisions() *cluster.Action {
 	for plan := witness.Decide(f.View()); plan != nil; plan = witness.Decide(f.View()) {
-		f.Must(cluster.DecisionCmd{Decision: *plan})
+		f.MustApply(cluster.DecisionCmd{Decision: *plan})
 	}
 	if pending := f.State().PendingActions(); len(pending) > 0 {
 		return pending[0]
@@ -45,7 +45,7 @@ func (f *failover) finishAction(kind string, outcome cluster.Outcome) {
 	if a == nil || a.Kind != kind {
 		f.T.Fatalf("want %s, got %+v: %+v", kind, a, witness.Evaluate(f.View(), "demo"))
 	}
-	f.Must(cluster.ActionResult{
+	f.MustApply(cluster.ActionResult{
 		Action:       a.ID,
 		Executor:     "w1",
 		Outcome:      outcome,
@@ -57,20 +57,20 @@ func (f *failover) finishAction(kind string, outcome cluster.Outcome) {
 // reportRole writes the key of a running member with a new lease.
 func (f *failover) reportRole(member, role string) {
 	f.lease++
-	f.Must(cluster.LeaseGrant{ID: f.lease, TTL: 30})
-	f.Must(memlog.PutDemoKey("members/"+member, `{"role":"`+role+`","state":"running"}`, f.lease))
+	f.MustApply(cluster.LeaseGrant{ID: f.lease, TTL: 30})
+	f.MustApply(memlog.PutDemoKey("members/"+member, `{"role":"`+role+`","state":"running"}`, f.lease))
 }
 
 // promoteMember lets a member report that it is primary and take the leader key.
 func (f *failover) promoteMember(member string) {
 	f.reportRole(member, "primary")
-	f.Must(memlog.PutDemoKey("leader", member, f.lease))
+	f.MustApply(memlog.PutDemoKey("leader", member, f.lease))
 }
 
 func (f *failover) advanceTime(d time.Duration) { f.AdvanceTo(f.Now().Add(d)) }
 
 func (f *failover) submitRequest(kind string) {
-	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "maintenance"}})
+	f.MustApply(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "maintenance"}})
 }
 
 func (f *failover) nextStepsText() string {
@@ -100,7 +100,7 @@ func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
 	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.advanceTime(10 * time.Second)
 	f.expectStaysOff("power-on.successor")
-	f.Must(memlog.PutDemoKey("leader", "pg2", 2))
+	f.MustApply(memlog.PutDemoKey("leader", "pg2", 2))
 	f.expectStaysOff("power-on.successor") // pg2 has the lease, but is still a standby.
 	f.reportRole("pg2", "primary")
 	must.Contain(t, f.nextStepsText(), "h1 will be powered on automatically")
@@ -115,7 +115,7 @@ func TestPowerOnFollowsALatePowerOff(t *testing.T) {
 	f := startFailover(t)
 	cfg := f.Config()
 	cfg.Clusters[0].OnUnconfirmedFencing = "lease-expiry"
-	f.Must(witness.Configure{Config: cfg})
+	f.MustApply(witness.Configure{Config: cfg})
 	f.advanceTime(time.Minute)
 	f.applyDecisions()
 	f.promoteMember("pg2")
@@ -167,7 +167,7 @@ func TestHostStaysOff(t *testing.T) {
 		"power_on: manual": {"power-on.policy", func(f *failover) {
 			cfg := f.Config()
 			cfg.Clusters[0].PowerOn = cluster.PowerOnManual
-			f.Must(witness.Configure{Config: cfg})
+			f.MustApply(witness.Configure{Config: cfg})
 			fence(f)
 		}},
 		"an operator confirms the power-off": {"power-on.operator", func(f *failover) {
@@ -196,7 +196,7 @@ func TestHostStaysOff(t *testing.T) {
 		}},
 		"Patroni is paused": {"power-on.read-only", func(f *failover) {
 			fence(f)
-			f.Must(memlog.PutDemoKey("config", `{"pause":true}`, 0))
+			f.MustApply(memlog.PutDemoKey("config", `{"pause":true}`, 0))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,7 +33,7 @@ func TestLateReleaseEndsAsAnExpiredLease(t *testing.T) {
 
 func TestReclaimedKeySurvivesALateRelease(t *testing.T) {
 	l, late := announceRelease(t)
-	l.Must(cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.PutDemoKey("leader", "pg1", 4))
+	l.MustApply(cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.PutDemoKey("leader", "pg1", 4))
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "release.late", late)
 	if l.State().IsReleasing(4) {
 		t.Error("the new lease cannot be renewed")
@@ -45,7 +45,7 @@ func TestReclaimedKeySurvivesALateRelease(t *testing.T) {
 
 func TestLateReleaseDoesNotEndALaterEpoch(t *testing.T) {
 	l, release := announceRelease(t)
-	l.Must(release, memlog.PutDemoKey("leader", "pg1", 1))
+	l.MustApply(release, memlog.PutDemoKey("leader", "pg1", 1))
 	if l.State().IsReleasing(1) {
 		t.Error("the lease of the new epoch cannot be renewed")
 	}

@@ -23,9 +23,9 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 	}
 	r.Principal = r.By
 	l.AdvanceTo(l.Now().Add(1))
-	l.Must(cluster.RequestCmd{Request: r, ArrivedAt: l.Now()})
+	l.MustApply(cluster.RequestCmd{Request: r, ArrivedAt: l.Now()})
 	id := l.State().Index
-	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
+	l.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	must.Equal(l.T, l.State().Request(id).Status, cluster.StatusRunning, l.State().Request(id).Message)
 	return id
 }
@@ -34,16 +34,16 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 // and robot.
 func crmWithStandby(t *testing.T) *memlog.Log {
 	l := crmLedFrom(t, "")
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"),
+	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"),
 		l.SetPrincipalCommand("robot", access.KindServiceAccount, "fencer"))
-	l.Must(memlog.PutTxn(crmMembers+"pg-n2", `{"role":"replica","state":"running"}`, 2))
+	l.MustApply(memlog.PutTxn(crmMembers+"pg-n2", `{"role":"replica","state":"running"}`, 2))
 	return l
 }
 
 func TestRequesterMustStillHoldTheVoteAtTheStart(t *testing.T) {
 	l := crmWithStandby(t)
 	id := planPowerOff(l, cluster.Request{Host: "n2", Requester: "n1"})
-	l.Must(deleteLeader("pg-n1"), memlog.CreateTxn(crmLeader, "pg-n2", 2))
+	l.MustApply(deleteLeader("pg-n1"), memlog.CreateTxn(crmLeader, "pg-n2", 2))
 
 	l.ExpectRejectedAs(entry.CodeConflict, "", cluster.StartAction{Action: l.State().Request(id).Action})
 	must.Equal(t, l.State().Request(id).Rule, "fence.vote")
@@ -62,9 +62,9 @@ func TestJoinedRequestDoesNotInheritAnOverride(t *testing.T) {
 			l := crmWithStandby(t)
 			first := planPowerOff(l, cluster.Request{Host: "n1", Override: overrides})
 			second := planPowerOff(l, cluster.Request{Host: "n1", Override: tc.override})
-			l.Must(cluster.CancelRequest{Request: first, By: "anna", Reason: "test"})
+			l.MustApply(cluster.CancelRequest{Request: first, By: "anna", Reason: "test"})
 			if plan := witness.Decide(l.View()); plan != nil {
-				l.Must(cluster.DecisionCmd{Decision: *plan})
+				l.MustApply(cluster.DecisionCmd{Decision: *plan})
 			}
 
 			must.Equal(t, l.State().Request(second).Status, tc.status)
@@ -79,14 +79,14 @@ func TestOnlyAFewRequestsOfAPrincipalWaitForApproval(t *testing.T) {
 	for i := range cfg.Clusters {
 		cfg.Clusters[i].Approval = cluster.ApprovalTwoPerson
 	}
-	l.Must(l.SetPrincipalCommand("bob", access.KindUser, "admin"), witness.Configure{Config: cfg})
+	l.MustApply(l.SetPrincipalCommand("bob", access.KindUser, "admin"), witness.Configure{Config: cfg})
 	powerOffBy := func(name string) cluster.RequestCmd {
 		r := cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Principal: name, Reason: "test"}
 		return cluster.RequestCmd{Request: r}
 	}
 	for range 20 {
-		l.Must(powerOffBy("anna"))
+		l.MustApply(powerOffBy("anna"))
 	}
 	l.ExpectRejectedAs(entry.CodeRefused, "quota.approvals", powerOffBy("anna"))
-	l.Must(powerOffBy("bob"))
+	l.MustApply(powerOffBy("bob"))
 }

@@ -17,7 +17,7 @@ import (
 // counts against that principal's quota.
 func TestOwnKeys(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"),
+	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"),
 		l.SetPrincipalCommand("bert", access.KindUser, "admin"))
 	submit := func(who, key, reason string) witness.Result {
 		return l.Do(cluster.RequestCmd{
@@ -37,7 +37,7 @@ func TestOwnKeys(t *testing.T) {
 		t.Error("a key is that of one principal, for one order")
 	}
 	cancelled := submit("bert", "cancelled", "x").ID
-	l.Must(cluster.CancelRequest{Request: cancelled, By: "bert", Reason: "x"})
+	l.MustApply(cluster.CancelRequest{Request: cancelled, By: "bert", Reason: "x"})
 	// The last key replaces that of the canceled request, which had no effect.
 	for i := range cluster.MaxIdempotencyKeys - 1 {
 		if res := submit("bert", fmt.Sprint(i), "x"); res.Err != nil {

@@ -33,7 +33,7 @@ func runUntilIdle(l *memlog.Log) {
 	for {
 		plan := witness.Decide(l.View())
 		if plan != nil {
-			l.Must(cluster.DecisionCmd{Decision: *plan})
+			l.MustApply(cluster.DecisionCmd{Decision: *plan})
 		}
 		pending := l.State().PendingActions()
 		for _, a := range pending {
@@ -46,7 +46,7 @@ func runUntilIdle(l *memlog.Log) {
 			if a.Kind == cluster.ActionFenceOff {
 				f.EvidenceKind = host.EvidenceObservedOff
 			}
-			l.Must(f)
+			l.MustApply(f)
 		}
 		if plan == nil && len(pending) == 0 {
 			return
@@ -58,10 +58,10 @@ func runUntilIdle(l *memlog.Log) {
 // still crash the whole cluster.
 func TestWalkThroughACluster(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
+	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	reboot := func(name string, override ...string) *cluster.Request {
 		t.Helper()
-		l.Must(cluster.RequestCmd{
+		l.MustApply(cluster.RequestCmd{
 			Request: cluster.Request{
 				Kind:      cluster.RequestReboot,
 				Host:      name,
@@ -93,7 +93,7 @@ func TestPrepareCluster(t *testing.T) {
 	sc := scenario.Play(t, "config pg=pg1@h1 bare=x@h2 fencing=none zone=a.test")
 	cfg := sc.Config()
 	cfg.Clusters[1].Zone = ""
-	sc.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{"bare"}})
+	sc.MustApply(witness.Configure{Config: cfg, ConfirmedLosses: []string{"bare"}})
 	good := cluster.PrepareCluster{
 		Cluster:  "pg",
 		State:    entry.OverridePrepare,
@@ -117,7 +117,7 @@ func TestPrepareCluster(t *testing.T) {
 		sc.ExpectRejected(c, tt.want)
 	}
 	version := sc.State().Cluster("pg").Version
-	sc.Must(good)
+	sc.MustApply(good)
 	if c := sc.State().Cluster("pg"); c.PreparedChange == nil || c.PreparedChange.By != "anna" || c.Version != version {
 		t.Fatalf("%+v: it is recorded, and no decision is made anew for it", c)
 	}
@@ -125,13 +125,13 @@ func TestPrepareCluster(t *testing.T) {
 	// An expiry that is reported too early or twice changes nothing and emits no event.
 	over := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Expired: true}
 	last := sc.State().LastEventSeq()
-	sc.Must(over)
+	sc.MustApply(over)
 	if sc.State().Cluster("pg").PreparedChange == nil || sc.State().LastEventSeq() != last {
 		t.Fatal("it ended before its time")
 	}
 	sc.Advance(time.Minute)
-	sc.Must(over)
-	sc.Must(over)
+	sc.MustApply(over)
+	sc.MustApply(over)
 	if sc.State().Cluster("pg").PreparedChange != nil || sc.State().LastEventSeq() != last+1 {
 		t.Fatal("it has not ended once")
 	}

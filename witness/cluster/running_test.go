@@ -25,23 +25,23 @@ func losePrimary(t *testing.T) fencedDemo {
 	cfg := d.Config()
 	cfg.Devices = append(cfg.Devices, host.Device{Name: "pdu", Driver: "fake"})
 	cfg.Hosts[0].Fence = []host.FenceStep{{Level: 1, Device: "bmc"}, {Level: 2, Device: "pdu"}}
-	d.Must(witness.Configure{Config: cfg})
+	d.MustApply(witness.Configure{Config: cfg})
 	d.reportObservation(host.Observation{Host: "h1", Kind: host.SignalReach, Down: true})
 	d.ExpireLease(t, 1)
 	return d
 }
 
 func (d fencedDemo) reportObservation(item host.Observation) {
-	d.Must(host.Observe{Witness: "w1", Items: []host.Observation{item}})
+	d.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{item}})
 }
 
 // executeDecision applies the next decision, and lets the device confirm any power action that it
 // starts.
 func (d fencedDemo) executeDecision(device string) {
 	d.T.Helper()
-	d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
+	d.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 	for _, a := range d.State().PendingActions() {
-		d.Must(cluster.ActionResult{
+		d.MustApply(cluster.ActionResult{
 			Action: a.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff,
 			Paths: []host.Observation{{Host: a.Host, Kind: host.SignalFence, Device: device}},
 		})
@@ -51,7 +51,7 @@ func (d fencedDemo) executeDecision(device string) {
 // executeRequest submits a request for a host and executes it with the given device.
 func (d fencedDemo) executeRequest(kind, hostName, device string) {
 	d.T.Helper()
-	d.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: hostName, By: "anna", Reason: "a test"}})
+	d.MustApply(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: hostName, By: "anna", Reason: "a test"}})
 	d.executeDecision(device)
 }
 
@@ -78,7 +78,7 @@ func (d fencedDemo) contradictDevice() {
 // reportMemberState writes the member key of pg1 with a new lease.
 func (d fencedDemo) reportMemberState(role, state string) {
 	d.Do(cluster.LeaseGrant{ID: 4, TTL: 30})
-	d.Must(memlog.PutDemoKey("members/pg1", fmt.Sprintf(`{"role":%q,"state":%q}`, role, state), 4))
+	d.MustApply(memlog.PutDemoKey("members/pg1", fmt.Sprintf(`{"role":%q,"state":%q}`, role, state), 4))
 }
 
 var promoteStandby = memlog.PutDemoKey("leader", "pg2", 2)
@@ -119,7 +119,7 @@ func TestRunningHostBlocksPromotion(t *testing.T) {
 						t.Errorf("the status does not explain the block: %+v", h)
 					}
 					end(d)
-					d.Must(promoteStandby)
+					d.MustApply(promoteStandby)
 				})
 			}
 		}
@@ -146,7 +146,7 @@ func TestHarmlessSignsOfLifeBlockNothing(t *testing.T) {
 			d := losePrimary(t)
 			d.executeDecision("bmc")
 			step(d)
-			d.Must(promoteStandby)
+			d.MustApply(promoteStandby)
 		})
 	}
 }
@@ -155,7 +155,7 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 	for _, kind := range []string{cluster.RequestConfirmOff, cluster.RequestFenceOff} {
 		d := losePrimary(t)
 		d.executeDecision("bmc")
-		d.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "a test"}})
+		d.MustApply(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "a test"}})
 		if kind == cluster.RequestConfirmOff {
 			id := d.State().Index
 			d.answerProbe("h1")
@@ -163,10 +163,10 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 				t.Errorf("the confirmation is %s", r.Status)
 			}
 		} else {
-			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
+			d.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 			d.answerProbe("h1")
 			late := d.State().PendingPowerOff("h1")
-			d.Must(cluster.ActionResult{
+			d.MustApply(cluster.ActionResult{
 				Action:       late.ID,
 				Outcome:      cluster.OutcomeConfirmed,
 				EvidenceKind: host.EvidenceObservedOff,
@@ -180,20 +180,20 @@ func TestRunningPrimaryMayTakeItsKeyBack(t *testing.T) {
 	d := losePrimary(t)
 	d.executeDecision("bmc")
 	d.reportMemberState("primary", "running")
-	d.Must(memlog.PutDemoKey("leader", "pg1", 4))
+	d.MustApply(memlog.PutDemoKey("leader", "pg1", 4))
 }
 
 // If the successor is primary already, the cluster must not be shown as protected or be moved.
 func TestRunningHostAfterThePromotion(t *testing.T) {
 	d := losePrimary(t)
 	d.executeDecision("bmc")
-	d.Must(promoteStandby)
+	d.MustApply(promoteStandby)
 	d.answerProbe("h1")
 	if h := d.View().Health("demo"); h.Status != health.Unprotected ||
 		!strings.Contains(h.Reason, "pg1 may still accept") {
 		t.Errorf("health: %+v", h)
 	}
-	d.Must(cluster.RequestCmd{Request: cluster.Request{
+	d.MustApply(cluster.RequestCmd{Request: cluster.Request{
 		Kind: cluster.RequestSwitchover, Cluster: "demo", By: "anna", Reason: "a test",
 	}})
 	if plan := witness.Decide(d.View()); !plan.Refuse || plan.Rule != cluster.RuleHostRunning {
@@ -215,11 +215,11 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 			d.answerProbe("h1")
 		},
 		"the result of a second power-off": func(d fencedDemo) {
-			d.Must(cluster.RequestCmd{Request: cluster.Request{
+			d.MustApply(cluster.RequestCmd{Request: cluster.Request{
 				Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "a test",
 			}})
-			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
-			d.Must(cluster.ActionResult{
+			d.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
+			d.MustApply(cluster.ActionResult{
 				Action:       d.State().PendingPowerOff("h1").ID,
 				Executor:     "w1",
 				Outcome:      cluster.OutcomeUnknown,
@@ -243,7 +243,7 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 					d.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleHostRunning, promoteStandby)
 					d.reportMemberState("replica", "running")
 				}
-				d.Must(promoteStandby)
+				d.MustApply(promoteStandby)
 			})
 		}
 	}
@@ -254,5 +254,5 @@ func TestWrongDeviceDoesNotVoidAnOperatorsConfirmation(t *testing.T) {
 	d.executeRequest(cluster.RequestConfirmOff, "h1", "")
 	d.executeRequest(cluster.RequestFenceOn, "h1", "bmc")
 	d.contradictDevice()
-	d.Must(promoteStandby)
+	d.MustApply(promoteStandby)
 }

@@ -23,7 +23,7 @@ func TestOnlyTheMemberRenewsItsLease(t *testing.T) {
 			takeKey := memlog.CreateTxn("/service/crm/leader", "pg-n1", 1)
 			takeKey.SourceAddress = own
 			register := memlog.PutTxn("/service/crm/members/pg-n1", `{"role":"primary","state":"running"}`, 1)
-			l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, register, takeKey)
+			l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30}, register, takeKey)
 			s := &l.State().Registry
 			c, member := s.LeaseOwner(1)
 

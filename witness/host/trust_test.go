@@ -18,12 +18,12 @@ func TestFeedThatWasOffBefore(t *testing.T) {
 		Fence: []host.FenceStep{{Level: 1, Device: "feed-a"}, {Level: 1, Device: "feed-b"}},
 	}
 	l := memlog.NewBootstrapped(t)
-	l.Must(witness.Configure{Config: witness.Config{
+	l.MustApply(witness.Configure{Config: witness.Config{
 		Devices: []host.Device{{Name: "feed-a", Driver: "pdu"}, {Name: "feed-b", Driver: "pdu"}},
 		Hosts:   []host.Host{*spec},
 	}})
 	wrong := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "feed-a", Down: true, Detail: "it said off"}
-	l.Must(host.Observe{Witness: "w1", Items: []host.Observation{wrong}})
+	l.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{wrong}})
 	s := l.State()
 	powerOffReports := func(follows ...string) []host.Observation {
 		var paths []host.Observation

@@ -35,7 +35,7 @@ func parseWitnesses(text string) []membership.Witness {
 
 func TestEvaluateMembershipChange(t *testing.T) {
 	l := memlog.NewEmpty(t)
-	l.Must(membership.RecordChange{Op: "remove", Name: "old"})
+	l.MustApply(membership.RecordChange{Op: "remove", Name: "old"})
 	for _, c := range []struct {
 		name, members string
 		change        membership.Change
@@ -217,7 +217,7 @@ func TestRemovedNames(t *testing.T) {
 	if s := l.State(); s.WitnessRemovalIndex("c") != 7 || s.WitnessPublicKey("c") != "" {
 		t.Errorf("it was removed at %d, and has the key %q", s.WitnessRemovalIndex("c"), s.WitnessPublicKey("c"))
 	}
-	l.Must(membership.RecordChange{Op: "add", Name: "d", Peer: "x:1"})
+	l.MustApply(membership.RecordChange{Op: "add", Name: "d", Peer: "x:1"})
 }
 
 // A removed witness stays removed after a restore. It may have been stolen, and its certificate was
@@ -225,9 +225,9 @@ func TestRemovedNames(t *testing.T) {
 func TestRemovedStaysOutAfterARestore(t *testing.T) {
 	l := newRestartingLog(t)
 	for _, name := range []string{"w3", "w4"} {
-		l.Must(membership.RecordChange{Op: membership.OpRemove, Name: name, By: "ann"})
+		l.MustApply(membership.RecordChange{Op: membership.OpRemove, Name: name, By: "ann"})
 	}
-	l.Must(l.RestoreCommand("w4"))
+	l.MustApply(l.RestoreCommand("w4"))
 	if l.State().WitnessRemovalIndex("w3") == 0 || l.State().WitnessRemovalIndex("w4") != 0 {
 		t.Errorf("w3 was removed at %d, and w4, the first witness now, at %d",
 			l.State().WitnessRemovalIndex("w3"), l.State().WitnessRemovalIndex("w4"))
@@ -240,18 +240,18 @@ func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	for i := range 500 {
 		name := fmt.Sprintf("w%d", i+1)
-		l.Must(membership.NodeKey{Node: name, PublicKey: "key of " + name})
+		l.MustApply(membership.NodeKey{Node: name, PublicKey: "key of " + name})
 		public := make([]byte, ed25519.PublicKeySize)
 		binary.BigEndian.PutUint32(public, uint32(i))
-		l.Must(audit.SetSigningKey{Witness: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
-		l.Must(audit.SetSigningKey{Witness: name, Retire: true, Reason: "replaced"})
-		l.Must(membership.RecordChange{Op: membership.OpRemove, Name: name})
+		l.MustApply(audit.SetSigningKey{Witness: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
+		l.MustApply(audit.SetSigningKey{Witness: name, Retire: true, Reason: "replaced"})
+		l.MustApply(membership.RecordChange{Op: membership.OpRemove, Name: name})
 	}
 }
 
 func TestNameServersFollowTheirWitness(t *testing.T) {
 	l := newRestartingLog(t)
-	l.Must(witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "db.example.", NS: []zone.NameServer{
+	l.MustApply(witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "db.example.", NS: []zone.NameServer{
 		{Name: "ns1", Address: "10.0.1.11"}, {Name: "ns2", Address: "fd00:0::2"},
 	}}}}})
 	for _, c := range []struct{ op, from, to, ns, former string }{
@@ -263,7 +263,7 @@ func TestNameServersFollowTheirWitness(t *testing.T) {
 		{"remove", "10.0.2.12:7400", "", "10.0.2.12", "fd00::2 false,10.0.2.12 false,"},
 	} {
 		before, hash := l.State(), l.State().Hash()
-		l.Must(membership.RecordChange{Op: c.op, Name: "w2", FormerPeer: c.from, Peer: c.to})
+		l.MustApply(membership.RecordChange{Op: c.op, Name: "w2", FormerPeer: c.from, Peer: c.to})
 		ns, former := l.State().Config.Zones[0].NS, ""
 		for _, f := range l.State().FormerAddresses(nil) {
 			former += fmt.Sprintf("%s %t,", membership.CanonicalHost(f.Peer), f.Reverted)
@@ -336,7 +336,7 @@ func TestApplianceUpdateEvents(t *testing.T) {
 			"The new version was written directly to its disk",
 	} {
 		c.Step = step
-		if l.Must(c); len(l.LastEvents) != 1 {
+		if l.MustApply(c); len(l.LastEvents) != 1 {
 			t.Fatalf("%s: %d events", step, len(l.LastEvents))
 		}
 		ev := l.LastEvents[0]

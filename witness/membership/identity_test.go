@@ -27,11 +27,11 @@ func TestInvitations(t *testing.T) {
 	hash := strings.Repeat("a", 64)
 	invite := membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"}
 	l.ExpectRejectedAs(entry.CodeRefused, "", invite)
-	l.Must(builtinCA)
-	l.AdvanceTo(entry.Time(time.Minute)).Must(invite)
+	l.MustApply(builtinCA)
+	l.AdvanceTo(entry.Time(time.Minute)).MustApply(invite)
 	l.ExpectRejectedAs(entry.CodeConflict, "", invite)
 	w2 := membership.Enroll{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2", From: "10.0.2.11"}
-	l.AdvanceTo(entry.Time(2*time.Minute)).Must(w2, w2) // The witness retries if the response is lost.
+	l.AdvanceTo(entry.Time(2*time.Minute)).MustApply(w2, w2) // The witness retries if the response is lost.
 	if got := l.State().PendingEnrollments(); len(got) != 1 || got[0] != w2 {
 		t.Errorf("awaited: %+v", got)
 	}
@@ -40,12 +40,12 @@ func TestInvitations(t *testing.T) {
 	if len(l.LastEvents) != 1 || !strings.Contains(l.LastEvents[0].Text(), "10.0.66.6") {
 		t.Errorf("a used invitation: %+v", l.LastEvents)
 	}
-	l.AdvanceTo(entry.Time(4 * time.Minute)).Must(membership.CompleteEnrollment{Name: "w2"})
+	l.AdvanceTo(entry.Time(4 * time.Minute)).MustApply(membership.CompleteEnrollment{Name: "w2"})
 	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
 	other := membership.Invite{Hash: strings.Repeat("b", 64), Name: "w3", TTL: time.Minute, By: "ann"}
-	l.AdvanceTo(entry.Time(5 * time.Minute)).Must(other)
+	l.AdvanceTo(entry.Time(5 * time.Minute)).MustApply(other)
 	thief.Hash = other.Hash
 	thief.Name = "w4"
 	l.ExpectRejectedAs(entry.CodeRefused, "join.name", thief)
@@ -55,14 +55,14 @@ func TestInvitations(t *testing.T) {
 
 func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
 	l := newRestartingLog(t)
-	l.Must(builtinCA, l.SetPrincipalCommand("root", access.KindUser, "admin"),
+	l.MustApply(builtinCA, l.SetPrincipalCommand("root", access.KindUser, "admin"),
 		l.SetPrincipalCommand("ann", access.KindUser, "admin"))
 	first, second := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	for _, hash := range []string{first, second} {
-		l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
+		l.MustApply(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
 	}
-	l.Must(membership.Enroll{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2"})
-	l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"))
+	l.MustApply(membership.Enroll{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2"})
+	l.MustApply(l.SetPrincipalCommand("ann", access.KindUser, "operator"))
 	l.ExpectRejectedAs(entry.CodeRefused, "join.revoked", membership.Enroll{
 		Hash:           second,
 		Name:           "w3",
@@ -75,16 +75,16 @@ func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
 func TestRemovePendingEnrollment(t *testing.T) {
 	l := newRestartingLog(t)
 	hash := strings.Repeat("a", 64)
-	l.Must(builtinCA)
-	l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
+	l.MustApply(builtinCA)
+	l.MustApply(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	thief := membership.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6", From: "10.0.66.6"}
-	l.AdvanceTo(entry.Time(time.Minute)).Must(thief)
+	l.AdvanceTo(entry.Time(time.Minute)).MustApply(thief)
 	removal := membership.Change{Op: membership.OpRemove, Name: "w6"}
 	v, err := l.State().EvaluateMembershipChange(parseWitnesses("w1"), "w1", removal)
 	if err != nil || v.Rule != "" || len(v.Steps) != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	l.AdvanceTo(entry.Time(2 * time.Minute)).Must(membership.RecordChange{
+	l.AdvanceTo(entry.Time(2 * time.Minute)).MustApply(membership.RecordChange{
 		Op:   membership.OpRemove,
 		Name: "w6",
 		By:   "ann",
@@ -99,14 +99,14 @@ func TestRemovePendingEnrollment(t *testing.T) {
 func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
 	l := newRestartingLog(t)
 	l.ExpectRejected(membership.CA{Cert: "PEM", Key: "in clear"})
-	l.Must(builtinCA)
+	l.MustApply(builtinCA)
 	other := builtinCA
 	other.Cert = "OTHER"
 	if l.ExpectRejected(other); l.State().CA().Cert != "PEM" {
 		t.Error("it is replaced")
 	}
 	other.Replace = true
-	if l.Must(other); len(l.LastEvents) != 1 || l.State().CA().Cert != "OTHER" {
+	if l.MustApply(other); len(l.LastEvents) != 1 || l.State().CA().Cert != "OTHER" {
 		t.Errorf("it is not replaced: %+v", l.LastEvents)
 	}
 }
@@ -123,21 +123,21 @@ func TestCertificateWarnings(t *testing.T) {
 		NotAfter:  365 * day,
 		By:        "ann",
 	}
-	l.Must(c)
+	l.MustApply(c)
 	warnings := 0
 	for now := int64(0); now < 380*day; now += day / 2 {
 		known := l.State().Certificates()[0]
 		if due := l.State().CertificateWarningDays(known, now); due != known.WarningDays {
 			next := *known
 			next.WarningDays = due
-			l.Must(next)
+			l.MustApply(next)
 			warnings += len(l.LastEvents)
 		}
 	}
 	if warnings != 4 { // The warnings come at 30, 14 and 7 days, and at the expiry.
 		t.Errorf("%d warnings", warnings)
 	}
-	l.Must(membership.Certificate{
+	l.MustApply(membership.Certificate{
 		Serial:    "2",
 		Kind:      "principal",
 		Name:      "patroni",
@@ -153,8 +153,8 @@ func TestCertificateWarnings(t *testing.T) {
 		t.Error("a certificate for a day is warned about in its last third")
 	}
 	// Only the latest certificate of a witness is kept.
-	l.Must(membership.Certificate{Serial: "4", Kind: "witness", Name: "w1", NotAfter: day})
-	l.Must(membership.Certificate{Serial: "5", Kind: "witness", Name: "w1", NotAfter: 2 * day})
+	l.MustApply(membership.Certificate{Serial: "4", Kind: "witness", Name: "w1", NotAfter: day})
+	l.MustApply(membership.Certificate{Serial: "5", Kind: "witness", Name: "w1", NotAfter: 2 * day})
 	if n := len(l.State().Certificates()); n != 3 {
 		t.Errorf("%d certificates are kept", n)
 	}
@@ -175,14 +175,14 @@ func TestPendingWitnesses(t *testing.T) {
 		}
 	}
 	hash, week := strings.Repeat("a", 64), 7*24*time.Hour
-	l.Must(builtinCA)
-	l.Must(membership.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 1e6})
-	l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
+	l.MustApply(builtinCA)
+	l.MustApply(membership.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 1e6})
+	l.MustApply(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	want(0, ":invitation ")
 	want(time.Hour, "")
-	l.Must(membership.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6"})
+	l.MustApply(membership.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6"})
 	want(0, "w6:invitation ")
-	l.Must(membership.Certificate{Serial: "6", Kind: "witness", Name: "w6", NotAfter: 1e6})
+	l.MustApply(membership.Certificate{Serial: "6", Kind: "witness", Name: "w6", NotAfter: 1e6})
 	want(0, "w6:certificate ")
 	// This invalid command deletes the expired invitation.
 	l.AdvanceTo(entry.Time(week)).Do(membership.Invite{})
@@ -194,6 +194,6 @@ func TestPendingWitnesses(t *testing.T) {
 	}); err != nil {
 		t.Errorf("its certificate cannot be made void: %v", err)
 	}
-	l.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w6"})
+	l.MustApply(membership.RecordChange{Op: membership.OpRemove, Name: "w6"})
 	want(week, "")
 }

@@ -32,7 +32,7 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
 	l.SetUpPatroni(t, "")
-	l.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h1", Kind: host.SignalFence, Device: "bmc"}}})
+	l.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h1", Kind: host.SignalFence, Device: "bmc"}}})
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(NewStateCollector(l.View))
 	must.Contain(t, scrapeAsText(t, reg),
@@ -42,7 +42,7 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 		"failover_estimated_seconds demo observed-off host = ")
 
 	// A cached forecast does not outlive the evidence that it names.
-	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0),
+	l.MustApply(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0),
 		memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
 	must.Contain(t, scrapeAsText(t, reg),
 		"failover_automatic demo automatic host-and-bmc = 1",
@@ -50,7 +50,7 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 		"failover_estimated_loss demo synchronous host = 0",
 		"evidence_lost demo sync-replication = 0")
 
-	l.Must(memlog.PutDemoKey("config", `{}`, 0))
+	l.MustApply(memlog.PutDemoKey("config", `{}`, 0))
 	after := scrapeAsText(t, reg)
 	must.Contain(t, after, "evidence_lost demo sync-replication = 1", "health evidence-lost demo partial = 1")
 	must.Equal(t, strings.Contains(after, "failover_estimated_seconds demo sync-replication"), false, after)

@@ -65,9 +65,9 @@ func TestHeldPool(t *testing.T) {
 			Reason: "the network is rebuilt",
 		}
 	}
-	p.Must(request(entry.OverrideDown, "c"))
-	p.Must(request(entry.OverridePrepare, ""))
-	p.Must(request(entry.OverrideHold, ""))
+	p.MustApply(request(entry.OverrideDown, "c"))
+	p.MustApply(request(entry.OverridePrepare, ""))
+	p.MustApply(request(entry.OverrideHold, ""))
 	for _, o := range []pool.OverrideRequest{
 		request(entry.OverrideDown, "a"), request(entry.OverrideClear, ""), request(entry.OverrideClear, "c"),
 		request(entry.OverridePrepare, ""), request(entry.OverridePrimary, "b"),
@@ -76,7 +76,7 @@ func TestHeldPool(t *testing.T) {
 	}
 	// A single target cannot be put on hold.
 	p.ExpectRejectedAs(entry.CodeInvalid, "", request(entry.OverrideHold, "a"))
-	p.Must(request(entry.OverrideRelease, ""))
+	p.MustApply(request(entry.OverrideRelease, ""))
 	if overrides := p.WebPool().Overrides; len(overrides) != 2 || overrides[0].Target != "c" ||
 		overrides[1].State != entry.OverridePrepare {
 		t.Errorf("the end of a hold takes more with it: %+v", overrides)

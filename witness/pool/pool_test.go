@@ -147,10 +147,10 @@ func TestProbeResultsGoWithTheirWitness(t *testing.T) {
 			t.Errorf("%d results, want %d; up: %t", len(c.Results), want, c.Up)
 		}
 	}
-	p.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w3", By: "anna"})
+	p.MustApply(membership.RecordChange{Op: membership.OpRemove, Name: "w3", By: "anna"})
 	p.RunLeaderUntilIdle()
 	results(2)
-	p.Must(p.RestoreCommand("w9"))
+	p.MustApply(p.RestoreCommand("w9"))
 	p.Alive = []string{"w9"}
 	p.RunLeaderUntilIdle()
 	results(1)
@@ -187,10 +187,10 @@ func TestPoolHostThatIsOnAgain(t *testing.T) {
 	p := scenario.NewPool(t, nil)
 	p.Step("all a up")
 	p.Advance(time.Minute)
-	p.Must(cluster.RequestCmd{
+	p.MustApply(cluster.RequestCmd{
 		Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "repair"},
 	})
-	p.Must(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: p.State()})})
+	p.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: p.State()})})
 	p.RunLeaderUntilIdle()
 	expect := func(want string) {
 		t.Helper()

@@ -46,7 +46,7 @@ func TestEndsAtEveryMoment(t *testing.T) {
 		"rollback": func(r *rig, id uint64) {
 			r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no", Rollback: true})
 		},
-		"no leader": func(r *rig, _ uint64) { r.Must(entry.Noop{Leaderless: time.Hour}) },
+		"no leader": func(r *rig, _ uint64) { r.MustApply(entry.Noop{Leaderless: time.Hour}) },
 	} {
 		for turns, open := 0, true; open; turns++ {
 			r := newRig(t, sitePlan)
@@ -132,7 +132,7 @@ func TestAbortedFailoverGetsFollowUp(t *testing.T) {
 		id := r.startExecution(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover})
 		for !r.State().Host("db-n").Fenced && r.State().Cluster("db").PendingFence == nil && r.playRound() {
 		}
-		r.Must(recovery.Abort{Execution: id, Rollback: rollback, By: "bob", Reason: "no"})
+		r.MustApply(recovery.Abort{Execution: id, Rollback: rollback, By: "bob", Reason: "no"})
 		wantState := recovery.Aborted
 		if rollback {
 			wantState = recovery.Stopped
@@ -161,7 +161,7 @@ func TestNextStepCoversOnlyRemainingClusters(t *testing.T) {
 
 func TestAutomaticFailoverGetsOneFollowUp(t *testing.T) {
 	r := newRig(t, "")
-	r.Must(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()})
+	r.MustApply(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()})
 	for r.playRound() {
 	}
 	open := r.State().OpenExecutions()
@@ -195,7 +195,7 @@ func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
 	r.patroniStalled = true
 	id := r.startExecution(recovery.StartRequest{Plan: "db"})
 	r.run(id, time.Minute)
-	r.Must(r.RestoreCommand("w1"))
+	r.MustApply(r.RestoreCommand("w1"))
 	must.Equal(t, r.run(id, time.Minute).State, recovery.Stopped)
 	must.Contain(t, r.reportedSteps[len(r.reportedSteps)-1], " end")
 }

@@ -50,7 +50,7 @@ func TestPauseAtEveryMoment(t *testing.T) {
 				t.Fatalf("%s, after %d turns: db is at %s, and the steps done are %v",
 					mode, turns, db.Primary, r.reportedSteps)
 			}
-			r.Must(resumeCommand(id))
+			r.MustApply(resumeCommand(id))
 			if e = r.run(id, 5*time.Minute); e.Reason != message.None || r.State().Cluster("app").Primary != "s" {
 				t.Fatalf("%s, after %d turns: %s: %s", mode, turns, e.State, e.Reason)
 			}
@@ -67,7 +67,7 @@ func startPausedExecution(t *testing.T) (*rig, uint64) {
 	r := newRig(t, slowPlan)
 	id := r.startExecution(recovery.StartRequest{Plan: "p"})
 	r.playRound()
-	r.Must(pauseCommand(id))
+	r.MustApply(pauseCommand(id))
 	r.ExpectEvent("execution-paused", "paused by anna (reason: practice). It will be aborted in 1h")
 	r.RestartAfterEachEntry = false
 	return r, id
@@ -81,7 +81,7 @@ func TestPauseCountsAsManualTime(t *testing.T) {
 	// The leader decided to start this step before the pause.
 	r.ExpectRejected(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"},
 		"The execution or the cluster changed")
-	r.Must(resumeCommand(id))
+	r.MustApply(resumeCommand(id))
 	r.ExpectRejected(resumeCommand(id), "not paused")
 	f, _ := r.expectEnd(id, recovery.Completed, "ns").Metrics()
 	must.Equal(t, fmt.Sprint(f.AutomaticTime, f.ManualTime), "10s 9m50s")
@@ -91,27 +91,27 @@ func TestPauseCountsAsManualTime(t *testing.T) {
 // limited.
 func TestPauseEnds(t *testing.T) {
 	r, id := startPausedExecution(t)
-	r.AdvanceTo(r.Now().Add(40*time.Minute)).Must(resumeCommand(id), pauseCommand(id))
+	r.AdvanceTo(r.Now().Add(40*time.Minute)).MustApply(resumeCommand(id), pauseCommand(id))
 	r.AdvanceTo(r.Now().Add(21*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "pause.expired", resumeCommand(id))
 	must.Contain(t, r.expectEnd(id, recovery.Aborted, "nn").Reason.String(), "not resumed within 20m")
 
 	r, id = startPausedExecution(t)
-	r.Must(recovery.Abort{Execution: id, By: "bob", Reason: "no"})
+	r.MustApply(recovery.Abort{Execution: id, By: "bob", Reason: "no"})
 	e := r.expectEnd(id, recovery.Aborted, "nn")
 	must.Equal(t, e.Paused == nil && len(e.Pauses) == 1, true)
 
 	r, id = startPausedExecution(t)
 	for range 19 {
-		r.Must(resumeCommand(id), pauseCommand(id))
+		r.MustApply(resumeCommand(id), pauseCommand(id))
 	}
-	r.Must(resumeCommand(id))
+	r.MustApply(resumeCommand(id))
 	r.ExpectRejectedAs(entry.CodeRefused, "pause.limit", pauseCommand(id))
 }
 
 func TestPauseDoesNotBlockFailover(t *testing.T) {
 	r, id := startPausedExecution(t)
 	r.run(id, time.Minute)
-	r.Must(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()})
+	r.MustApply(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()})
 	r.ExpectRejectedAs(entry.CodeRefused, "pause.expired", resumeCommand(id))
 	must.Contain(t, r.run(id, time.Minute).Reason.String(), "a failover of db occurred during the pause")
 	for i := 0; i < 20 && len(r.State().OpenExecutions()) == 0; i++ {

@@ -28,10 +28,10 @@ func TestApprovalRequiresOtherUsers(t *testing.T) {
 		"only by a user's approval")
 	r.ExpectRejected(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"},
 		"The execution or the cluster changed")
-	r.Must(r.approvalCommand(id, "gate", "bob", "approver"))
+	r.MustApply(r.approvalCommand(id, "gate", "bob", "approver"))
 	r.ExpectRejected(r.approvalCommand(id, "gate", "bob", "approver"), "has already approved")
 	must.Equal(t, r.run(id, time.Minute).Step("move").State, recovery.Pending)
-	r.Must(r.approvalCommand(id, "gate", "cara", "approver"))
+	r.MustApply(r.approvalCommand(id, "gate", "cara", "approver"))
 	r.expectEnd(id, recovery.Completed, "ns")
 	must.Contain(t,
 		r.expectEnd(r.startExecution(recovery.StartRequest{FailbackOf: id}), recovery.Stopped, "ns").Reason.String(),
@@ -48,7 +48,7 @@ func TestApprovalEscalation(t *testing.T) {
 	r.ExpectRejectedAs(entry.CodeRefused, "approval.approver", r.approvalCommand(id, "gate", "cara", "approver"))
 	r.run(id, 2*time.Minute)
 	r.ExpectRejectedAs(entry.CodeRefused, "approval.approver", r.approvalCommand(id, "gate", "root", "admin"))
-	r.Must(r.approvalCommand(id, "gate", "cara", "approver"))
+	r.MustApply(r.approvalCommand(id, "gate", "cara", "approver"))
 	r.expectEnd(id, recovery.Completed, "ns")
 }
 
@@ -61,7 +61,7 @@ func TestApprovalIsNeverAutomatic(t *testing.T) {
 	r.playRound()
 	deny := r.approvalCommand(id, "gate", "bob")
 	deny.Approval.Deny = true
-	r.Must(deny)
+	r.MustApply(deny)
 	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "denied by bob")
 	newRig(t, planWithApproval("approvers: [anna]")).expectRefusal(recovery.StartRequest{Plan: "p"},
 		"approval.no-approver", "other than the requester")
@@ -76,7 +76,7 @@ func TestFreeze(t *testing.T) {
 	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC. ",
 		"Reason for the freeze: nobody is there")
 	r.FreezeClocks(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
-	r.Must(entry.Noop{})
+	r.MustApply(entry.Noop{})
 	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
 	verdict, _ := witness.PreviewRequest(witness.View{State: r.State()}, direct)
 	must.Equal(t, verdict.DecisiveRule, "freeze.holidays")
@@ -88,7 +88,7 @@ func TestFreeze(t *testing.T) {
 
 	cfg := r.Config()
 	cfg.Clusters[1].Approval = cluster.ApprovalOverrides
-	r.Must(witness.Configure{Config: cfg})
+	r.MustApply(witness.Configure{Config: cfg})
 	id = r.startExecution(recovery.StartRequest{Plan: "db", Override: []string{"freeze.holidays"}})
 	must.Equal(t, r.run(id, time.Minute).Step("check-db").State, recovery.Pending,
 		"an override waits for the second person")
@@ -98,7 +98,7 @@ func TestFreezeAddedDuringApprovalStopsPlan(t *testing.T) {
 	r := newRig(t, planWithApproval("required_approvals: 1"))
 	id := r.startExecution(recovery.StartRequest{Plan: "p"})
 	r.playRound()
-	r.Must(witness.Configure{Config: parseConfig(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)},
+	r.MustApply(witness.Configure{Config: parseConfig(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)},
 		r.approvalCommand(id, "gate", "bob"))
 	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "freeze f")
 }
@@ -174,7 +174,7 @@ func TestHashIgnoresBestStandby(t *testing.T) {
 	third.Name, third.Addresses = "db-t", []string{"10.0.0.5"}
 	cfg.Hosts, cfg.Clusters[1].Members = append(cfg.Hosts, third), append(cfg.Clusters[1].Members,
 		cluster.MemberSpec{Name: "t", Host: "db-t"})
-	r.Must(witness.Configure{Config: cfg},
+	r.MustApply(witness.Configure{Config: cfg},
 		memlog.PutTxn("/service/db/members/t", `{"role":"replica","state":"running"}`, 0))
 	build := func(to, late string) *recovery.Execution {
 		r.standbys = []recovery.StandbyLag{{Member: late, Measured: true, LagBytes: 64}}

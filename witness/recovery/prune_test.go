@@ -18,9 +18,9 @@ func TestExecutionsDoNotPushOutThoseOfOthers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Must(recovery.StartCommand{Execution: *e})
+		r.MustApply(recovery.StartCommand{Execution: *e})
 		id := r.State().Index
-		r.Must(recovery.Abort{Execution: id, By: principal, Reason: "test"})
+		r.MustApply(recovery.Abort{Execution: id, By: principal, Reason: "test"})
 		r.run(id, 0)
 		return id
 	}

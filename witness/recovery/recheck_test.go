@@ -23,7 +23,7 @@ plans:
 // stepDown makes the primary of db release its leader key, and promotes successor.
 func (r *rig) stepDown(successor, standby string) {
 	key := []byte("/service/db/leader")
-	r.Must(cluster.Txn{Req: kv.TxnRequest{
+	r.MustApply(cluster.Txn{Req: kv.TxnRequest{
 		Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(r.State().Cluster("db").Primary)}},
 		Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
 	}})
@@ -57,7 +57,7 @@ func TestADirectPowerOffObeysRules(t *testing.T) {
 		Reason:   "r",
 		Override: []string{"fence.primary"},
 	}
-	r.Must(cluster.RequestCmd{Request: request, ArrivedAt: r.State().Elapsed()})
+	r.MustApply(cluster.RequestCmd{Request: request, ArrivedAt: r.State().Elapsed()})
 	id := r.State().Index
 	r.playRound()
 	must.Equal(t, r.State().Request(id).Rule, "rule.one-stays")
@@ -83,9 +83,9 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 			state:  recovery.Stopped, holders: "nn",
 		},
 		"the failed primary recovers": {
-			before: func(r *rig) { r.Must(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()}) },
+			before: func(r *rig) { r.MustApply(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()}) },
 			during: func(r *rig) {
-				r.Must(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.PutTxn("/service/db/leader", "n", 77))
+				r.MustApply(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.PutTxn("/service/db/leader", "n", 77))
 			},
 			state: recovery.Stopped, holders: "nn",
 		},
@@ -100,7 +100,7 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 				tc.before(r)
 			}
 			id := r.startExecution(recovery.StartRequest{Plan: "p", Mode: recovery.ModeFailover})
-			r.Must(r.view().DueCommands()...)
+			r.MustApply(r.view().DueCommands()...)
 			tc.during(r)
 			r.expectEnd(id, tc.state, tc.holders)
 			must.Equal(t, r.State().Host("db-n").Fenced || r.State().Host("db-s").Fenced, false,
@@ -114,7 +114,7 @@ func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	r := newRig(t, oneStays)
 	id := r.startExecution(recovery.StartRequest{Plan: "move-db"})
 	begin := r.view().DueCommands()
-	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "viewer"))
+	r.MustApply(r.SetPrincipalCommand("anna", access.KindUser, "viewer"))
 	r.Do(begin[0])
 	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "a required permission was lost",
 		"anna no longer has the permission switchover")
@@ -128,17 +128,17 @@ func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
 		"dora": {recovery.Stopped, "ns"},
 	} {
 		r := newRig(t, plan)
-		r.Must(r.SetPrincipalCommand("dora", access.KindUser, "operator"))
+		r.MustApply(r.SetPrincipalCommand("dora", access.KindUser, "operator"))
 		id := r.startExecution(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
-		r.Must(recovery.Abort{
+		r.MustApply(recovery.Abort{
 			Execution: id,
 			Rollback:  true,
 			By:        "dora",
 			Reason:    "r",
 			Operator:  &recovery.Operator{Principal: "dora"},
 		})
-		r.Must(r.SetPrincipalCommand(revoked, access.KindUser, "viewer"))
+		r.MustApply(r.SetPrincipalCommand(revoked, access.KindUser, "viewer"))
 		r.expectEnd(id, want[0], want[1])
 	}
 }
@@ -153,14 +153,14 @@ plans:
 	for want, prepare := range map[string]func(*rig){
 		"rule one-stays": func(*rig) {},
 		"year-end": func(r *rig) {
-			r.Must(witness.Configure{Config: parseConfig(t, plans[strings.Index(plans, "plans:"):]+freeze)})
+			r.MustApply(witness.Configure{Config: parseConfig(t, plans[strings.Index(plans, "plans:"):]+freeze)})
 		},
 	} {
 		r := newRig(t, plans)
 		id := r.startExecution(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
 		prepare(r)
-		r.Must(recovery.Abort{
+		r.MustApply(recovery.Abort{
 			Execution: id,
 			Rollback:  true,
 			By:        "anna",
@@ -173,7 +173,7 @@ plans:
 
 func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
 	r := newRig(t, oneStays)
-	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "operator cluster=db"))
+	r.MustApply(r.SetPrincipalCommand("anna", access.KindUser, "operator cluster=db"))
 	e, err := r.view().BuildExecution(recovery.StartRequest{
 		Plan:     "move-db",
 		Override: []string{"rule.one-stays"},
@@ -184,9 +184,9 @@ func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
 	}
 	r.ExpectRejected(recovery.StartCommand{Execution: *e}, "app")
 
-	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "fencer cluster=db"))
+	r.MustApply(r.SetPrincipalCommand("anna", access.KindUser, "fencer cluster=db"))
 	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-s", By: "anna", Principal: "anna", Reason: "r"}
-	r.Must(cluster.RequestCmd{Request: request})
+	r.MustApply(cluster.RequestCmd{Request: request})
 	request.Override = []string{"rule.one-stays"}
 	r.ExpectRejected(cluster.RequestCmd{Request: request}, "app")
 }

@@ -66,12 +66,12 @@ var anna = entry.Attribution{Principal: "anna", By: "anna", Reason: "practice"}
 func newRig(t *testing.T, more string) *rig {
 	r := &rig{Log: memlog.NewBootstrapped(t)}
 	r.RestartAfterEachEntry = true
-	r.Must(r.SetPrincipalCommand("root", access.KindUser, "admin"),
+	r.MustApply(r.SetPrincipalCommand("root", access.KindUser, "admin"),
 		r.SetPrincipalCommand("anna", access.KindUser, "admin"),
 		r.SetPrincipalCommand("bob", access.KindUser, "approver"),
 		r.SetPrincipalCommand("cara", access.KindUser, "approver"), witness.Configure{Config: parseConfig(t, more)})
 	for _, name := range []string{"app", "db"} {
-		r.Must(cluster.LeaseGrant{ID: leaseID(name, "n"), TTL: 30}, cluster.LeaseGrant{ID: leaseID(name, "s"), TTL: 30})
+		r.MustApply(cluster.LeaseGrant{ID: leaseID(name, "n"), TTL: 30}, cluster.LeaseGrant{ID: leaseID(name, "s"), TTL: 30})
 		r.promoteMember(name, "n", "s")
 	}
 	return r
@@ -83,10 +83,10 @@ func leaseID(cluster, member string) int64 { return int64(1000*len(cluster)) + i
 // promoteMember makes a member acquire the vacant leader key, and registers the replicas.
 func (r *rig) promoteMember(name, member string, replicas ...string) {
 	at := "/service/" + name + "/"
-	r.Must(memlog.PutTxn(at+"members/"+member, `{"role":"primary","state":"running"}`, leaseID(name, member)),
+	r.MustApply(memlog.PutTxn(at+"members/"+member, `{"role":"primary","state":"running"}`, leaseID(name, member)),
 		memlog.CreateTxn(at+"leader", member, leaseID(name, member)))
 	for _, m := range replicas {
-		r.Must(memlog.PutTxn(at+"members/"+m, `{"role":"replica","state":"running"}`, leaseID(name, m)))
+		r.MustApply(memlog.PutTxn(at+"members/"+m, `{"role":"replica","state":"running"}`, leaseID(name, m)))
 	}
 }
 
@@ -108,7 +108,7 @@ func (r *rig) startExecution(w recovery.StartRequest) uint64 {
 	if err != nil {
 		r.T.Fatal(err)
 	}
-	r.Must(recovery.StartCommand{Execution: *e})
+	r.MustApply(recovery.StartCommand{Execution: *e})
 	return r.State().Index
 }
 
@@ -133,10 +133,10 @@ func (r *rig) playRound() bool {
 		r.Do(cmd) // A leader that missed the first result proposes the command again.
 	}
 	if p := witness.Decide(witness.View{State: r.State(), Presence: r.view().Presence}); p != nil {
-		r.Must(cluster.DecisionCmd{Decision: *p})
+		r.MustApply(cluster.DecisionCmd{Decision: *p})
 	}
 	for _, a := range r.State().PendingActions() {
-		r.Must(cluster.StartAction{Action: a.ID}, cluster.ActionResult{
+		r.MustApply(cluster.StartAction{Action: a.ID}, cluster.ActionResult{
 			Action:       a.ID,
 			Outcome:      cluster.OutcomeConfirmed,
 			EvidenceKind: host.EvidenceObservedOff,
@@ -147,7 +147,7 @@ func (r *rig) playRound() bool {
 	for name, c := range r.State().Clusters() {
 		r.simulatePatroni(name, c)
 		if cmd, ok := r.view().PostFailoverCommand(name); ok {
-			r.Must(cmd)
+			r.MustApply(cmd)
 		}
 	}
 	for _, e := range r.State().OpenExecutions() {
@@ -155,7 +155,7 @@ func (r *rig) playRound() bool {
 			if s.State == recovery.Running && s.Endpoint+s.Agent != "" &&
 				r.State().Execution(e.ID).Step(s.ID).State == recovery.Running {
 				r.reportedSteps = append(r.reportedSteps, strings.TrimSpace(s.ID+" "+s.Action))
-				r.Must(recovery.EndStep{
+				r.MustApply(recovery.EndStep{
 					Execution: e.ID,
 					Step:      s.ID,
 					Agent:     s.Agent,
@@ -177,14 +177,14 @@ func (r *rig) simulatePatroni(name string, c *cluster.Cluster) {
 		r.promoteMember(name, map[string]string{"n": "s", "s": "n"}[c.LastPrimary])
 	case json.Unmarshal([]byte(patroni.StateOf(c).FailoverKey), &request) == nil:
 		key := []byte(at + "leader")
-		r.Must(cluster.Txn{
+		r.MustApply(cluster.Txn{
 			Req: kv.TxnRequest{
 				Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Primary)}},
 				Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
 			},
 		})
 		r.promoteMember(name, request.Member, request.Leader)
-		r.Must(memlog.PutTxn(at+"failover", "{}", 0))
+		r.MustApply(memlog.PutTxn(at+"failover", "{}", 0))
 	}
 }
 

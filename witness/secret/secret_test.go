@@ -45,7 +45,7 @@ func TestRedacted(t *testing.T) {
 // TestDataKeysAreBounded checks that repeated rotations without resealing do not fill the state.
 func TestDataKeysAreBounded(t *testing.T) {
 	l := memlog.NewEmpty(t)
-	l.Must(membership.NodeKey{Node: "w1", PublicKey: "p"})
+	l.MustApply(membership.NodeKey{Node: "w1", PublicKey: "p"})
 	for range 100 {
 		newKey := secret.DataKey{
 			Version: l.State().DataKeyVersion() + 1,
@@ -58,7 +58,7 @@ func TestDataKeysAreBounded(t *testing.T) {
 	if n := len(l.State().DataKeys()); n > 20 || l.State().WrappedKey(l.State().DataKeyVersion(), "w1") != "b" {
 		t.Errorf("%d data keys are kept, or the newest is not found", n)
 	}
-	l.Must(witness.Configure{})
+	l.MustApply(witness.Configure{})
 	if len(l.State().DataKeys()) != 1 {
 		t.Errorf("%d data keys after a configuration that needs none of the old ones", len(l.State().DataKeys()))
 	}

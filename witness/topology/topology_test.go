@@ -38,12 +38,12 @@ func newShopLog(t *testing.T) *memlog.Log {
 	cfg, faults := manifest.Load("shop.yaml", must.ReadFile(t, "testdata/shop.yaml"), nil)
 	must.Equal(t, len(faults), 0, faults)
 	l := memlog.NewBootstrapped(t)
-	l.Must(witness.Configure{Config: *cfg})
+	l.MustApply(witness.Configure{Config: *cfg})
 	for i, name := range []string{"pg1", "pg2"} {
-		l.Must(cluster.LeaseGrant{ID: int64(i + 1), TTL: 30},
+		l.MustApply(cluster.LeaseGrant{ID: int64(i + 1), TTL: 30},
 			memlog.PutTxn("/service/orders/members/"+name, `{"role":"replica","state":"running"}`, int64(i+1)))
 	}
-	l.Must(memlog.PutTxn("/service/orders/leader", "pg1", 1))
+	l.MustApply(memlog.PutTxn("/service/orders/leader", "pg1", 1))
 	return l
 }
 
@@ -70,7 +70,7 @@ func newStateWithClusters(t testing.TB, n int) *witness.State {
 		cfg.Clusters = append(cfg.Clusters, c)
 	}
 	l := memlog.NewBootstrapped(t)
-	l.Must(witness.Configure{Config: cfg})
+	l.MustApply(witness.Configure{Config: cfg})
 	return l.State()
 }
 
@@ -170,7 +170,7 @@ func TestHostileNames(t *testing.T) {
 		c.Members = append(c.Members, cluster.MemberSpec{Name: name, Host: name})
 	}
 	cfg.Clusters = append(cfg.Clusters, c)
-	l.Must(witness.Configure{Config: cfg})
+	l.MustApply(witness.Configure{Config: cfg})
 	m, svg := drawMap(t, l.State(), topology.MapOptions{
 		Witnesses: append(slices.Clone(threeWitnesses), membership.WitnessInfo{Name: hostile, Site: hostile}),
 	})

@@ -23,7 +23,7 @@ func newExternalScenario(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Poo
 	cfg.ExternalRecords = []zone.ExternalSpec{
 		{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"},
 	}
-	p.Must(witness.Configure{Config: cfg})
+	p.MustApply(witness.Configure{Config: cfg})
 	return p, cfg
 }
 
@@ -35,7 +35,7 @@ func applyDueUpdate(p *scenario.Pool) []string {
 	if len(plans) == 0 {
 		return nil
 	}
-	p.Must(plans[0])
+	p.MustApply(plans[0])
 	return append([]string{}, plans[0].Values...)
 }
 
@@ -56,12 +56,12 @@ func TestExternalRecordFollows(t *testing.T) {
 		return due[0]
 	}
 	first := plan("192.0.2.1 192.0.2.2")
-	p.Must(first)
+	p.MustApply(first)
 	index := p.State().Index
 	p.ExpectRejectedAs(entry.CodeConflict, "", first)
-	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: index, Reason: "refused", By: "w1"})
+	p.MustApply(zone.ExternalUpdateResult{Name: "corp", Index: index, Reason: "refused", By: "w1"})
 	done := zone.ExternalUpdateResult{Name: "corp", Index: index, OK: true, By: "w1"}
-	p.Must(done)
+	p.MustApply(done)
 	p.ExpectRejectedAs(entry.CodeConflict, "", done)
 	plan("")
 	p.Step("h1 off")
@@ -70,13 +70,13 @@ func TestExternalRecordFollows(t *testing.T) {
 		BaseIndex: index,
 		Values:    []string{"192.0.2.1"},
 	})
-	p.Must(plan("192.0.2.2"))
-	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	p.MustApply(plan("192.0.2.2"))
+	p.MustApply(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
 	// A new secret causes no write, but a new server does.
 	for _, c := range []struct{ key, value, due string }{{"token", "2", ""}, {"url", "b", "192.0.2.2"}} {
 		cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: maps.Clone(cfg.Providers[0].Settings)}}
 		cfg.Providers[0].Settings[c.key] = c.value
-		p.Must(witness.Configure{Config: cfg})
+		p.MustApply(witness.Configure{Config: cfg})
 		plan(c.due)
 	}
 	p.Restart()
@@ -95,21 +95,21 @@ func TestExternalRecordFollows(t *testing.T) {
 func TestExternalRecordAfterRestore(t *testing.T) {
 	p, cfg := newExternalScenario(t, nil)
 	p.RunLeaderUntilIdle()
-	p.Must(p.State().DueExternalUpdates()[0])
-	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	p.MustApply(p.State().DueExternalUpdates()[0])
+	p.MustApply(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
 	if due := p.State().DueExternalUpdates(); len(due) != 0 {
 		t.Fatalf("due: %+v", due)
 	}
-	p.Must(p.RestoreCommand("w9"))
+	p.MustApply(p.RestoreCommand("w9"))
 	if due := p.State().DueExternalUpdates(); len(due) != 1 {
 		t.Errorf("after the restore nothing is due: %+v", due)
 	}
-	p.Must(p.State().DueExternalUpdates()[0])
+	p.MustApply(p.State().DueExternalUpdates()[0])
 	p.Step("force a down")
 	p.Step("force b down")
 	p.Step("force c down")
-	p.Must(p.State().DueExternalUpdates()[0]) // This update has no addresses.
-	p.Must(p.RestoreCommand("w8"))
+	p.MustApply(p.State().DueExternalUpdates()[0]) // This update has no addresses.
+	p.MustApply(p.RestoreCommand("w8"))
 	if due := p.State().DueExternalUpdates(); len(due) != 1 || len(due[0].Values) != 0 {
 		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
 	}

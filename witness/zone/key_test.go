@@ -37,11 +37,11 @@ func newSignedScenario(t *testing.T, keys string) keyScenario {
 		id, zsk := strings.CutSuffix(id, "z")
 		add := newKey(id)
 		add.Key.ZSK = zsk
-		if p.Must(add); stage != zone.KeyIncoming {
+		if p.MustApply(add); stage != zone.KeyIncoming {
 			p.advanceAndApplyDue(zone.KeyPropagationDelay)
 		}
 		if stage == zone.KeyActive && !zsk {
-			p.Must(advanceKey(id, zone.KeyActive, 0))
+			p.MustApply(advanceKey(id, zone.KeyActive, 0))
 		}
 	}
 	return p
@@ -53,7 +53,7 @@ func (p keyScenario) advanceAndApplyDue(d time.Duration) []zone.AdvanceZoneKey {
 	p.Advance(d)
 	due := p.State().DueZoneKeySteps(p.Now())
 	for _, step := range due {
-		p.Must(step)
+		p.MustApply(step)
 	}
 	return due
 }
@@ -77,19 +77,19 @@ func TestZoneKeyRollOver(t *testing.T) {
 		"not configured")
 	p.ExpectRejected(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}},
 		"encrypted private key")
-	if p.Must(newKey("1")); p.State().DNSIndex != p.State().Index {
+	if p.MustApply(newKey("1")); p.State().DNSIndex != p.State().Index {
 		t.Error("the answers are not made anew")
 	}
 	p.ExpectRejected(advanceKey("1", zone.KeyActive, 24*time.Hour), "for another 2h0m0s")
 	p.advanceAndApplyDue(2 * time.Hour)
-	p.Must(advanceKey("1", zone.KeyActive, 24*time.Hour))
+	p.MustApply(advanceKey("1", zone.KeyActive, 24*time.Hour))
 	p.expectStages("1 active")
-	p.Must(newKey("2"))
+	p.MustApply(newKey("2"))
 	p.ExpectRejected(newKey("3"), "already has a DNSSEC key rollover in progress")
 	p.advanceAndApplyDue(time.Hour)
 	p.expectStages("1 active, 2 incoming")
 	p.advanceAndApplyDue(time.Hour)
-	p.Must(advanceKey("2", zone.KeyActive, 24*time.Hour))
+	p.MustApply(advanceKey("2", zone.KeyActive, 24*time.Hour))
 	p.Restart()
 	p.expectStages("1 leaving, 2 active")
 	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
@@ -106,7 +106,7 @@ func TestFirstKeyWaitsForOldAnswers(t *testing.T) {
 		t.Helper()
 		key := newKey(id)
 		key.MaxCacheTTL = 24 * time.Hour
-		p.Must(key)
+		p.MustApply(key)
 		if k := p.State().ZoneKeys(); k[len(k)-1].Until.Sub(p.Now()) != want {
 			t.Errorf("key %s is ready after %s, want %s", id, k[len(k)-1].Until.Sub(p.Now()), want)
 		}
@@ -114,7 +114,7 @@ func TestFirstKeyWaitsForOldAnswers(t *testing.T) {
 	add("1", 24*time.Hour)
 	p.Advance(time.Hour)
 	add("2", 23*time.Hour) // The second key must not overtake the first.
-	p.Must(advanceKey("1", zone.KeyEnding, 0), advanceKey("1", zone.KeyIncoming, 0))
+	p.MustApply(advanceKey("1", zone.KeyEnding, 0), advanceKey("1", zone.KeyIncoming, 0))
 	for _, k := range p.State().ZoneKeys() {
 		if k.Stage != zone.KeyIncoming || k.Until.Sub(p.Now()) != 23*time.Hour {
 			t.Errorf("the way back is a shortcut: %+v", k)
@@ -137,7 +137,7 @@ func TestZoneKeyAfterARestore(t *testing.T) {
 		"1 active, 2 incoming, 3z incoming": "1 active, 2 incoming, 3 incoming",
 	} {
 		p := newSignedScenario(t, before)
-		p.Must(p.RestoreCommand("w9"))
+		p.MustApply(p.RestoreCommand("w9"))
 		p.expectStages(want)
 		for _, k := range p.State().ZoneKeys() {
 			if k.ZSK && k.Stage == zone.KeyIncoming && k.Until != p.Now().Add(zone.KeyPropagationDelay) {
@@ -154,30 +154,30 @@ func TestZoneIsDeclaredAgain(t *testing.T) {
 	p, drop := newSignedScenario(t, "1 active, 3z active, 2 incoming"), witness.Configure{
 		ConfirmedLosses: []string{"web", "a.test"},
 	}
-	p.Must(drop)
+	p.MustApply(drop)
 	if due := p.advanceAndApplyDue(zone.OrphanedKeyRetention - time.Hour); len(due) > 0 {
 		t.Fatalf("due: %+v", due)
 	}
 	p.expectStages(before)
 	key := p.State().ZoneKeys()[0]
 	key.Private = entry.SealedPrefix + "2:x"
-	p.Must(zone.AddZoneKey{Key: key}) // The key is re-encrypted with another data key.
+	p.MustApply(zone.AddZoneKey{Key: key}) // The key is re-encrypted with another data key.
 	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"})
 	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyActive})
 	p.ExpectRejected(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: key.Private}})
-	p.Must(witness.Configure{Config: scenario.PoolConfig(nil)})
+	p.MustApply(witness.Configure{Config: scenario.PoolConfig(nil)})
 	p.expectStages(before)
 	if k := p.State().ZoneKeys(); k[0].OrphanedAt != 0 || k[2].Until != p.Now().Add(zone.KeyPropagationDelay) {
 		t.Errorf("it is back, with %+v", k)
 	}
 
-	p.Must(drop)
+	p.MustApply(drop)
 	if due := p.advanceAndApplyDue(zone.OrphanedKeyRetention); len(due) != 1 {
 		t.Fatalf("it did not come back: %+v", due)
 	}
 	p.expectStages("")
 	p = newSignedScenario(t, "1 active")
-	p.Must(drop, advanceKey("1", zone.KeyEnding, 0)) // An operator deletes the orphaned keys.
+	p.MustApply(drop, advanceKey("1", zone.KeyEnding, 0)) // An operator deletes the orphaned keys.
 	p.expectStages("")
 }
 
@@ -193,7 +193,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 		ending, leaving, gone := advanceKey("1", zone.KeyEnding, day), advanceKey("1", zone.KeyLeaving, day),
 			advanceKey("1", "", day)
 		p.ExpectRejected(leaving, "`witnessctl dns key remove")
-		p.Must(ending)
+		p.MustApply(ending)
 		if s := p.State(); !s.IsDisablingDNSSEC("a.test.") || s.DNSIndex != s.Index {
 			t.Errorf("%s: the parent zone is not told: %+v", keys, s.ZoneKeys())
 		}
@@ -203,13 +203,13 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 		if due := p.advanceAndApplyDue(100 * day); len(due) > 0 {
 			t.Errorf("%s: nobody has asked the parent zone, and time alone leads to %+v", keys, due)
 		}
-		p.Must(leaving)
+		p.MustApply(leaving)
 		p.Advance(23 * time.Hour)
-		p.Must(ending) // A DS record has reappeared.
+		p.MustApply(ending) // A DS record has reappeared.
 		if due := p.advanceAndApplyDue(100 * day); len(due) > 0 {
 			t.Errorf("%s: the parent zone names a key again, and time alone leads to %+v", keys, due)
 		}
-		p.Must(leaving)
+		p.MustApply(leaving)
 		p.ExpectRejected(gone, "for another 24h0m0s")
 		if due := p.advanceAndApplyDue(day); len(due) != 1 || p.State().DNSIndex != p.State().Index {
 			t.Errorf("%s: %+v, want one step that changes the answers", keys, due)
@@ -224,11 +224,11 @@ func TestZoneStaysInDNSSEC(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		p, back := newSignedScenario(t, "1 active, 2 ready, 3z active"), advanceKey("1", zone.KeyIncoming, 0)
 		p.ExpectRejected(back, "DNSSEC is not being disabled")
-		p.Must(advanceKey("2", zone.KeyEnding, 0))
+		p.MustApply(advanceKey("2", zone.KeyEnding, 0))
 		if gone {
-			p.Must(advanceKey("2", zone.KeyLeaving, time.Hour))
+			p.MustApply(advanceKey("2", zone.KeyLeaving, time.Hour))
 		}
-		p.Must(back)
+		p.MustApply(back)
 		p.expectStages("1 active, 2 incoming, 3 active")
 		if due := p.advanceAndApplyDue(zone.KeyPropagationDelay); len(due) != 1 || due[0].ID != "2" ||
 			due[0].Stage != zone.KeyReady {
@@ -241,6 +241,6 @@ func TestZoneStaysInDNSSEC(t *testing.T) {
 // again.
 func TestZoneLeavesDNSSECAfterARestore(t *testing.T) {
 	p := newSignedScenario(t, "1 active")
-	p.Must(advanceKey("1", zone.KeyEnding, 0), advanceKey("1", zone.KeyLeaving, time.Hour), p.RestoreCommand("w9"))
+	p.MustApply(advanceKey("1", zone.KeyEnding, 0), advanceKey("1", zone.KeyLeaving, time.Hour), p.RestoreCommand("w9"))
 	p.expectStages("1 ending")
 }

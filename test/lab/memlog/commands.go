@@ -35,7 +35,7 @@ func NewTwoSites(t testing.TB) *Log {
 		return c
 	}
 	l := NewBootstrapped(t)
-	l.Must(l.SetPrincipalCommand("root", access.KindUser, "admin"), witness.Configure{Config: witness.Config{
+	l.MustApply(l.SetPrincipalCommand("root", access.KindUser, "admin"), witness.Configure{Config: witness.Config{
 		Sites:   []host.Site{{Name: "north"}, {Name: "south"}},
 		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
 		Hosts: []host.Host{

@@ -34,7 +34,7 @@ func NewEmpty(t testing.TB) *Log {
 // NewBootstrapped returns a log that is bootstrapped at the newest feature level.
 func NewBootstrapped(t testing.TB) *Log {
 	l := NewEmpty(t)
-	l.Must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
+	l.MustApply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return l
 }
 
@@ -83,9 +83,9 @@ func (l *Log) DoAtIndex(index uint64, cmd entry.Command) (res witness.Result) {
 	return res
 }
 
-// Must applies commands. It ends the test if a command is rejected, or if it requires a higher
+// MustApply applies commands. It ends the test if a command is rejected, or if it requires a higher
 // feature level than the state has.
-func (l *Log) Must(cmds ...entry.Command) {
+func (l *Log) MustApply(cmds ...entry.Command) {
 	l.T.Helper()
 	for _, cmd := range cmds {
 		if need, has := witness.RequiredFeatureLevel(cmd), l.State().FeatureLevel; has > 0 && need > has {

@@ -279,4 +279,4 @@ func handleRun(sc *Scenario, in input) {
 }
 
 // handleTestDevices marks every fence device as tested, as `witnessctl cluster test-fencing` does.
-func handleTestDevices(sc *Scenario, _ input) { sc.Must(memlog.MarkDevicesTested(sc.State())) }
+func handleTestDevices(sc *Scenario, _ input) { sc.MustApply(memlog.MarkDevicesTested(sc.State())) }

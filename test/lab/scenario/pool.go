@@ -43,7 +43,7 @@ func PoolConfig(edit func(*pool.PoolSpec)) witness.Config {
 // NewPool returns a fixture to which the result of PoolConfig(edit) has been applied.
 func NewPool(t testing.TB, edit func(*pool.PoolSpec)) *Pool {
 	p := &Pool{Log: memlog.NewBootstrapped(t), Alive: []string{"w1", "w2", "w3"}}
-	p.Must(witness.Configure{Config: PoolConfig(edit)})
+	p.MustApply(witness.Configure{Config: PoolConfig(edit)})
 	return p
 }
 
@@ -63,7 +63,7 @@ func (p *Pool) RunLeaderUntilIdle() {
 			return
 		}
 		for _, v := range next {
-			p.Must(v)
+			p.MustApply(v)
 		}
 	}
 	p.T.Fatal("the leader does not come to rest")
@@ -114,7 +114,7 @@ func (p *Pool) Step(event string) {
 			from = []string{"w1", "w2", "w3"}
 		}
 		for _, w := range from {
-			p.Must(host.Observe{
+			p.MustApply(host.Observe{
 				Witness: w,
 				Items: []host.Observation{
 					{

@@ -275,7 +275,7 @@ func TestBackups(t *testing.T) {
 func TestUnknownVerdictResolvesNoAlert(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	c := alert.NewCondition(alert.CheckFailing, "c", "it fails")
-	l.Must(alert.Revision{
+	l.MustApply(alert.Revision{
 		NotificationType: alert.NotificationRaised,
 		Assessment: alert.Assessment{
 			RootCause:  c.Subject,
@@ -292,7 +292,7 @@ func TestUnknownVerdictResolvesNoAlert(t *testing.T) {
 func TestFailingCheckKeepsExpiryAlert(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	c := alert.NewCondition(alert.TLSExpiring, "c", "it ends soon")
-	l.Must(alert.Revision{
+	l.MustApply(alert.Revision{
 		NotificationType: alert.NotificationRaised,
 		Assessment: alert.Assessment{
 			RootCause:  c.Subject,

@@ -14,7 +14,7 @@ import (
 func TestLagHistory(t *testing.T) {
 	log, h := memlog.NewBootstrapped(t), &lagHistory{}
 	log.SetUpPatroni(t, "")
-	log.Must(memlog.PutDemoKey("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2))
+	log.MustApply(memlog.PutDemoKey("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2))
 	c := &Checker{histories: map[string]*lagHistory{"demo": h}}
 	start := time.Unix(3_200_000, 0)
 	second := 0

@@ -24,10 +24,10 @@ func simulateLag(t *testing.T, l lagLimits, primary, standby func(second int64) 
 		log.Advance(time.Second)
 		switch s % 10 {
 		case 0:
-			log.Must(memlog.PutDemoKey("members/pg2",
+			log.MustApply(memlog.PutDemoKey("members/pg2",
 				fmt.Sprintf(`{"role":"replica","state":"running","xlog_location":%d}`, 1+standby(s)), 2))
 		case 9:
-			log.Must(memlog.PutDemoKey("status", fmt.Sprintf(`{"optime":%d}`, 1+primary(s)), 0))
+			log.MustApply(memlog.PutDemoKey("status", fmt.Sprintf(`{"optime":%d}`, 1+primary(s)), 0))
 		}
 		kind := ""
 		for _, found := range tr.evaluateLag(log.DemoCluster(), log.View().Now, l) {
@@ -98,7 +98,7 @@ func TestLag(t *testing.T) {
 func TestLagNeedsNoCheck(t *testing.T) {
 	log := memlog.NewBootstrapped(t)
 	log.SetUpPatroni(t, "")
-	log.Must(memlog.PutDemoKey("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2),
+	log.MustApply(memlog.PutDemoKey("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2),
 		memlog.PutDemoKey("status", `{"optime":5000000}`, 0))
 	log.Advance(time.Minute)
 	c := newTestChecker(log.Node, nil)
@@ -107,7 +107,7 @@ func TestLagNeedsNoCheck(t *testing.T) {
 	must.Equal(t, fmt.Sprint(found.Subject, ": ", found.Text, found.Causes, found.SuppressedBy),
 		"lag/demo/pg2: pg2 is 4999999 bytes behind pg1 (the limit is 1048576 bytes)[cluster/demo]")
 
-	log.Must(recovery.StartCommand{Execution: recovery.Execution{
+	log.MustApply(recovery.StartCommand{Execution: recovery.Execution{
 		Plan:          "move",
 		Who:           entry.Attribution{By: "anna", Reason: "test"},
 		Mode:          recovery.ModePlanned,

@@ -14,7 +14,7 @@ import (
 
 func TestIdentityConditions(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
-	l.Must(witness.Configure{Config: witness.Config{
+	l.MustApply(witness.Configure{Config: witness.Config{
 		Hosts: []host.Host{
 			{Name: "h1", Addresses: []string{"10.0.0.1"}},
 			{Name: "h2", Addresses: []string{"10.0.0.2"}},
@@ -43,17 +43,17 @@ func TestIdentityConditions(t *testing.T) {
 			t.Errorf("the conditions are %v, want %v", got, kinds)
 		}
 	}
-	l.Must(call("a", 1, "10.0.0.1"))
+	l.MustApply(call("a", 1, "10.0.0.1"))
 	want()
 	l.Do(call("a", 1, "192.0.2.99"))
 	want(alert.MemberConflict)
 	l.AdvanceTo(l.Now().Add(3 * lease.ConflictRefreshInterval))
 	want()
-	l.Must(call("b", 2, "192.0.2.1"))
+	l.MustApply(call("b", 2, "192.0.2.1"))
 	want(alert.WeakIdentity)
 	l.ExpireLease(t, 2)
 	shared := call("b", 3, "10.0.0.2")
 	shared.SharedCredential = true
-	l.Must(shared)
+	l.MustApply(shared)
 	want(alert.WeakIdentity)
 }

@@ -448,7 +448,7 @@ func TestNodeIDsOfThePast(t *testing.T) {
 	l := scenario.Play(t, "corosync cs=n1,n2 devices=no")
 	cfg := l.Config()
 	cfg.Clusters[0].Members = []cluster.MemberSpec{cfg.Clusters[0].Members[0], {Name: "n2", Host: "h-n2", NodeID: 900}}
-	l.Must(witness.Configure{Config: cfg})
+	l.MustApply(witness.Configure{Config: cfg})
 	send := func(node uint32, op corosync.QnetdOp) corosync.QnetdReply {
 		op.Cluster, op.Node, op.Conn = "cs", node, uint64(node)
 		return l.Do(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}}).Qnetd[0]

@@ -37,15 +37,15 @@ func newDemo(t testing.TB, edit func(*cluster.ClusterSpec), cmds ...entry.Comman
 	l.SetUpPatroni(t, "")
 	if cfg := l.Config(); edit != nil {
 		edit(&cfg.Clusters[0])
-		l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}})
+		l.MustApply(witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}})
 	}
-	l.Must(memlog.PutDemoKey("status", `{"optime":5000}`, 0), putReplica(2, 3000, ""),
+	l.MustApply(memlog.PutDemoKey("status", `{"optime":5000}`, 0), putReplica(2, 3000, ""),
 		putReplica(3, 5000, `"nofailover":true`), observationFrom("w1", host.Observation{
 			Kind:   host.SignalFence,
 			Device: "bmc",
 		}))
 	l.Advance(time.Minute)
-	l.Must(append(cmds, observationFrom("w1", host.Observation{Kind: host.SignalSession}))...)
+	l.MustApply(append(cmds, observationFrom("w1", host.Observation{Kind: host.SignalSession}))...)
 	return l
 }
 
@@ -146,19 +146,19 @@ func TestSummaries(t *testing.T) {
 func TestTimeIsMeasuredOnlyFromSimilarFailovers(t *testing.T) {
 	l := newDemo(t, enableFastFailover)
 	l.ExpireLease(t, 1)
-	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
+	l.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	l.Advance(9 * time.Second)
-	l.Must(cluster.ActionResult{
+	l.MustApply(cluster.ActionResult{
 		Action:       l.State().PendingActions()[0].ID,
 		Outcome:      cluster.OutcomeConfirmed,
 		EvidenceKind: host.EvidenceObservedOff,
 	})
 	l.Advance(6 * time.Second)
-	l.Must(memlog.PutDemoKey("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30},
+	l.MustApply(memlog.PutDemoKey("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30},
 		memlog.PutDemoKey("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
 	l.Advance(time.Minute)
 	must.Contain(t, forecastSummary(l), "pg1 would take over in about 40 s.", "The time was measured", "is untested")
-	l.Must(observationFrom("w1", host.Observation{
+	l.MustApply(observationFrom("w1", host.Observation{
 		Host:        "h2",
 		Kind:        host.SignalPower,
 		Device:      "bmc",
@@ -271,9 +271,9 @@ func BenchmarkShards(b *testing.B) {
 			Members: []cluster.MemberSpec{{Name: "a", Host: "a"}, {Name: "b", Host: "b"}},
 		})
 	}
-	l.Must(witness.Configure{Config: cfg})
+	l.MustApply(witness.Configure{Config: cfg})
 	for i := range int64(1000) {
-		l.Must(lease.MemberUpdate{
+		l.MustApply(lease.MemberUpdate{
 			Lease:   fmt.Sprint("s", i/2),
 			Member:  []string{"a", "b"}[i%2],
 			Session: 10 + i,

@@ -23,7 +23,7 @@ import (
 
 // enableSynchronousMode turns synchronous_mode on, with the given standbys.
 func enableSynchronousMode(l *memlog.Log, standbys string) *memlog.Log {
-	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0),
+	l.MustApply(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0),
 		memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"`+standbys+`"}`, 0))
 	return l
 }
@@ -31,10 +31,10 @@ func enableSynchronousMode(l *memlog.Log, standbys string) *memlog.Log {
 // quorumCommit lets either of two standbys acknowledge a commit. The named standbys respond to the
 // probes of the witnesses.
 func quorumCommit(l *memlog.Log, answering ...string) *memlog.Log {
-	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":"quorum"}`, 0),
+	l.MustApply(memlog.PutDemoKey("config", `{"synchronous_mode":"quorum"}`, 0),
 		memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
 	for _, member := range answering {
-		l.Must(cluster.MemberProbe{
+		l.MustApply(cluster.MemberProbe{
 			Witness: "w1",
 			Cluster: "demo",
 			Epoch:   l.DemoCluster().Epoch,
@@ -47,10 +47,10 @@ func quorumCommit(l *memlog.Log, answering ...string) *memlog.Log {
 
 // armWatchdog gives pg1 a confirmed watchdog.
 func armWatchdog(l *memlog.Log) *memlog.Log {
-	l.Must(memlog.PutDemoKey("members/pg1",
+	l.MustApply(memlog.PutDemoKey("members/pg1",
 		`{"role":"primary","state":"running","tags":{"quorate_watchdog":{"mode":"required"}}}`, 1))
 	l.Advance(time.Minute)
-	l.Must(patroni.ConfirmWatchdogs{
+	l.MustApply(patroni.ConfirmWatchdogs{
 		Items: []patroni.WatchdogRef{{Cluster: "demo", Index: patroni.StateOf(l.DemoCluster()).Watchdog.Index}},
 	})
 	return l
@@ -66,7 +66,7 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 	}
 	noDevices := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
 	switchedOff := enableSynchronousMode(armWatchdog(spread(nil, deviceTested)), "pg2")
-	switchedOff.Must(memlog.PutDemoKey("config", `{}`, 0))
+	switchedOff.MustApply(memlog.PutDemoKey("config", `{}`, 0))
 	for _, c := range []struct {
 		name   string
 		log    *memlog.Log
@@ -200,10 +200,10 @@ func randomPatroni(t *testing.T, r *rand.Rand) *memlog.Log {
 		enableSynchronousMode(l, pick(r, "pg2", "pg3", "pg2,pg3"))
 	case 1:
 		for _, n := range []int64{2, 3} {
-			l.Must(memlog.PutDemoKey(fmt.Sprint("members/pg", n),
+			l.MustApply(memlog.PutDemoKey(fmt.Sprint("members/pg", n),
 				`{"role":"replica","state":"running","xlog_location":5000,"version":"4.1.0"}`, n))
 		}
-		l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":"quorum"}`, 0),
+		l.MustApply(memlog.PutDemoKey("config", `{"synchronous_mode":"quorum"}`, 0),
 			memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
 	}
 	if r.IntN(3) == 0 {
@@ -223,7 +223,7 @@ func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
 	l = memlog.NewBootstrapped(t)
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
-	l.Must(witness.Configure{Config: cfg}, observationFrom("w1", host.Observation{
+	l.MustApply(witness.Configure{Config: cfg}, observationFrom("w1", host.Observation{
 		Kind:   host.SignalFence,
 		Device: "bmc",
 	}))
@@ -247,7 +247,7 @@ func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
 	primary.Seq = 1
 	l.Do(lease.MemberUpdate{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
 	l.Advance(time.Minute)
-	l.Must(observationFrom("w1", host.Observation{Kind: host.SignalSession}))
+	l.MustApply(observationFrom("w1", host.Observation{Kind: host.SignalSession}))
 	return l
 }
 
@@ -263,7 +263,7 @@ func TestHealthAgreesWithTrials(t *testing.T) {
 		if r.IntN(3) == 0 {
 			addPDU(l, pick(r, "", "c"))
 		}
-		l.Must(pick(r, nil, []entry.Command{deviceTested}, []entry.Command{deviceTested},
+		l.MustApply(pick(r, nil, []entry.Command{deviceTested}, []entry.Command{deviceTested},
 			[]entry.Command{deviceTested, deviceBroken})...)
 		if r.IntN(8) == 0 {
 			l.SetAlive("w1", "w2")

@@ -26,7 +26,7 @@ func assignSites(l *memlog.Log, hosts, witnesses string) *memlog.Log {
 			Site: strings.Trim(witnesses[i:i+1], "-"),
 		})
 	}
-	l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}})
+	l.MustApply(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}})
 	return l
 }
 
@@ -35,7 +35,7 @@ func addPDU(l *memlog.Log, site string) *memlog.Log {
 	cfg := l.Config()
 	cfg.Devices = append(slices.Clone(cfg.Devices), host.Device{Name: "pdu", Driver: "pdu", Site: site})
 	cfg.Hosts[0].Fence = append(slices.Clone(cfg.Hosts[0].Fence), host.FenceStep{Level: 2, Device: "pdu"})
-	l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}},
+	l.MustApply(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}},
 		observationFrom("w1", host.Observation{Kind: host.SignalFence, Device: "pdu"}),
 		observationFrom("w2", host.Observation{Kind: host.SignalFence, Device: "pdu"}),
 		observationFrom("w1", host.Observation{Kind: host.SignalPower, Device: "pdu", FollowsHost: true}))

@@ -28,14 +28,14 @@ func TestAFailoverRequestIsCheckedByTheWitnesses(t *testing.T) {
 		},
 		"another primary moves to the host": {
 			func(env *testEnv, _ *cluster.Request) {
-				env.Must(env.acquireFrom("other/a", originAt(addressA), serving))
+				env.MustApply(env.acquireFrom("other/a", originAt(addressA), serving))
 			},
 			"also runs the primary of another cluster",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			env := newTestEnv(t, leaseSpec("job", "ab"), leaseSpec("other", "ab"))
-			env.Must(env.acquireFrom("job/a", originAt(addressA), serving),
+			env.MustApply(env.acquireFrom("job/a", originAt(addressA), serving),
 				env.acquireFrom("job/b", originAt(addressB), ready))
 			request := cluster.Request{
 				Kind: cluster.RequestFenceOff, Host: "a", Override: []string{"fence.primary"},

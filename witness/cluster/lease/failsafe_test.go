@@ -48,7 +48,7 @@ func (env *testEnv) expirePrimary() { env.ExpireLease(env.T, env.newUpdate("job/
 // stopsPromising lets a standby report how long its last promise lasts.
 func (env *testEnv) stopsPromising(who string, remaining time.Duration) {
 	env.T.Helper()
-	env.Must(env.newUpdate(who, withFailsafe(ready, lease.FailsafeReport{
+	env.MustApply(env.newUpdate(who, withFailsafe(ready, lease.FailsafeReport{
 		Stopped:   env.failsafeGeneration(),
 		Remaining: remaining.Milliseconds(),
 	})))
@@ -100,7 +100,7 @@ func TestFailoverWithoutAPromiseIsNotDelayed(t *testing.T) {
 func TestAStandbyThatThePrimaryDoesNotKnowCannotEndThePromises(t *testing.T) {
 	env := failsafeCluster(t, "ab")
 	env.expirePrimary()
-	env.Must(witness.Configure{
+	env.MustApply(witness.Configure{
 		Config:          newConfig(leaseSpec("job", "ac", selfFencing)),
 		ConfirmedLosses: []string{"job"},
 	})
@@ -116,9 +116,9 @@ func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
 	m := env.newUpdate("job/b", withFailsafe(ready, lease.FailsafeReport{}))
 	m.Acquire = true
 	m.Origin.Machine = "another state directory"
-	env.Must(m)
+	env.MustApply(m)
 	m.Report.Failsafe.Stopped = env.failsafeGeneration()
-	env.Must(m)
+	env.MustApply(m)
 	env.expectPrimaryAfter(time.Hour, "a", "replicas were all replaced")
 }
 

@@ -16,7 +16,7 @@ import (
 // reportDown makes each of the witnesses report one kind of failure signal for the named host.
 func (env *testEnv) reportDown(name, kind string, witnesses ...string) {
 	for _, from := range witnesses {
-		env.Must(host.Observe{Witness: from, Items: []host.Observation{{Host: name, Kind: kind, Down: true}}})
+		env.MustApply(host.Observe{Witness: from, Items: []host.Observation{{Host: name, Kind: kind, Down: true}}})
 	}
 }
 
@@ -28,7 +28,7 @@ func (env *testEnv) reportHostDown(name string) {
 
 // testDevice records that the fence device of the named host has passed a power-off test.
 func (env *testEnv) testDevice(name string) {
-	env.Must(host.Observe{
+	env.MustApply(host.Observe{
 		Witness: "w1",
 		Items:   []host.Observation{{Kind: host.SignalPower, Host: name, Device: "bmc", FollowsHost: true}},
 	})
@@ -49,7 +49,7 @@ func TestFastFailover(t *testing.T) {
 		"lost sessions": func(env *testEnv) { env.reportHostDown("a") },
 		"a late renewal": func(env *testEnv) {
 			env.reportDown("a", host.SignalReach, "w1", "w2")
-			env.Must(host.Observe{
+			env.MustApply(host.Observe{
 				Witness: "w1",
 				Items:   []host.Observation{{Cluster: "db", Kind: host.SignalRenewal, Down: true}},
 			})
@@ -160,7 +160,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 	})
 	t.Run("the first lease is held elsewhere", func(t *testing.T) {
 		env := newShards(t)
-		env.Must(env.newRelease("one/a", ready))
+		env.MustApply(env.newRelease("one/a", ready))
 		env.expectAcquire("one/b", ready, "holds")
 		env.testDevice("a")
 		env.reportHostDown("a")

@@ -64,7 +64,7 @@ func newConfig(specs ...cluster.ClusterSpec) witness.Config {
 func newTestEnv(t *testing.T, specs ...cluster.ClusterSpec) *testEnv {
 	env := &testEnv{Log: memlog.NewBootstrapped(t), sessionNumbers: map[string]int{}}
 	env.RestartAfterEachEntry = true
-	env.Must(witness.Configure{Config: newConfig(specs...)})
+	env.MustApply(witness.Configure{Config: newConfig(specs...)})
 	return env
 }
 
@@ -91,7 +91,7 @@ func (env *testEnv) expectAcquire(who string, r lease.MemberReport, want string)
 	env.T.Helper()
 	m := env.newUpdate(who, r)
 	m.Acquire = true
-	env.Must(m)
+	env.MustApply(m)
 	holds := want == "holds"
 	if holds {
 		want = m.Member + " is the primary of " + m.Lease
@@ -105,7 +105,7 @@ func (env *testEnv) expectAcquire(who string, r lease.MemberReport, want string)
 func (env *testEnv) expectRenewal(who string, r lease.MemberReport, want api.LeaseAction) {
 	env.T.Helper()
 	m := env.newUpdate(who, r)
-	if env.Must(m); env.responseTo(m).Action != want {
+	if env.MustApply(m); env.responseTo(m).Action != want {
 		env.T.Fatalf("%s: want %s, got %+v", who, want, env.responseTo(m))
 	}
 }
@@ -132,9 +132,9 @@ func (env *testEnv) runDecisions(outcome cluster.Outcome) {
 	env.T.Helper()
 	for range 20 {
 		if plan := witness.Decide(env.View()); plan != nil {
-			env.Must(cluster.DecisionCmd{Decision: *plan})
+			env.MustApply(cluster.DecisionCmd{Decision: *plan})
 		} else if pending := env.State().PendingActions(); len(pending) > 0 && outcome != "" {
-			env.Must(cluster.ActionResult{
+			env.MustApply(cluster.ActionResult{
 				Action:       pending[0].ID,
 				Executor:     "w1",
 				Outcome:      outcome,

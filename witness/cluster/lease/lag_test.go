@@ -29,7 +29,7 @@ func (env *testEnv) urgencyOf(who string, r lease.MemberReport) lease.Urgency {
 
 // releaseAfterCrash makes the agent of member a release the lease, because its service has stopped.
 func (env *testEnv) releaseAfterCrash() {
-	env.Must(env.newRelease("db/a", lease.MemberReport{Seq: 9, Failure: "its service crashed or was stopped"}))
+	env.MustApply(env.newRelease("db/a", lease.MemberReport{Seq: 9, Failure: "its service crashed or was stopped"}))
 }
 
 func TestAStaleReplicaIsNotPromoted(t *testing.T) {
@@ -192,8 +192,8 @@ func TestTheOverrideNamesTheNewestData(t *testing.T) {
 
 func TestMaintenanceModePowersNoHostOff(t *testing.T) {
 	env := newDatabase(t, "ab", "")
-	env.Must(lease.SetMaintenance{Cluster: "db", Enabled: true, By: "anna", Reason: "a new kernel"})
-	env.Must(witness.Configure{Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) { c.MaxLag = 5 }))})
+	env.MustApply(lease.SetMaintenance{Cluster: "db", Enabled: true, By: "anna", Reason: "a new kernel"})
+	env.MustApply(witness.Configure{Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) { c.MaxLag = 5 }))})
 	env.expectForecast(forecast.Down)
 	env.expireAndFence("db/a")
 	env.advanceTime(10 * ttl)

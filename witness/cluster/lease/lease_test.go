@@ -33,7 +33,7 @@ func TestNoPromotionBeforeFencingIsConfirmed(t *testing.T) {
 	newSession.Acquire = true
 	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseTaken, newSession)
 	// This session never held the lease, so its release has no effect.
-	env.Must(env.newRelease("job/a", ready))
+	env.MustApply(env.newRelease("job/a", ready))
 	env.runDecisions(cluster.OutcomeUnknown)
 	env.expectAcquire("job/b", ready, "not confirmed to have stopped yet")
 	env.expectPrimary("job", "a", "fence confirm-off a")
@@ -49,9 +49,9 @@ func TestALateReleasePreventsThePowerOff(t *testing.T) {
 	env.expireSessions("job/a")
 	env.runDecisions(cluster.OutcomeConfirmed)
 	env.expectPrimary("job", "a", "grace")
-	env.Must(late)
+	env.MustApply(late)
 	env.expectAcquire("job/a", ready, "holds")
-	env.Must(late)
+	env.MustApply(late)
 	env.expectPrimary("job", "a", "")
 }
 
@@ -70,7 +70,7 @@ func TestNoPowerOffWithoutACandidate(t *testing.T) {
 	env := newJobCluster(t)
 	b := env.newUpdate("job/b", ready).Session
 	l, _ := env.State().KV.Lease(b)
-	env.Must(cluster.LeaseCheckpoint{
+	env.MustApply(cluster.LeaseCheckpoint{
 		Term:      env.Term(),
 		Remaining: []cluster.RemainingTTL{{ID: b, Epoch: l.Epoch, RemainingMS: 2000}},
 	})
@@ -187,7 +187,7 @@ func TestADivergedFormerPrimaryIsNotPromoted(t *testing.T) {
 	env.expectAcquire("db/b", replicaReport(10, 0, 1), "holds")
 	gone := env.newRelease("db/b", lease.MemberReport{})
 	gone.Leave = true
-	env.Must(gone)
+	env.MustApply(gone)
 	forked := replicaReport(99, 0, 2)
 	forked.LostWrites = "rows 11 to 99"
 	env.expectAcquire("db/a", forked, "it has not yet replicated from the latest primary b (epoch 2)")
@@ -201,7 +201,7 @@ func TestAnEpochThatWasNotUsed(t *testing.T) {
 	env.expectAcquire("db/b", replicaReport(10, 0, 1), "holds")
 	failed := env.newRelease("db/b", lease.MemberReport{Reason: "it cannot be promoted"})
 	failed.Unused = true
-	env.Must(failed)
+	env.MustApply(failed)
 	env.expectAcquire("db/c", replicaReport(10, 0, 2), "holds")
 }
 
@@ -220,7 +220,7 @@ func TestModeAloneNeedsAnApprovedOverride(t *testing.T) {
 		Override: []string{cluster.RuleBehind},
 	})
 	env.expectPrimary("db", "a", "")
-	env.Must(cluster.Approve{Request: r.ID, By: "bob", Reason: "agreed"})
+	env.MustApply(cluster.Approve{Request: r.ID, By: "bob", Reason: "agreed"})
 	env.runDecisions(cluster.OutcomeConfirmed)
 	env.advanceTime(ttl)
 	env.runDecisions(cluster.OutcomeConfirmed)
@@ -245,7 +245,7 @@ func TestAReplicaThatNeverSaidThatItFollows(t *testing.T) {
 
 func TestMaxLag(t *testing.T) {
 	env := newDatabase(t, "ab", "", func(c *cluster.ClusterSpec) { c.MaxLag = 5 })
-	env.Must(lease.PositionBatch{Items: []lease.MemberUpdate{env.newUpdate("db/a", primaryReport(16, "", 1))}})
+	env.MustApply(lease.PositionBatch{Items: []lease.MemberUpdate{env.newUpdate("db/a", primaryReport(16, "", 1))}})
 	env.expectPrimary("db", "a", "its replication position is 6 behind a")
 }
 
@@ -256,7 +256,7 @@ func TestSwitchoverLosesNothing(t *testing.T) {
 	env.expectRenewal("db/a", primaryReport(12, "", 1), api.LeaseActionServe)
 	env.advanceTime(ttl / 3)
 	env.expectRenewal("db/a", primaryReport(12, "", 1), api.LeaseActionRelease)
-	env.Must(env.newRelease("db/a", replicaReport(13, 0, 0)))
+	env.MustApply(env.newRelease("db/a", replicaReport(13, 0, 0)))
 	env.expectAcquire("db/a", replicaReport(13, 0, 1), "c is preferred")
 	env.expectAcquire("db/c", replicaReport(12, 0, 1), "a wrote up to h:13")
 	env.advanceTime(ttl)
@@ -314,9 +314,9 @@ func TestAStandbyThatFlaps(t *testing.T) {
 	cfg.Zones = []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}}
 	cfg.Clusters[0].Zone = "a.test"
 	env.RestartAfterEachEntry = false
-	env.Must(witness.Configure{Config: cfg})
+	env.MustApply(witness.Configure{Config: cfg})
 	for i := range 500 {
-		env.Must(env.newUpdate("job/b", lease.MemberReport{Ready: i%2 == 1}))
+		env.MustApply(env.newUpdate("job/b", lease.MemberReport{Ready: i%2 == 1}))
 	}
 	env.ExpectRejectedAs(entry.CodeRefused, "budget.answers", env.newUpdate("job/b", lease.MemberReport{}))
 	env.expectRenewal("job/a", ready, api.LeaseActionServe)

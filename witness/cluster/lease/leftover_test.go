@@ -15,7 +15,7 @@ func TestLeaseStartsWithoutOlderKeys(t *testing.T) {
 	for key, refused := range map[string]bool{"leader": true, "config": true, "members/a": false, "failover": false} {
 		for _, leaseID := range []int64{0, 7} {
 			l := memlog.NewTwoSites(t)
-			l.Must(cluster.LeaseGrant{ID: 7, TTL: 600}, memlog.PutTxn("/service/jobs/"+key, "a", leaseID))
+			l.MustApply(cluster.LeaseGrant{ID: 7, TTL: 600}, memlog.PutTxn("/service/jobs/"+key, "a", leaseID))
 			cfg := l.Config()
 			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
 				Name: "jobs", Kind: lease.Name, Fencing: cluster.FencingNone,
@@ -26,7 +26,7 @@ func TestLeaseStartsWithoutOlderKeys(t *testing.T) {
 					"/service/jobs/"+key)
 				continue
 			}
-			l.Must(witness.Configure{Config: cfg})
+			l.MustApply(witness.Configure{Config: cfg})
 			must.Equal(t, l.State().KV.Get("/service/jobs/"+key) == nil, true, key)
 			must.Equal(t, lease.StateOf(l.State().Cluster("jobs")).Replica("a").Session, 0, key)
 		}

@@ -38,7 +38,7 @@ func TestAMemberOnAnotherHostIsANewReplica(t *testing.T) {
 	env := newDatabase(t, "ab", api.ModeAlone)
 	env.expireSessions("db/a")
 	env.submitRequest(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
-	env.Must(witness.Configure{
+	env.MustApply(witness.Configure{
 		Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" })),
 	})
 	env.expectAcquire("db/a", replicaReport(5, 0, 1), "it has not yet replicated from")
@@ -47,14 +47,14 @@ func TestAMemberOnAnotherHostIsANewReplica(t *testing.T) {
 
 func TestACrashedPrimaryWaitsForItsReplicas(t *testing.T) {
 	env := newDatabase(t, "abc", api.ModeSync)
-	env.Must(env.newRelease("db/a", lease.MemberReport{Reason: "it has crashed"}))
+	env.MustApply(env.newRelease("db/a", lease.MemberReport{Reason: "it has crashed"}))
 	env.expectAcquire("db/a", replicaReport(15, 0, 1), "b has not reported its final replication position")
 }
 
 func TestAReplicaWithoutItsAgentMayStillReplicate(t *testing.T) {
 	env := newDatabase(t, "abc", api.ModeSync)
 	env.expireSessions("db/c")
-	env.Must(env.newRelease("db/a", replicaReport(10, 0, 0)))
+	env.MustApply(env.newRelease("db/a", replicaReport(10, 0, 0)))
 	env.expectAcquire("db/a", replicaReport(10, 0, 1), "holds")
 	env.expectRenewal("db/a", primaryReport(11, api.ModeSync, 2), api.LeaseActionServe)
 	env.expectRenewal("db/b", replicaReport(11, 2, 1), api.LeaseActionFollow)
@@ -69,7 +69,7 @@ func TestAnEmptyPrimaryKeepsItsHighWaterMark(t *testing.T) {
 		Seq:      1,
 	}
 	env.expireSessions("db/b")
-	env.Must(env.newRelease("db/a", empty))
+	env.MustApply(env.newRelease("db/a", empty))
 	if own := lease.StateOf(env.State().Cluster("db")).Replica("a"); own.HighWaterMark["h"] != 10 {
 		t.Errorf("%+v", own)
 	}
@@ -86,7 +86,7 @@ func TestAFailedRequestAcceptsNoLoss(t *testing.T) {
 
 func TestARequestWhoseTargetIsDownCanBeReplaced(t *testing.T) {
 	env := newDatabase(t, "abc", api.ModeAlone)
-	env.Must(env.newRelease("db/a", lease.MemberReport{}))
+	env.MustApply(env.newRelease("db/a", lease.MemberReport{}))
 	first := env.submitRequest(acceptLossRequest("b"))
 	env.expireSessions("db/b")
 	env.submitRequest(acceptLossRequest("c"))
@@ -104,7 +104,7 @@ func TestAStandbyThatWasWronglyConfirmedOff(t *testing.T) {
 	if m.Urgency(&env.State().Registry, env.State().Cluster("db"), env.Now()) != lease.UrgencyImmediate {
 		t.Error("its renewal is no news")
 	}
-	env.Must(m)
+	env.MustApply(m)
 	env.ExpectEvent("host-returned", "b is running again")
 }
 
@@ -113,7 +113,7 @@ func TestDataLossEventsAreRateLimited(t *testing.T) {
 	env.RestartAfterEachEntry = false
 	before := env.State().LastEventSeq()
 	for i := range 2000 {
-		env.Must(env.newUpdate("job/b", lease.MemberReport{Ready: true, LostWrites: time.Duration(i).String()}))
+		env.MustApply(env.newUpdate("job/b", lease.MemberReport{Ready: true, LostWrites: time.Duration(i).String()}))
 	}
 	if n := env.State().LastEventSeq() - before; n > 1000 {
 		t.Errorf("%d events", n)

@@ -50,7 +50,7 @@ func (env *testEnv) releaseFrom(who string, o lease.Origin) lease.MemberUpdate {
 // over.
 func heldFrom(t *testing.T, o lease.Origin) *testEnv {
 	env := newTestEnv(t, leaseSpec("job", "ab"))
-	env.Must(env.acquireFrom("job/a", o, serving), env.acquireFrom("job/b", originAt(addressB), ready))
+	env.MustApply(env.acquireFrom("job/a", o, serving), env.acquireFrom("job/b", originAt(addressB), ready))
 	env.expectPrimary("job", "a", "")
 	return env
 }
@@ -100,7 +100,7 @@ func TestACopyCannotEndTheSessionOfAStandby(t *testing.T) {
 	env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, env.releaseFrom("job/b", originAt(unknown)))
 	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred,
 		env.releaseFrom("job/b", afterReboot(originAt(addressB))))
-	env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+	env.MustApply(env.acquireFrom("job/b", originAt(addressB), ready))
 }
 
 func TestARebootedPrimaryIsNotFenced(t *testing.T) {
@@ -113,7 +113,7 @@ func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 	env.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
 	env.advanceTime(time.Duration(serving.SelfFencingTimeout) * time.Second)
 	env.wantPowerOff(false)
-	env.Must(release)
+	env.MustApply(release)
 	env.expectPrimary("job", "", "")
 }
 
@@ -134,7 +134,7 @@ func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 	if renewal.Urgency(&env.State().Registry, env.State().Cluster("job"), env.Now()) != lease.UrgencyImmediate {
 		t.Fatal("the renewal would not be written to the log")
 	}
-	env.Must(renewal)
+	env.MustApply(renewal)
 	env.ExpectEvent("member-conflict", "still renews")
 	env.expireHolder()
 	env.wantPowerOff(true)
@@ -147,7 +147,7 @@ func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
 	cfg := env.Config()
 	cfg.Hosts[0].NATAddresses = []string{"10.0.0.0/24"} // A network does not cover the addresses of other hosts.
 	cfg.Hosts[1].NATAddresses = []string{gateway}
-	env.Must(witness.Configure{Config: cfg})
+	env.MustApply(witness.Configure{Config: cfg})
 	for _, address := range []string{addressB, addressC, gateway} {
 		env.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress,
 			env.acquireFrom("job/a", originAt(address), ready))
@@ -157,16 +157,16 @@ func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
 
 func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {
 	env := heldFrom(t, originAt(addressA))
-	env.Must(env.releaseFrom("job/a", originAt(addressA)))
+	env.MustApply(env.releaseFrom("job/a", originAt(addressA)))
 	env.sessionNumbers["job/a"]++
 	moved := env.acquireFrom("job/a", originAt(unknown), ready)
 	env.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, moved)
 
 	cfg := env.Config()
 	cfg.Hosts[0].NATAddresses = []string{"192.0.2.0/24"}
-	env.Must(witness.Configure{Config: cfg}, moved)
+	env.MustApply(witness.Configure{Config: cfg}, moved)
 	for _, address := range []string{addressA, gateway} { // The session may now use all of these.
-		env.Must(env.acquireFrom("job/a", originAt(address), serving))
+		env.MustApply(env.acquireFrom("job/a", originAt(address), serving))
 	}
 }
 
@@ -174,7 +174,7 @@ func TestAPrimaryOnAnotherHostBlocksThePowerOff(t *testing.T) {
 	env := heldFrom(t, originAt(unknown))
 	cfg := env.Config()
 	cfg.Hosts[2].Addresses = []string{unknown}
-	env.Must(witness.Configure{Config: cfg}, env.acquireFrom("job/a", originAt(unknown), serving))
+	env.MustApply(witness.Configure{Config: cfg}, env.acquireFrom("job/a", originAt(unknown), serving))
 	env.expectPrimary("job", "a", "would not stop a")
 	env.expireHolder()
 	env.wantPowerOff(false)
@@ -199,7 +199,7 @@ func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
 			for _, addresses := range steps {
 				cfg := env.Config()
 				cfg.Hosts[0].Addresses = addresses
-				env.Must(witness.Configure{Config: cfg}, env.acquireFrom("job/a", originAt(newAddress), serving))
+				env.MustApply(witness.Configure{Config: cfg}, env.acquireFrom("job/a", originAt(newAddress), serving))
 			}
 			must.Equal(t, env.State().Cluster("job").PrimaryAddress, newAddress)
 			env.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded,
@@ -210,7 +210,7 @@ func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
 
 func TestAnotherMachineCannotClaimTheAddressOfTheHost(t *testing.T) {
 	env := heldFrom(t, originAt(addressA))
-	env.Must(env.releaseFrom("job/a", originAt(addressA)))
+	env.MustApply(env.releaseFrom("job/a", originAt(addressA)))
 	env.sessionNumbers["job/a"]++
 	clone := env.acquireFrom("job/a", lease.Origin{Machine: "clone"}, ready)
 	clone.SetAddress(&env.State().Registry, unknown, []string{unknown, addressA})
@@ -228,7 +228,7 @@ func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {
 
 		env.advanceTime(5 * time.Second)
 		env.ExpectRejected(call)
-		env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+		env.MustApply(env.acquireFrom("job/b", originAt(addressB), ready))
 		env.expectPrimary("job", "", "a was reported off but is running")
 	}
 }
@@ -249,7 +249,7 @@ func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
 			call.Origin = afterReboot(call.Origin)
 		}
 		env.ExpectRejected(call)
-		env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+		env.MustApply(env.acquireFrom("job/b", originAt(addressB), ready))
 		if hasRebooted {
 			env.expectPrimary("job", "b", "")
 		} else {
@@ -269,10 +269,10 @@ func TestASessionFromAfterThePowerOffDoesNotRefuteIt(t *testing.T) {
 
 	call := env.acquireFrom("job/a", afterReboot(originAt(addressA)), lease.MemberReport{MayBePrimary: true})
 	call.Session += 1000
-	env.Must(call)
+	env.MustApply(call)
 	env.ExpireLease(env.T, call.Session)
 	env.ExpectRejected(call)
-	env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+	env.MustApply(env.acquireFrom("job/b", originAt(addressB), ready))
 	env.expectPrimary("job", "b", "")
 }
 
@@ -288,7 +288,7 @@ func TestACallFromTheSameBootRefutesAConfirmation(t *testing.T) {
 
 	env.advanceTime(5 * time.Second)
 	env.ExpectRejected(call)
-	env.Must(env.acquireFrom("job/b", originAt(addressB), ready))
+	env.MustApply(env.acquireFrom("job/b", originAt(addressB), ready))
 	env.expectPrimary("job", "", "a was reported off but is running")
 }
 

@@ -19,7 +19,7 @@ func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
 		{ID: "wait", Kind: recovery.StepWait, Duration: entry.Duration(time.Hour)},
 		{ID: "move", Kind: recovery.StepSwitchover, Cluster: "db"},
 	}}}
-	env.Must(witness.Configure{Config: cfg})
+	env.MustApply(witness.Configure{Config: cfg})
 	request := recovery.StartRequest{Plan: "p", To: "b", Override: []string{cluster.RuleBehind}}
 	request.Who = entry.Attribution{By: "anna", Reason: "test"}
 	e, err := env.View().Recovery(time.Time{}).BuildExecution(request)
@@ -27,10 +27,10 @@ func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := env.Do(recovery.StartCommand{Execution: *e}).ID
-	env.Must(recovery.Stop{Execution: id})
+	env.MustApply(recovery.Stop{Execution: id})
 	must.Equal(t, env.State().Execution(id).State, recovery.Running)
 
 	env.expireSessions("db/a")
-	env.Must(recovery.Stop{Execution: id})
+	env.MustApply(recovery.Stop{Execution: id})
 	must.Contain(t, env.State().Execution(id).Reason.String(), "the primary of db failed")
 }

@@ -188,7 +188,7 @@ func (s *schedule) injectFault() {
 }
 
 func (s *schedule) setMaintenance(srv *server, enabled bool) {
-	s.Must(lease.SetMaintenance{Cluster: srv.clusterName(), Enabled: enabled, By: "anna", Reason: "upgrade"})
+	s.MustApply(lease.SetMaintenance{Cluster: srv.clusterName(), Enabled: enabled, By: "anna", Reason: "upgrade"})
 }
 
 // runStep simulates one second: sessions expire, delayed updates arrive, the witnesses decide and
@@ -210,14 +210,14 @@ func (s *schedule) runStep(hostile bool) {
 		return arrives
 	})
 	if plan := witness.Decide(s.View()); plan != nil {
-		s.Must(cluster.DecisionCmd{Decision: *plan})
+		s.MustApply(cluster.DecisionCmd{Decision: *plan})
 	}
 	for _, a := range s.State().PendingActions() {
 		outcome := []cluster.Outcome{cluster.OutcomeConfirmed, cluster.OutcomeUnknown}[s.IntN(3)/2]
 		if outcome == cluster.OutcomeConfirmed {
 			s.down[a.Host] = "off"
 		}
-		s.Must(cluster.ActionResult{Action: a.ID, Outcome: outcome, EvidenceKind: host.EvidenceObservedOff})
+		s.MustApply(cluster.ActionResult{Action: a.ID, Outcome: outcome, EvidenceKind: host.EvidenceObservedOff})
 	}
 	for _, m := range s.servers {
 		steppedDown := !m.hung && s.Now() >= m.leaseEnd
@@ -336,7 +336,7 @@ func (s *schedule) callWitnesses(srv *server, hostile bool) {
 	if need := call.Urgency(&s.State().Registry, c, s.Now()); need == lease.UrgencyBatched {
 		later := call
 		later.Acquire = false // The API does the same. Otherwise the position of a standby would be ignored.
-		s.Must(lease.PositionBatch{Items: []lease.MemberUpdate{later}})
+		s.MustApply(lease.PositionBatch{Items: []lease.MemberUpdate{later}})
 	} else if need == lease.UrgencyImmediate && hostile && fate < 3 {
 		s.late = append(s.late, call)
 		return

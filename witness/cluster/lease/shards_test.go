@@ -36,7 +36,7 @@ func TestOnePowerOffReleasesAllShards(t *testing.T) {
 	env.expectPrimary("two", "a", "the fence device of a is untested and might control another machine. Host a may")
 	env.advanceTime(ttl)
 	env.runDecisions("")
-	env.Must(cluster.ActionResult{
+	env.MustApply(cluster.ActionResult{
 		Action:       env.State().PendingActions()[0].ID,
 		Executor:     "w1",
 		Outcome:      cluster.OutcomeConfirmed,
@@ -66,7 +66,7 @@ func TestShardsShareTheirAttempts(t *testing.T) {
 // Each of these requests would be allowed if only the first cluster on the host were checked.
 func TestRequestsAreCheckedAgainstEachShard(t *testing.T) {
 	env := newShards(t)
-	env.Must(env.newRelease("one/a", ready))
+	env.MustApply(env.newRelease("one/a", ready))
 	env.expectAcquire("one/b", ready, "holds")
 	for rule, r := range map[string]cluster.Request{
 		"fence.primary":      {Kind: cluster.RequestFenceOff, Host: "a"},
@@ -89,7 +89,7 @@ func TestNoSessionStartsDuringAPowerOff(t *testing.T) {
 	stopped := env.newRelease("two/a", ready)
 	env.expireSessions("one/a", "two/a")
 	env.runDecisions("")
-	env.Must(stopped)
+	env.MustApply(stopped)
 	again := env.newUpdate("two/a", ready)
 	again.Acquire = true
 	env.ExpectRejected(again, "being powered off")
@@ -99,20 +99,20 @@ func TestNoSessionStartsDuringAPowerOff(t *testing.T) {
 
 func TestGroupedWhileTheyRun(t *testing.T) {
 	env := newShards(t)
-	env.Must(env.newRelease("two/a", ready))
+	env.MustApply(env.newRelease("two/a", ready))
 	env.expectAcquire("two/b", ready, "holds")
 	group := func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" }
-	env.Must(witness.Configure{Config: newConfig(leaseSpec("one", "ab", group), leaseSpec("two", "ab", group))})
+	env.MustApply(witness.Configure{Config: newConfig(leaseSpec("one", "ab", group), leaseSpec("two", "ab", group))})
 	env.expectRenewal("one/a", serving, api.LeaseActionServe)
 	env.expectRenewal("two/b", serving, api.LeaseActionRelease)
 }
 
 func TestAGroupStaysTogether(t *testing.T) {
 	env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
-	env.Must(env.newRelease("one/a", lease.MemberReport{Reason: "it has crashed"}))
+	env.MustApply(env.newRelease("one/a", lease.MemberReport{Reason: "it has crashed"}))
 	env.expectAcquire("one/b", ready, "two is in the same colocation group and has its primary on a")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
-	env.Must(env.newRelease("two/a", ready))
+	env.MustApply(env.newRelease("two/a", ready))
 	env.expectAcquire("two/a", ready, "it cannot take over one, which is in the same colocation group: it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
 	env.expectAcquire("one/a", ready, "has its primary on b")
@@ -121,9 +121,9 @@ func TestAGroupStaysTogether(t *testing.T) {
 	env.submitRequest(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})
 	env.advanceTime(ttl / 3)
 	env.expectRenewal("one/b", serving, api.LeaseActionRelease)
-	env.Must(env.newRelease("one/b", ready))
+	env.MustApply(env.newRelease("one/b", ready))
 	env.expectAcquire("one/b", ready, "a is preferred")
-	env.Must(env.newRelease("two/b", ready))
+	env.MustApply(env.newRelease("two/b", ready))
 	env.expectAcquire("one/a", ready, "holds")
 	env.expectAcquire("two/a", ready, "holds")
 }

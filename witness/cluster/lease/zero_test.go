@@ -17,7 +17,7 @@ func TestAPositionOfZeroIsNotFinal(t *testing.T) {
 	env.expectRenewal("db/a", primaryReport(0, api.ModeAlone, 2), api.LeaseActionServe)
 	down := replicaReport(0, 0, 1)
 	down.Seq = 3
-	env.Must(env.newRelease("db/a", down))
+	env.MustApply(env.newRelease("db/a", down))
 	env.expectAcquire("db/b", replicaReport(0, 0, 1), "a acknowledged writes without a replica")
 	env.expectAcquire("db/a", down, "holds")
 }

@@ -45,7 +45,7 @@ func TestNoBystanderBeforePatroni4(t *testing.T) {
 	for version, want := range map[string]bool{"3.0.2": false, "4.0.7": true} {
 		sc := scenario.Play(t,
 			threeMemberScenario+"\nrequest switchover pg to=pg2\ndecide\ngiveup /service/pg/leader pg1")
-		sc.Must(memlog.PutTxn("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`,
+		sc.MustApply(memlog.PutTxn("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`,
 			2))
 		s := sc.State()
 		address := netip.MustParseAddr(s.Config.Host("h3").Addresses[0])
@@ -59,7 +59,7 @@ func TestNoBystanderBeforePatroni4(t *testing.T) {
 func TestSwitchoverWakesThePrimary(t *testing.T) {
 	for before, after := range map[string]string{"{}": "{} ", "{} ": "{}"} {
 		sc := scenario.Play(t, threeMemberScenario)
-		sc.Must(memlog.PutTxn("/service/pg/config", before, 0))
+		sc.MustApply(memlog.PutTxn("/service/pg/config", before, 0))
 		sc.Run("request switchover pg to=pg2")
 		sc.Run("decide")
 		got := string(sc.State().KV.Get("/service/pg/config").Value)

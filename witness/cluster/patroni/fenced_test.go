@@ -17,12 +17,12 @@ func fencePrimary(t *testing.T, deviceIsTested bool) *memlog.Log {
 	l.SetUpPatroni(t, "")
 	if deviceIsTested {
 		tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}
-		l.Must(host.Observe{Witness: "w1", Items: []host.Observation{tested}})
+		l.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{tested}})
 	}
 	l.ExpireLease(t, 1)
-	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
+	l.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	action := l.State().PendingActions()[0].ID
-	l.Must(cluster.ActionResult{
+	l.MustApply(cluster.ActionResult{
 		Action:       action,
 		Outcome:      cluster.OutcomeConfirmed,
 		EvidenceKind: host.EvidenceObservedOff,
@@ -43,7 +43,7 @@ func TestStandbysSkipAFencedPrimaryUntilOneIsPromoted(t *testing.T) {
 	must.Equal(t, l.DemoCluster().MemberNamed("pg1"), nil, "as the member that reports")
 	must.Equal(t, l.State().Host("h1").Fenced, true, "for: the host is still fenced")
 
-	l.Must(memlog.PutDemoKey("leader", "pg2", 2))
+	l.MustApply(memlog.PutDemoKey("leader", "pg2", 2))
 	must.Equal(t, readOldPrimaryKey(l), nil, "as the key after the promotion")
 }
 
@@ -54,9 +54,9 @@ func TestStandbysQueryAPrimaryThatAnUntestedDeviceFenced(t *testing.T) {
 
 func TestFencedPrimaryThatReturnsReplacesItsMarker(t *testing.T) {
 	l := fencePrimary(t, true)
-	l.Must(cluster.LeaseGrant{ID: 9, TTL: 30},
+	l.MustApply(cluster.LeaseGrant{ID: 9, TTL: 30},
 		memlog.PutDemoKey("members/pg1", `{"role":"replica","state":"running"}`, 9))
-	l.Must(memlog.PutDemoKey("leader", "pg2", 2))
+	l.MustApply(memlog.PutDemoKey("leader", "pg2", 2))
 	must.Equal(t, readOldPrimaryKey(l).Lease, 9)
 	must.Equal(t, l.State().Host("h1").Fenced, false, "for: the host is fenced")
 }

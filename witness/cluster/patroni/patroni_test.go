@@ -41,7 +41,7 @@ func TestPatroniSettingsAsPatroniReadsThem(t *testing.T) {
 		`{"pause":true} trailing`:                                           {},
 	} {
 		sc := scenario.Play(t, "config pg=pg1@h1 fencing=none")
-		sc.Must(memlog.PutTxn("/service/pg/config", text, 0))
+		sc.MustApply(memlog.PutTxn("/service/pg/config", text, 0))
 		c := sc.State().Cluster("pg")
 		if got := (settings{c.Settings, patroni.StateOf(c).Failsafe}); got != want {
 			t.Errorf("%s is read as %+v, want %+v", text, got, want)
@@ -73,13 +73,13 @@ func TestPausedPrimaryChangesOnlyWithDNSIndex(t *testing.T) {
 // keeps its primary throughout, and an event reports what is missing.
 func TestUnconfiguredCluster(t *testing.T) {
 	l := memlog.NewTwoSites(t)
-	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
+	l.MustApply(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
 	caller := access.Caller{Name: "patroni", Kind: access.KindServiceAccount}
 	if got, all := l.State().WritableKeyPrefixes(caller); all || !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("the role of a cluster that is not declared opens %v, %v", got, all)
 	}
-	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
+	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30})
+	l.MustApply(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
 	l.ExpectEvent("unconfigured-cluster",
 		"cluster demo is not configured in Quorate, so it has no fencing and no DNS names. Its primary is pg1")
 	l.ExpectEvent("unconfigured-cluster", "`witnessctl cluster adopt`")
@@ -99,7 +99,7 @@ func TestUnconfiguredCluster(t *testing.T) {
 		Kind:    patroni.Name,
 		Members: []cluster.MemberSpec{{Name: "pg1", Host: "db1"}},
 	})
-	l.Must(witness.Configure{Config: cfg})
+	l.MustApply(witness.Configure{Config: cfg})
 	if c := l.State().Cluster("demo"); c.Primary != "pg1" || c.Epoch != 1 {
 		t.Errorf("%s holds demo with epoch %d; pg1 led before it was declared", c.Primary, c.Epoch)
 	}
@@ -154,13 +154,13 @@ func TestReplicaArrivesFirst(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := memlog.NewTwoSites(t)
-			l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30},
+			l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30},
 				cluster.LeaseGrant{ID: 3, TTL: 30})
 			for _, before := range c.refused {
-				l.Must(before...)
+				l.MustApply(before...)
 				l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "promotion.migrating", second)
 			}
-			if l.Must(c.then...); c.holder != "" {
+			if l.MustApply(c.then...); c.holder != "" {
 				l.ExpectEvent("promoted", c.holder+" became the primary of crm (epoch 1)")
 			}
 		})

@@ -32,7 +32,7 @@ func TestALateDrainIsEnded(t *testing.T) {
 			{ID: "hold", Kind: recovery.StepDrain, Cluster: "demo", Endpoint: "pool", Action: recovery.DrainBegin},
 			{ID: "free", Kind: recovery.StepDrain, Cluster: "demo", Endpoint: "pool", Action: recovery.DrainEnd},
 		}}}
-		l.Must(witness.Configure{Config: cfg})
+		l.MustApply(witness.Configure{Config: cfg})
 		r := &Runner{Env: Env{Node: l.Node, Log: slog.New(slog.DiscardHandler)}}
 		e, refusal := r.View(l.View()).BuildExecution(recovery.StartRequest{
 			Plan: "p",
@@ -41,9 +41,9 @@ func TestALateDrainIsEnded(t *testing.T) {
 		if refusal != nil {
 			t.Fatal(refusal)
 		}
-		l.Must(recovery.StartCommand{Execution: *e})
+		l.MustApply(recovery.StartCommand{Execution: *e})
 		id, done := l.State().Index, recovery.Outcome{OK: true}
-		l.Must(r.View(l.View()).DueCommands()...)
+		l.MustApply(r.View(l.View()).DueCommands()...)
 
 		var calls []string
 		r.endpoints = map[string]*endpoint{

@@ -24,17 +24,17 @@ type fixture struct {
 
 func newFixture(t testing.TB, cfg witness.Config) *fixture {
 	f := &fixture{Log: memlog.NewBootstrapped(t).AdvanceTo(entry.Time(time.Second))}
-	f.Must(witness.Configure{Config: cfg, By: "anna"})
+	f.MustApply(witness.Configure{Config: cfg, By: "anna"})
 	return f
 }
 
 // confirmOff confirms as an operator that a host is off.
 func (f *fixture) confirmOff(host string) {
 	f.T.Helper()
-	f.Must(cluster.RequestCmd{
+	f.MustApply(cluster.RequestCmd{
 		Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: host, By: "anna", Reason: "test"},
 	})
-	f.Must(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: f.State()})})
+	f.MustApply(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: f.State()})})
 }
 
 func (f *fixture) view() *dnsfailover.View { return must.Get(f.builder.View(f.State()))(f.T) }

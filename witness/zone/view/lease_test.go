@@ -16,7 +16,7 @@ func TestServiceOfALease(t *testing.T) {
 	spec := &cfg.Clusters[0]
 	spec.Kind, spec.Members[0].Port = lease.Name, 3307
 	f := newFixture(t, cfg)
-	f.Must(lease.MemberUpdate{
+	f.MustApply(lease.MemberUpdate{
 		Lease:   "demo",
 		Member:  "pg1",
 		Session: lease.SessionID("demo", &api.LeaseRequest{Member: "pg1", Session: "one life"}),
@@ -32,6 +32,6 @@ func TestServiceOfALease(t *testing.T) {
 	cfg = configWithRecords("")
 	cfg.Clusters[0] = *spec
 	cfg.Clusters[0].SRVService = "mysql"
-	f.Must(witness.Configure{Config: cfg, By: "anna"})
+	f.MustApply(witness.Configure{Config: cfg, By: "anna"})
 	wantAll(t, zone(), "_mysql._tcp.primary.demo.db.test. 5 IN SRV 0 1 3307 pg1.demo.db.test.")
 }

@@ -33,10 +33,10 @@ func newPatroniFixture(t *testing.T, fencing string) *patroniFixture {
 	}
 	l := &patroniFixture{newFixture(t, cfg)}
 	for id := range int64(3) {
-		l.Must(cluster.LeaseGrant{ID: id + 1, TTL: 30})
+		l.MustApply(cluster.LeaseGrant{ID: id + 1, TTL: 30})
 	}
 	l.putMember(1, "primary", "")
-	l.Must(memlog.PutDemoKey("leader", "pg1", 1))
+	l.MustApply(memlog.PutDemoKey("leader", "pg1", 1))
 	l.putMember(2, "replica", "")
 	l.putMember(3, "replica", "")
 	return l
@@ -45,7 +45,7 @@ func newPatroniFixture(t *testing.T, fencing string) *patroniFixture {
 // putMember writes the member key of pg<n> with the given role and tags.
 func (l *patroniFixture) putMember(n int64, role, tags string) {
 	l.T.Helper()
-	l.Must(memlog.PutDemoKey(fmt.Sprintf("members/pg%d", n),
+	l.MustApply(memlog.PutDemoKey(fmt.Sprintf("members/pg%d", n),
 		fmt.Sprintf(`{"role":%q,"state":"running","version":"4.1.0","tags":{%s}}`, role, tags), n))
 }
 
@@ -85,10 +85,10 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 	step("one is taken out of load balancing", "pg1; pg3", func() { l.putMember(2, "replica", `"noloadbalance":true`) })
 	step("and back", "pg1; pg2 pg3", func() { l.putMember(2, "replica", "") })
 	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() {
-		l.Must(memlog.PutDemoKey("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0))
+		l.MustApply(memlog.PutDemoKey("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0))
 	})
-	step("it is one of its own again", "pg1; pg2 pg3", func() { l.Must(memlog.PutDemoKey("config", `{}`, 0)) })
-	step("a lost primary", "-; pg2 pg3", func() { l.Must(cluster.LeaseRevoke{ID: 1}) })
+	step("it is one of its own again", "pg1; pg2 pg3", func() { l.MustApply(memlog.PutDemoKey("config", `{}`, 0)) })
+	step("a lost primary", "-; pg2 pg3", func() { l.MustApply(cluster.LeaseRevoke{ID: 1}) })
 }
 
 // In Patroni's maintenance mode, the primary keeps running without a lease and no other member can
@@ -96,13 +96,13 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 func TestPauseKeepsTheName(t *testing.T) {
 	for _, fencing := range []string{cluster.FencingRequired, cluster.FencingNone} {
 		l := newPatroniFixture(t, fencing)
-		l.Must(memlog.PutDemoKey("config", `{"pause":true}`, 0))
-		l.Must(cluster.LeaseRevoke{ID: 1})
+		l.MustApply(memlog.PutDemoKey("config", `{"pause":true}`, 0))
+		l.MustApply(cluster.LeaseRevoke{ID: 1})
 		if got := l.describeRoles(); got != "pg1; pg2 pg3" {
 			t.Errorf("fencing %s: in pause: %s", fencing, got)
 		}
 		index := l.State().DNSIndex
-		l.Must(memlog.PutDemoKey("config", `{"pause":false}`, 0))
+		l.MustApply(memlog.PutDemoKey("config", `{"pause":false}`, 0))
 		if got := l.describeRoles(); got != "-; pg2 pg3" || l.State().DNSIndex == index {
 			t.Errorf("fencing %s: after the pause: %s", fencing, got)
 		}
@@ -130,20 +130,20 @@ func TestPreparedChangeLowersTheTTL(t *testing.T) {
 		Reason:   "x",
 	}
 	expect(60)
-	f.Must(request)
+	f.MustApply(request)
 	expect(5)
 	if _, over := f.State().Cluster(request.Cluster).ExpiredPreparation(f.Now().Add(time.Minute).Add(-1)); over {
 		t.Fatal("it ends too early")
 	}
 	f.Advance(time.Minute)
 	if end, over := f.State().Cluster(request.Cluster).ExpiredPreparation(f.Now()); over {
-		f.Must(end)
+		f.MustApply(end)
 	}
 	expect(60)
 	request.Duration = 0
-	f.Must(request)
+	f.MustApply(request)
 	expect(5)
 	request.State = entry.OverrideClear
-	f.Must(request)
+	f.MustApply(request)
 	expect(60)
 }

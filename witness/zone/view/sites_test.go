@@ -62,7 +62,7 @@ func TestClientsOfASite(t *testing.T) {
 		{"r", map[string]string{"10.1.0.9": "4", "10.2.0.9": "4"}},
 	} {
 		if step.down != "" {
-			f.Must(pool.OverrideRequest{
+			f.MustApply(pool.OverrideRequest{
 				Pool:   "web",
 				Target: step.down,
 				State:  entry.OverrideDown,
@@ -71,7 +71,7 @@ func TestClientsOfASite(t *testing.T) {
 			})
 		}
 		for _, verdict := range witness.DecidePools(witness.View{State: f.State()}) {
-			f.Must(verdict)
+			f.MustApply(verdict)
 		}
 		v := f.view()
 		for client, want := range step.want {

@@ -18,7 +18,7 @@ func TestIdleWitnessesNoticeAnExpiredSBDReport(t *testing.T) {
 		sc.Advance(d)
 		cmd := w.AlertCommand(sc.State(), now)
 		if cmd != nil {
-			sc.Must(cmd)
+			sc.MustApply(cmd)
 		}
 		return cmd != nil
 	}
