@@ -499,7 +499,7 @@ func runHostileTenant(t *testing.T, s *witness.State, seed uint64) {
 	for range 2500 {
 		cmd := h.NextCommand(s)
 		next := applyChecked(t, s, entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
-		if violation := h.Check(s, next, cmd); violation != "" {
+		if violation := h.CheckHarm(s, next, cmd); violation != "" {
 			t.Fatal(violation)
 		}
 		s = next

@@ -58,7 +58,7 @@ func (w *world) sendHostileBurst() {
 // no other entry is refused because a quota or a rate limit is exhausted.
 func (w *world) checkTenantIsolation(prev, next *witness.State, e *logEntry) {
 	if e.fromHostileTenant {
-		if fault := w.hostileTenant.Check(prev, next, e.cmd); fault != "" {
+		if fault := w.hostileTenant.CheckHarm(prev, next, e.cmd); fault != "" {
 			w.reportViolation("%s", fault)
 		}
 	} else if err := e.res.Err; err != nil && (err.Rule == "budget.answers" || errors.Is(err, kv.ErrNoSpace)) {
