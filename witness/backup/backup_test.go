@@ -24,7 +24,10 @@ func newState(t *testing.T, key ed25519.PrivateKey) *witness.State {
 	l := memlog.New()
 	l.Must(t,
 		entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel},
-		audit.SetSigningKey{Witness: "w1", PublicKey: base64.StdEncoding.EncodeToString(key.Public().(ed25519.PublicKey))},
+		audit.SetSigningKey{
+			Witness:   "w1",
+			PublicKey: base64.StdEncoding.EncodeToString(key.Public().(ed25519.PublicKey)),
+		},
 		witness.Configure{Config: witness.Config{Sites: []host.Site{{Name: "north"}}}, By: "anna"},
 	)
 	return l.State()

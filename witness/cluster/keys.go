@@ -302,8 +302,8 @@ func (tx Tx) chargeDNSChanges(events []kv.Event) *entry.Error {
 // ChargeDNSChange counts one change of a DNS answer against a cluster's rate limit, and returns an
 // error if the limit is exceeded. Changes of the primary have a separate limit from other changes.
 //
-// The error has entry.CodeLeaderKeyProtected, which is the only refusal that Patroni never mistakes for a
-// success, and that it retries.
+// The error has entry.CodeLeaderKeyProtected, which is the only refusal that Patroni never mistakes
+// for a success, and that it retries.
 func (tx Tx) ChargeDNSChange(name string, changesPrimary bool) *entry.Error {
 	if !tx.State.Config.HasDNSNames() {
 		return nil

@@ -80,7 +80,8 @@ func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
 		return txn
 	}
 	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
-	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential, asN2(memlog.PutTxn(crmMembers+"pg-n3", "{}", 2)))
+	l.ExpectRejectedAs(entry.CodeLeaderKeyProtected, cluster.RuleCredential,
+		asN2(memlog.PutTxn(crmMembers+"pg-n3", "{}", 2)))
 	l.MustApply(asN2(memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 }
 

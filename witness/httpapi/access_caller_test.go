@@ -26,7 +26,11 @@ type fakeAuthenticator struct{ refused []string }
 func (d *fakeAuthenticator) Authenticate(r *http.Request) (access.Caller, error) {
 	name := r.Header.Get("Who")
 	if name == "" {
-		return access.Caller{}, &entry.Error{Code: entry.CodeUnauthenticated, Rule: "access.unknown", Msg: "who are you?"}
+		return access.Caller{}, &entry.Error{
+			Code: entry.CodeUnauthenticated,
+			Rule: "access.unknown",
+			Msg:  "who are you?",
+		}
 	}
 	kind := access.KindUser
 	if strings.HasPrefix(name, "bot") {

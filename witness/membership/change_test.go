@@ -251,9 +251,11 @@ func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
 
 func TestNameServersFollowTheirWitness(t *testing.T) {
 	l := newRestartingLog(t)
-	l.MustApply(witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "db.example.", NS: []zone.NameServer{
-		{Name: "ns1", Address: "10.0.1.11"}, {Name: "ns2", Address: "fd00:0::2"},
-	}}}}})
+	l.MustApply(witness.Configure{
+		Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "db.example.", NS: []zone.NameServer{
+			{Name: "ns1", Address: "10.0.1.11"}, {Name: "ns2", Address: "fd00:0::2"},
+		}}}},
+	})
 	for _, c := range []struct{ op, from, to, ns, former string }{
 		{"update", "[fd00::2]:7400", "10.0.2.12:7400", "10.0.2.12", "fd00::2 false,"},
 		// The next leader repeats the command.

@@ -32,7 +32,10 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
 	l.SetUpPatroni(t, "")
-	l.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h1", Kind: host.SignalFence, Device: "bmc"}}})
+	l.MustApply(host.Observe{
+		Witness: "w1",
+		Items:   []host.Observation{{Host: "h1", Kind: host.SignalFence, Device: "bmc"}},
+	})
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(NewStateCollector(l.View))
 	must.Contain(t, scrapeAsText(t, reg),

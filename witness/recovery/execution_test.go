@@ -100,7 +100,8 @@ func TestFailures(t *testing.T) {
 	r := newRig(t, plan("stop"))
 	r.patroniStalled = true
 	e := r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "p"}), recovery.Stopped, "nn")
-	must.Contain(t, fmt.Sprint(e.Reason, e.Remediation), "timed out after 2m0s", "the switchover of db may still complete")
+	must.Contain(t, fmt.Sprint(e.Reason, e.Remediation), "timed out after 2m0s",
+		"the switchover of db may still complete")
 }
 
 func TestDeadlineRollsBack(t *testing.T) {

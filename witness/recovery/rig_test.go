@@ -71,7 +71,8 @@ func newRig(t *testing.T, more string) *rig {
 		r.SetPrincipalCommand("bob", access.KindUser, "approver"),
 		r.SetPrincipalCommand("cara", access.KindUser, "approver"), witness.Configure{Config: parseConfig(t, more)})
 	for _, name := range []string{"app", "db"} {
-		r.MustApply(cluster.LeaseGrant{ID: leaseID(name, "n"), TTL: 30}, cluster.LeaseGrant{ID: leaseID(name, "s"), TTL: 30})
+		r.MustApply(cluster.LeaseGrant{ID: leaseID(name, "n"), TTL: 30},
+			cluster.LeaseGrant{ID: leaseID(name, "s"), TTL: 30})
 		r.promoteMember(name, "n", "s")
 	}
 	return r

@@ -72,10 +72,10 @@ func (h *HostileTenant) NextCommand(s *witness.State) entry.Command {
 	return put("members/"+member.Name, fmt.Sprintf(`{"state":"running","tags":{"n":%d}}`, randN(1000)), 0)
 }
 
-// CheckHarm compares the states before and after one of the tenant's commands. It returns a description
-// of the harm if the command changed another cluster, caused an oversized event, or exceeded the
-// rate limit for events or DNS changes. Otherwise it returns "". witness.CheckInvariants checks the
-// tenant's key quota.
+// CheckHarm compares the states before and after one of the tenant's commands. It returns a
+// description of the harm if the command changed another cluster, caused an oversized event, or
+// exceeded the rate limit for events or DNS changes. Otherwise it returns "".
+// witness.CheckInvariants checks the tenant's key quota.
 func (h *HostileTenant) CheckHarm(prev, next *witness.State, cmd entry.Command) string {
 	for name, c := range next.Clusters() {
 		if name != h.Cluster && c != prev.Cluster(name) {

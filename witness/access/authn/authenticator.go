@@ -120,8 +120,9 @@ func (g *Authenticator) CheckRateLimit(caller access.Caller, address, bucket str
 // unencrypted port. The cookie of an ended session does not block the later methods, because a
 // browser sends it automatically.
 //
-// An error is an [entry.Error] with [entry.CodeUnauthenticated] (unauthenticated), [entry.CodeExhausted]
-// (too many invalid tokens), or [entry.CodeNoQuorum] (this witness is behind the others).
+// An error is an [entry.Error] with [entry.CodeUnauthenticated] (unauthenticated),
+// [entry.CodeExhausted] (too many invalid tokens), or [entry.CodeNoQuorum] (this witness is behind
+// the others).
 func (g *Authenticator) Authenticate(r *http.Request) (access.Caller, error) {
 	from := stripPort(r.RemoteAddr)
 	if headers := r.Header.Values("Authorization"); len(headers) > 0 {

@@ -97,7 +97,11 @@ func TestSessionEnds(t *testing.T) {
 		"too old":      func(*witnessPair, *http.Request) { time.Sleep(access.MaxSessionAge) },
 		"new data key": func(p *witnessPair, _ *http.Request) { must.Get(p.keys.Rotate(p.t.Context(), "root"))(p.t) },
 		"restored": func(p *witnessPair, _ *http.Request) {
-			p.node.Must(p.t, witness.Restore{ClusterID: 2, FeatureLevel: entry.MaxFeatureLevel, LostWitnesses: []string{}})
+			p.node.Must(p.t, witness.Restore{
+				ClusterID:     2,
+				FeatureLevel:  entry.MaxFeatureLevel,
+				LostWitnesses: []string{},
+			})
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

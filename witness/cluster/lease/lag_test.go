@@ -193,7 +193,9 @@ func TestTheOverrideNamesTheNewestData(t *testing.T) {
 func TestMaintenanceModePowersNoHostOff(t *testing.T) {
 	env := newDatabase(t, "ab", "")
 	env.MustApply(lease.SetMaintenance{Cluster: "db", Enabled: true, By: "anna", Reason: "a new kernel"})
-	env.MustApply(witness.Configure{Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) { c.MaxLag = 5 }))})
+	env.MustApply(witness.Configure{
+		Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) { c.MaxLag = 5 })),
+	})
 	env.expectForecast(forecast.Down)
 	env.expireAndFence("db/a")
 	env.advanceTime(10 * ttl)

@@ -324,7 +324,8 @@ func TestAStandbyThatFlaps(t *testing.T) {
 
 func TestKeysAreNotForEtcd(t *testing.T) {
 	env := newJobCluster(t)
-	env.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "leader-key.read-only", memlog.PutTxn("/service/job/members/b", "", 0))
+	env.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "leader-key.read-only",
+		memlog.PutTxn("/service/job/members/b", "", 0))
 	env.ExpectRejected(witness.Configure{Config: newConfig(), ConfirmedLosses: []string{"job"}}, "Stop the agents")
 }
 

@@ -45,7 +45,8 @@ func TestNoBystanderBeforePatroni4(t *testing.T) {
 	for version, want := range map[string]bool{"3.0.2": false, "4.0.7": true} {
 		sc := scenario.Play(t,
 			threeMemberScenario+"\nrequest switchover pg to=pg2\ndecide\ngiveup /service/pg/leader pg1")
-		sc.MustApply(memlog.PutTxn("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`,
+		sc.MustApply(memlog.PutTxn("/service/pg/members/pg2",
+			`{"role":"replica","state":"running","version":"`+version+`"}`,
 			2))
 		s := sc.State()
 		address := netip.MustParseAddr(s.Config.Host("h3").Addresses[0])
