@@ -25,8 +25,8 @@ values come from the witness that you contact. Give the NAME of a cluster, check
 witness to see only its measurements.
 
 The Week column is a small bar chart of the baseline over a week. Each bar covers six
-hours, starting on Monday at 00:00 UTC. A bar shows the highest median in that period, on
-a logarithmic scale. A dot means that there is no data yet.
+hours, starting on Monday at 00:00 UTC. A taller bar means that the value is usually higher
+in those hours. The scale is logarithmic. A dot means that there is no data yet.
 
 The output also helps you choose a lease TTL. If the TTL is too short, a late lease renewal
 causes an unnecessary failover. For several TTL values, the output shows how often that would
