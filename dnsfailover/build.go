@@ -154,7 +154,7 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 		name := absoluteName(ns.Name, apex)
 		if err := checkName(name, false); err != nil {
 			errs = append(errs,
-				fmt.Errorf("zone %s: a name server in `ns` is ignored because its name is invalid: %w", apex, err))
+				fmt.Errorf("zone %s: a name server in `ns` is ignored: %w", apex, err))
 			continue
 		}
 		zone.NS = append(zone.NS, NameServer{Name: name, Addrs: ns.Addrs})

@@ -139,12 +139,12 @@ func (b *clusterBuilder) sanitizePolicy(role string, policy RolePolicy) RolePoli
 		field := [...]string{"when_empty", "when_stale"}[i]
 		if !value.isKnown() {
 			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` has the unknown value %q. "+
-				"The DNS name of the %s uses the default policy instead", b.view.Name, field, *value, role))
+				"The setting is ignored for the DNS name of the %s", b.view.Name, field, *value, role))
 			*value = ""
 		}
 		if *value == PolicyFixed && len(policy.Fallback) == 0 {
 			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` is `fixed`, but no fixed address is set. "+
-				"The DNS name of the %s uses the default policy instead", b.view.Name, field, role))
+				"The setting is ignored for the DNS name of the %s", b.view.Name, field, role))
 			*value = ""
 		}
 	}
@@ -201,7 +201,7 @@ func (b *clusterBuilder) roleSets(role string, current, last []Target, policy Ro
 	srv := b.newSet(fqdn(cmp.Or(b.view.Service, defaultService))+owner, dns.TypeSRV, role, policy)
 	if err := checkName(srv.Name, false); err != nil {
 		b.errs = append(b.errs,
-			fmt.Errorf("cluster %q: cannot publish the SRV record for the %s name: %w", b.view.Name, role, err))
+			fmt.Errorf("cluster %q: the %s gets no SRV record because %w", b.view.Name, role, err))
 		return b.addressSets(owner, role, current, policy)
 	}
 	port := cmp.Or(b.view.Port, defaultPort)

@@ -194,7 +194,8 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 	for i, k := range z.Keys {
 		loaded, err := k.loadKey(zs.apex, z.NSTTL)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("zone %s: cannot load DNSSEC key number %d: %w", zs.apex, i+1, err))
+			errs = append(errs,
+				fmt.Errorf("cannot load DNSSEC key %d of the %d that the zone has: %w", i+1, len(z.Keys), err))
 			continue
 		}
 		zs.keys = append(zs.keys, loaded)
@@ -202,8 +203,8 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 		sep = sep || k.SEP && !k.PublishOnly
 	}
 	if len(errs) == 0 && !sep {
-		errs = append(errs, fmt.Errorf("zone %s has no active key-signing key. "+
-			"In witnessd.yaml, set `ksk: true` on one key in `dns.keys`. That key must not be `publish_only`", zs.apex))
+		errs = append(errs, errors.New("the zone has no active key-signing key. "+
+			"Under `dns.keys` in witnessd.yaml, set `ksk: true` on a key that is not `publish_only`"))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/miekg/dns"
 )
@@ -137,6 +138,10 @@ func checkOwner(name string) error {
 		return fmt.Errorf("name %q has an empty label (a leading dot, or two dots in a row)", name)
 	}
 	if i := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 {
+		if name[i] >= utf8.RuneSelf {
+			return fmt.Errorf("name %q contains a non-ASCII character. "+
+				"Write the name in Punycode, which starts with xn--", name)
+		}
 		return fmt.Errorf("name %q contains the character %q, which must be escaped as \\%03d", name, name[i], name[i])
 	}
 	if strings.Contains(strings.TrimPrefix(name, "*."), ".*.") || strings.HasPrefix(name, "*.*.") {

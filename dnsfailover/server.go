@@ -104,7 +104,8 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	for _, a := range slices.Concat(cfg.Addrs, cfg.TLSAddrs) {
 		if _, err := netip.ParseAddrPort(a); err != nil {
-			errs = append(errs, fmt.Errorf("address %q is not of the form ip:port: %w", a, err))
+			errs = append(errs,
+				fmt.Errorf("the listen address %q must be an IP address and a port, such as 10.0.1.11:53", a))
 		}
 	}
 	keys, keysErr := cfg.Transfer.buildKeyring()
@@ -274,8 +275,7 @@ func (s *Server) publishView(v *View) {
 	s.metrics.viewHasErrors.Set(0)
 	if err != nil {
 		s.metrics.viewHasErrors.Set(1)
-		s.cfg.Log.Error("some DNS names are not served or return SERVFAIL because of errors. "+
-			"Correct the zone configuration",
+		s.cfg.Log.Error("the DNS configuration has errors, so some names may be missing or answered incorrectly",
 			"index", v.Index, "err", err)
 	}
 	if old != nil {

@@ -71,9 +71,10 @@ func writeSet(out *bufio.Writer, owner string, s *recordSet, rs *RRset) {
 		if len(rrs) == 0 && s.whenEmpty == PolicyFixed {
 			rrs = s.fallback
 		}
-		fmt.Fprintf(out, "; managed: cluster=%s role=%s epoch=%d when-empty=%s when-stale=%s max-stale=%s\n",
+		fmt.Fprintf(out, "; managed by Quorate for %s (role %s, epoch %d). Response if no host is available: %s. "+
+			"Response after %s without a quorum: %s\n",
 			rs.Cluster, rs.Role,
-			rs.Epoch, cmp.Or(rs.WhenEmpty, PolicyNoData), cmp.Or(rs.WhenStale, PolicyServFail), s.maxStale)
+			rs.Epoch, cmp.Or(rs.WhenEmpty, PolicyNoData), s.maxStale, cmp.Or(rs.WhenStale, PolicyServFail))
 		if len(rrs) == 0 {
 			fmt.Fprintf(out, "; %s %s has no values\n", owner, typeName(s.typ))
 		}

@@ -43,7 +43,8 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 	}
 	for _, line := range []string{
 		"; zone example.test. at log index 42, serial 42\n",
-		"; managed: cluster=pg role=primary epoch=7 when-empty=nodata when-stale=servfail max-stale=10s\n",
+		"; managed by Quorate for pg (role primary, epoch 7). Response if no host is available: nodata. " +
+			"Response after 10s without a quorum: servfail\n",
 		"; none.primary.pg.example.test. A has no values\n",
 	} {
 		if !strings.Contains(text.String(), line) {

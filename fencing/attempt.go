@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
@@ -153,7 +154,7 @@ func (a *attempt) driveUntilConfirmed(ctx, lingerCtx context.Context, reading Re
 
 // noContactError returns the error for a device that does not respond to the first contact.
 func noContactError(t Timing) error {
-	return fmt.Errorf("the device did not respond within %v of the first contact attempt", t.ContactTimeout)
+	return fmt.Errorf("the device did not respond within %v", t.ContactTimeout)
 }
 
 // makeFirstContact returns the first reading of the device. Connecting, logging in and reading
@@ -313,24 +314,29 @@ func (a *attempt) recordDeviceTime() {
 // number of commands to cause, and explains an Off reading that does not count.
 func (a *attempt) failureError(cause error) error {
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The device reports off, but the host may not stay off, "+
-			"because the device accepted no power-off command", cause)
+		cause = fmt.Errorf("%w. Its off reading does not count because it accepted no power-off command, "+
+			"so the host could start again", cause)
 	}
-	return fmt.Errorf("%w (last state %s, which the device reported as %q, after %d command(s))",
-		cause, a.lastReading.State, clipText(a.lastReading.Raw, maxRaw), a.commandCount)
+	state := string(a.lastReading.State)
+	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {
+		state += fmt.Sprintf(", reported as %q", clipText(raw, maxRaw))
+	}
+	return fmt.Errorf("%w (commands sent: %d, last state %s)", cause, a.commandCount, state)
 }
 
 // withCause prefixes err with the reason why ctx has ended. It returns err unchanged if ctx has not
 // ended or if err already contains that reason.
 func withCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
-		return fmt.Errorf("%w (%w)", cause, err)
+		return fmt.Errorf("%w. Last error: %w", cause, err)
 	}
 	return err
 }
 
 // errSuspended ends an operation whose process was suspended until after its deadline.
-var errSuspended = errors.New("no command was sent, because the operation timed out while the witness was suspended")
+var errSuspended = errors.New(
+	"the witness process was paused until the time limit had passed, so it did not send the command",
+)
 
 // isPastDeadline reports whether the deadline of ctx has passed, even if ctx is not canceled yet. A
 // process that was suspended wakes up with all of its timers due at once. A command that it sent

@@ -42,7 +42,7 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 	}
 	if !op.commandSent {
 		return op.buildResult(Refused, EvidenceUnknown, 0, fmt.Sprintf(
-			"%s was not powered off and may still be running, because no device accepted the command. %s.%s",
+			"%s was not powered off and may still be running. %s.%s",
 			host.Name, op.describeFailures(), op.operatorAdvice()))
 	}
 	return op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
@@ -63,6 +63,8 @@ type operation struct {
 
 	unreachable   bool // unreachable is true if a device did not respond or stopped responding.
 	misconfigured bool // misconfigured is true if a device failed with ErrPermanent.
+	// passiveFailures counts the failureReasons that come from a PassiveDevice.
+	passiveFailures int
 }
 
 func newOperation(host Host, t Timing) *operation {
@@ -90,8 +92,12 @@ func (op *operation) recordRun(r *deviceRun) {
 		r.evidence.Canceled = errors.Is(r.err, errLevelFailed)
 		// The operator is told only about the device that failed, not about those that it canceled.
 		if !r.evidence.Canceled {
-			op.failureReasons = append(op.failureReasons, fmt.Sprintf("Device %s (fencing level %d) failed: %s",
-				r.evidence.Device, r.evidence.Level, r.evidence.Error))
+			outcome := "failed"
+			if _, passive := r.dev.(PassiveDevice); passive {
+				outcome = "cannot switch the power"
+			}
+			op.failureReasons = append(op.failureReasons, fmt.Sprintf("Device %s (fencing level %d) %s: %s",
+				r.evidence.Device, r.evidence.Level, outcome, r.evidence.Error))
 			op.classifyFailure(r)
 		}
 	} else {
@@ -105,6 +111,7 @@ func (op *operation) classifyFailure(r *deviceRun) {
 	_, passive := r.dev.(PassiveDevice)
 	switch {
 	case passive: // The error of a passive device already tells the operator what to do.
+		op.passiveFailures++
 	case errors.Is(r.err, ErrPermanent):
 		op.misconfigured = true
 	case r.unresponsive:
@@ -122,7 +129,8 @@ func (op *operation) operatorAdvice() string {
 	if op.misconfigured {
 		advice += " Correct the device settings or the privileges of the device's user, then fence again."
 	}
-	if !op.unreachable && !op.misconfigured {
+	onlyPassive := op.passiveFailures > 0 && op.passiveFailures == len(op.failureReasons)
+	if !op.unreachable && !op.misconfigured && !onlyPassive {
 		advice += " Check the fence device and the power state of the host, then fence again."
 	}
 	return advice

@@ -103,7 +103,7 @@ func TestOutcomes(t *testing.T) {
 			fencing.Refused,
 			20 * time.Second,
 			9,
-			"after 0 command(s)",
+			"commands sent: 0",
 		},
 		"stalled": {
 			&scriptedDevice{stall: true}, fencing.Refused, 4900 * ms, 0, "did not respond within 4.9s",

@@ -6,7 +6,7 @@ import (
 )
 
 // ErrNoGPIOLine means that the machine has no such GPIO chip or line.
-var ErrNoGPIOLine = errors.New("no such GPIO line")
+var ErrNoGPIOLine = errors.New("the GPIO line is unavailable")
 
 // GPIOLines accesses GPIO lines through the character device of their chip; see
 // Documentation/userspace-api/gpio/chardev.rst. A line stays requested from its first use until the

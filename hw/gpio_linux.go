@@ -21,7 +21,7 @@ func (r Root) openChip(want string) (*gpiocdev.Chip, error) {
 	for _, path := range r.listPaths("dev/gpiochip*") {
 		chip, err := gpiocdev.NewChip(r.path(path), gpiocdev.WithConsumer("quorate"))
 		if err != nil {
-			last = fmt.Errorf("cannot open the GPIO chip %s: %w", path, err)
+			last = fmt.Errorf("cannot open %s to look for GPIO chip %q: %w", path, want, err)
 			continue
 		}
 		if want == chip.Label || want == chip.Name {
@@ -31,7 +31,10 @@ func (r Root) openChip(want string) (*gpiocdev.Chip, error) {
 			return nil, err
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%w: this machine has no GPIO chip %q", ErrNoGPIOLine, want), last)
+	if last != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNoGPIOLine, last)
+	}
+	return nil, fmt.Errorf("%w: this machine has no GPIO chip %q", ErrNoGPIOLine, want)
 }
 
 // requestLine requests a line of the named chip without changing its direction or its level,

@@ -60,10 +60,10 @@ func WriteGPT(disk io.WriterAt, sectors uint64, id GUID, parts []Partition) erro
 	next := uint64(2 + tableSectors)
 	for i, p := range parts {
 		if p.FirstSector < next {
-			return fmt.Errorf("image: partition %s starts before the end of what precedes it on the disk", p.Name)
+			return fmt.Errorf("image: partition %q overlaps the previous partition or the partition table", p.Name)
 		}
 		if p.LastSector < p.FirstSector || p.LastSector >= sectors-1-tableSectors {
-			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range on this disk",
+			return fmt.Errorf("image: sectors %d to %d of partition %q are not a valid range on this disk",
 				p.FirstSector, p.LastSector, p.Name)
 		}
 		next = p.LastSector + 1

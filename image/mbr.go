@@ -26,9 +26,9 @@ func WriteMBR(disk io.WriterAt, id uint32, kinds []byte, parts []Partition) erro
 		case i == 4:
 			return fmt.Errorf("image: cannot add partition %s, because an MBR holds only four partitions", p.Name)
 		case p.FirstSector < next:
-			return fmt.Errorf("image: partition %s starts before the end of what precedes it on the disk", p.Name)
+			return fmt.Errorf("image: partition %q overlaps the previous partition or the partition table", p.Name)
 		case p.LastSector < p.FirstSector || p.LastSector > 0xffffffff:
-			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range in an MBR",
+			return fmt.Errorf("image: sectors %d to %d of partition %q are not a valid range in an MBR",
 				p.FirstSector, p.LastSector, p.Name)
 		}
 		next = p.LastSector + 1

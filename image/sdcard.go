@@ -122,8 +122,9 @@ func (a *Appliance) buildSystemFAT(files []File) ([]byte, error) {
 	}
 	if reserved := binary.LittleEndian.Uint16(raw[14:]); reserved <= releaseSector {
 		return nil, fmt.Errorf(
-			"image: cannot store the version in the FAT file system, because mkfs.vfat reserved only %d sectors",
-			reserved,
+			"image: cannot build the SD card image with this version of mkfs.vfat. "+
+				"It reserved only %d sectors, but %d are required. Try another version of dosfstools",
+			reserved, releaseSector+1,
 		)
 	}
 	copy(raw[releaseSector*SectorSize:], fmt.Sprintf("ID=quorate\nVARIANT_ID=rpi\nVERSION_ID=%s\n", a.versionNumber()))

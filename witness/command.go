@@ -160,7 +160,8 @@ func (c *AttributedCommand) UnmarshalJSON(raw []byte) error {
 	}
 	handler, known := commands[in.Kind]
 	if !known {
-		return fmt.Errorf("unknown command kind %q. A newer version of Quorate wrote it. Upgrade this witness", in.Kind)
+		return fmt.Errorf("a Raft log entry has the unknown kind %q. A newer version of Quorate wrote the entry. "+
+			"Upgrade this witness", in.Kind)
 	}
 	cmd, err := handler.Decode(in.Cmd)
 	if err != nil {

@@ -47,7 +47,8 @@ func (Restore) CommandName() string { return "reborn" }
 func (tx *applier) applyRestore(c Restore) {
 	if c.ClusterID == 0 || c.ClusterID == tx.State.ClusterID || tx.State.ClusterID == 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"a restore requires the state of a witness cluster and a new cluster ID")
+			"cannot restore. Either the backup has no witness cluster ID, "+
+				"or no new ID was generated for the restored cluster")
 		return
 	}
 	entry.MustSupportLevel(c.FeatureLevel)
@@ -102,9 +103,8 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 		return index, nil
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
-	return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
-		"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, "+
-		"and they must not go backward. "+
-		"The backup has higher values, because an earlier restore ran with a clock that was ahead. "+
-		"Pass a time of %s or later with --clock", format(now), format(reached.Add(time.Second)))
+	return 0, fmt.Errorf("cannot restore at the current time (%s), because epochs and DNS serials would go backward. "+
+		"Quorate derives these counters from the time, and an earlier restore ran with a clock that was ahead. "+
+		"Pass a time of %s or later with --clock, even if that time is in the future",
+		format(now), format(reached.Add(time.Second)))
 }

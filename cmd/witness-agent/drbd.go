@@ -47,7 +47,7 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 	fence.Flags().StringVar(&path, "config", defaultConfig, "path of the agent's configuration file")
 	fence.Flags().StringVar(&name, "lease", "", "name of the lease (default: the name of the DRBD resource)")
 	unfence := &cobra.Command{
-		Use: "unfence-peer", Short: "Reset the fence-peer handler after a DRBD resync",
+		Use: "unfence-peer", Short: "Report that the DRBD peer has resynced and can take over again",
 		Long: "DRBD calls this handler after a resync. " +
 			"The agent then reports to the witnesses that the peer can take over.\n" +
 			"If DRBD loses its peer again, " +

@@ -90,7 +90,8 @@ func (m *member) useWitness(ctx context.Context, endpoint string) error {
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)},
 	})
 	if err != nil {
-		return fmt.Errorf("%s cannot connect to the witnesses: %w", m.name, err)
+		return fmt.Errorf("the simulated database %s is down, because it cannot connect to the witnesses: %w",
+			m.name, err)
 	}
 	var watch sync.WaitGroup
 	defer watch.Wait()

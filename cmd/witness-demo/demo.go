@@ -188,8 +188,10 @@ func (d *demo) awaitPair(ctx context.Context, primary *simulatedHost) error {
 			return err
 		}
 		isNotReady := func(m api.MemberView) bool { return !m.Ready || m.Fenced }
-		if c.Primary != name || slices.ContainsFunc(c.Members, isNotReady) {
-			err = fmt.Errorf("the primary is %q, and the members are %+v", c.Primary, c.Members)
+		if c.Primary != name {
+			err = fmt.Errorf("%s is not the primary", name)
+		} else if i := slices.IndexFunc(c.Members, isNotReady); i >= 0 {
+			err = fmt.Errorf("%s is not ready, or its host is still fenced", c.Members[i].Name)
 		}
 		return errors.Join(err, d.hosts[0].lastError(), d.hosts[1].lastError(), d.clients.checkWritesTo(name))
 	})

@@ -49,8 +49,12 @@ func (d *demo) failSite(ctx context.Context) error {
 		return err
 	}
 	if after.LastRelease == nil || after.LastRelease.Evidence != api.EvidenceSyncReplication {
-		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), "+
-			"but it recorded: %+v", api.EvidenceSyncReplication, after.LastRelease)
+		recorded := "no evidence"
+		if after.LastRelease != nil {
+			recorded = fmt.Sprintf("another kind of evidence (%s)", after.LastRelease.Evidence)
+		}
+		return fmt.Errorf("the demo FAILED. Synchronous replication should have been the evidence that the old "+
+			"primary cannot commit, but the witnesses recorded %s", recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err
@@ -118,8 +122,7 @@ func (d *demo) printTimeline(run *api.Transition, cut time.Time, evidence api.Ev
 	} {
 		phase := run.Phase(step.phase)
 		if phase == nil {
-			return fmt.Errorf("the demo FAILED. The witnesses did not record the failover phase %q. "+
-				"Recorded phases: %+v", step.phase, run.Phases)
+			return fmt.Errorf("the demo FAILED. The failover history lacks this expected step: %s", step.text)
 		}
 		d.printAt(phase.Time.Sub(cut), step.text)
 	}

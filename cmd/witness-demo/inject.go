@@ -130,8 +130,10 @@ func (d *demo) applyFailureAction(ctx context.Context, g *errgroup.Group, action
 			return w.Name + " is running again.", nil
 		}
 	}
-	return "", fmt.Errorf("cannot %s %s. Check the spelling of the action and the name. "+
-		"If both are correct, the action is not possible in the current state", action, name)
+	return "", fmt.Errorf("cannot %s %s. The demo can kill, freeze or thaw a host (db1, db2), "+
+		"cut or restore a site (site1 to site3), and lose or return a witness (w1 to w3). "+
+		"A site that is cut off must be restored before it or its witness accepts another action",
+		action, name)
 }
 
 // cutSite silently drops all traffic of a site: its witness, and its host and BMC if it has them.

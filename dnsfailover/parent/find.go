@@ -16,8 +16,8 @@ import (
 func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, error) {
 	resolvers, err := a.Resolvers()
 	if err != nil || len(resolvers) == 0 {
-		return nil, errors.Join(errors.New("this machine has no DNS resolver. "+
-			"List the name servers of the parent zone in `parent_servers` of the zone"), err)
+		return nil, errors.Join(errors.New("this witness has no DNS resolver. "+
+			"Configure a resolver, or list the servers in the setting `parent_servers`"), err)
 	}
 	names, err := a.lookUpParentNS(ctx, resolvers, zone)
 	if err != nil {
@@ -25,7 +25,7 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 	}
 	if len(names) > maxServers {
 		return nil, fmt.Errorf("the parent zone has %d name servers, but the witnesses query at most %d. "+
-			"List the servers in `parent_servers` of the zone", len(names), maxServers)
+			"List the servers in the setting `parent_servers`", len(names), maxServers)
 	}
 	var out []server
 	for _, name := range names {
@@ -51,7 +51,7 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 	if len(out) > maxServers {
 		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses. "+
 			"The witnesses query at most %d. "+
-			"List the servers in `parent_servers` of the zone", len(out), maxServers)
+			"List the servers in the setting `parent_servers`", len(out), maxServers)
 	}
 	return out, nil
 }
@@ -79,7 +79,8 @@ func (a *Client) lookUpParentNS(ctx context.Context, resolvers []string, zone st
 			return out, nil
 		}
 	}
-	return nil, errors.New("the resolvers found no parent zone")
+	return nil, errors.New("the resolvers returned no NS records for any domain above the zone. " +
+		"List the servers in the setting `parent_servers`")
 }
 
 // queryResolvers sends a recursive query to each resolver in turn, and returns the first reply with

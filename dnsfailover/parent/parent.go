@@ -84,7 +84,7 @@ func (a *Client) CheckDSRemoved(ctx context.Context, zone string, servers []stri
 	return a.checkAllServers(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {
 		case len(records) > 0:
-			return fmt.Errorf("the server still has DS records: %s", formatKeyTags(records))
+			return fmt.Errorf("the server still has DS records for these key tags: %s", formatKeyTags(records))
 		case reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError:
 			return fmt.Errorf("the server returned %s", dns.RcodeToString[reply.Rcode])
 		}
@@ -130,7 +130,7 @@ func (a *Client) checkAllServers(
 	if len(servers) == 0 {
 		var err error
 		if targets, err = a.findParentServers(ctx, zone); err != nil {
-			return Response{}, fmt.Errorf("cannot find the name servers of the parent zone of %s: %w", zone, err)
+			return Response{}, fmt.Errorf("cannot find the parent name servers of %s: %w", zone, err)
 		}
 	}
 	var wg panics.Group

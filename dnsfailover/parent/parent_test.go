@@ -126,10 +126,10 @@ n2.example.net. 60 IN AAAA 2001:db8::2
 			fakeNetwork{},
 			nil,
 			0,
-			"cannot find the name servers of the parent zone of db.dept.example.org.: resolver ",
+			"cannot find the parent name servers of db.dept.example.org.: resolver ",
 		},
 		"thousands of servers": {fakeNetwork{resolver: "; referral\n" + many}, nil, 0, "has 65 name servers"},
-		"no zone above":        {fakeNetwork{resolver: "; empty"}, nil, 0, "found no parent zone"},
+		"no zone above":        {fakeNetwork{resolver: "; empty"}, nil, 0, "no NS records for any domain above"},
 		"declared": {
 			fakeNetwork{"192.0.2.7:53": both, "192.0.2.8:5353": both},
 			[]string{"192.0.2.7", "192.0.2.8:5353"},
@@ -173,7 +173,7 @@ func TestCheckDSRemoved(t *testing.T) {
 	}{
 		"gone":                  {none, ""},
 		"there is no such name": {"; NXDOMAIN\n" + none, ""},
-		"one still has it":      {old, "192.0.2.8:53): the server still has DS records: 1"},
+		"one still has it":      {old, "192.0.2.8:53): the server still has DS records for these key tags: 1"},
 		"one is silent":         {"", "192.0.2.8:53"},
 		"one is ill":            {"; SERVFAIL", "the server returned SERVFAIL"},
 		"one refers elsewhere":  {"; referral\n" + none, "is not authoritative for the parent zone"},

@@ -96,8 +96,8 @@ func (t *Target) Write(ctx context.Context, entry uint64, addresses []string) (c
 		case err != nil:
 			return changed, err
 		case current.entry > entry:
-			return changed, fmt.Errorf("the DNS record was not changed because this witness has older data. "+
-				"The record was last written for Raft log entry %d, which is newer than the update of this witness",
+			return changed, fmt.Errorf("this update is outdated and was skipped. "+
+				"The provider already has a newer version of the record (Raft log entry %d)",
 				current.entry)
 		case current.entry == entry && slices.Equal(current.addresses, want):
 			return changed, nil
@@ -172,8 +172,9 @@ func (t *Target) readState(ctx context.Context) (*targetState, error) {
 			number, hasPrefix := strings.CutPrefix(rr.Data, markerPrefix)
 			entry, err := strconv.ParseUint(number, 10, 64)
 			if !hasPrefix || err != nil {
-				return nil, fmt.Errorf("the TXT record %s.%s blocks updates. Quorate needs this name to track its "+
-					"updates, but did not write the record. Delete the record, which contains %.60q",
+				return nil, fmt.Errorf("a TXT record that Quorate did not create blocks updates. "+
+					"Delete the TXT record %s.%s, because Quorate uses that name to track its updates. "+
+					"Current value: %.60q",
 					rr.Name, t.Zone, rr.Data)
 			}
 			out.hasMarker = true

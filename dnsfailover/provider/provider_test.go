@@ -93,7 +93,7 @@ func runConformanceTest(t *testing.T, p Provider, conditional bool, listAddresse
 	write(8, "192.0.2.2") // This is a retry after a lost response.
 	write(9)
 	_, err := newTarget(p, "db").Write(t.Context(), 8, []string{"192.0.2.2"})
-	if err == nil || !strings.Contains(err.Error(), "last written for Raft log entry 9, which is newer") {
+	if err == nil || !strings.Contains(err.Error(), "newer version of the record (Raft log entry 9)") {
 		t.Errorf("an old entry: %v", err)
 	}
 	write(10, "192.0.2.3")

@@ -48,7 +48,8 @@ func fence(witnesses *client.Client, host, requester string) error {
 	request := api.FenceRequest{Op: api.OpOff, Host: host, Requester: requester, By: "example", Reason: "test"}
 	result, err := witnesses.Fence(ctx, request)
 	if err != nil {
-		return fmt.Errorf("%s may still be running: %w", host, err)
+		return fmt.Errorf("fencing was not confirmed, so %s may still be running. "+
+			"The request to the witnesses failed: %w", host, err)
 	}
 	fmt.Println("fenced:", result.Request.Message)
 

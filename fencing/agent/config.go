@@ -72,7 +72,8 @@ func Open(settings map[string]string) (fencing.Device, error) {
 			fields[key] = func(value string) error { c.Options[option] = value; return nil }
 		} else if fields[key] == nil {
 			fields[key] = func(string) error {
-				return fmt.Errorf("unknown setting. To pass an option to the fence agent, write %s%s",
+				return fmt.Errorf("unknown setting. If this is an option of the fence agent, "+
+					"rename the setting to `%s%s`",
 					optionPrefix, key)
 			}
 		}

@@ -99,7 +99,7 @@ func (d *Device) runAction(ctx context.Context, action, plug string, timeout tim
 	for _, name := range slices.Sorted(maps.Keys(d.config.Options)) {
 		fmt.Fprintf(&input, "%s=%s\n", name, d.config.Options[name])
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s timed out after %v", d.config.Agent, timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %v", timeout))
 	defer cancel()
 	return runProgram(ctx, d.path, input.String(), proxyEnvironment(d.config.Agent)...)
 }
@@ -170,7 +170,7 @@ func (d *Device) readPlugState(ctx context.Context, plug string) (fencing.PartRe
 	exitsOffButPrintsOn := code == 2 && printsStatus(summary, "on")
 	switch {
 	case err != nil:
-		return part, fmt.Errorf("%s failed: %w (output: %q)", d.describeAction("status", plug), err, summary)
+		return part, d.actionError("status", plug, err, summary)
 	case exitsOnButPrintsOff || exitsOffButPrintsOn:
 		return part, nil // Neither the output nor the exit code can be trusted.
 	case code == 2 && summary != "" && !offPattern.MatchString(summary):
@@ -205,7 +205,7 @@ func (d *Device) distrustUnlistedPlugs(ctx context.Context, parts []fencing.Part
 	}
 	if err != nil {
 		summary := d.masker.maskSecrets(summarizeOutput(output))
-		return fmt.Errorf("%s failed: %w (output: %q)", d.describeAction("list", ""), err, summary)
+		return d.actionError("list", "", err, summary)
 	}
 	listed := map[string]bool{}
 	for line := range strings.Lines(output) { // Each line has the form NUMBER,NAME.
@@ -242,6 +242,14 @@ func (d *Device) describeAction(action, plug string) string {
 	return what
 }
 
+// actionError describes a failed action of the agent, and adds the agent's output if there is any.
+func (d *Device) actionError(action, plug string, err error, output string) error {
+	if output != "" {
+		err = fmt.Errorf("%w (output: %q)", err, output)
+	}
+	return fmt.Errorf("%s failed: %w", d.describeAction(action, plug), err)
+}
+
 // alreadyInStatePattern matches the output of an agent that sent no command because it found the
 // device already in the requested state. The fence-agents package then prints "Success: Already
 // OFF" and exits with 0.
@@ -268,7 +276,7 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 		code, summary, err := d.runAndSummarize(ctx, action, plug, d.config.CallTimeout)
 		switch {
 		case err != nil:
-			errs[i] = fmt.Errorf("%s failed: %w (output: %q)", d.describeAction(action, plug), err, summary)
+			errs[i] = d.actionError(action, plug, err, summary)
 		case code != 0:
 			errs[i] = fmt.Errorf("%s failed with exit code %d: %s", d.describeAction(action, plug), code, summary)
 		case alreadyInStatePattern.MatchString(summary):
@@ -294,7 +302,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.Errors = append(ready.Errors,
 			fmt.Sprintf("the fence agent did not report a valid power state: %s", reading.Raw))
 	}
-	if d.profile.risk != riskLow {
+	if d.profile.risk == riskMedium {
+		ready.AddWarning("%s has a known limitation. %s", d.config.Agent, d.profile.riskReason)
+	} else if d.profile.risk != riskLow {
 		ready.AddWarning("%s may report a power-off that did not happen (risk: %s). %s",
 			d.config.Agent, d.profile.risk, d.profile.riskReason)
 	}
@@ -323,7 +333,7 @@ func (d *Device) listSupportedOptions(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, d.config.StatusTimeout,
-		fmt.Errorf("the metadata action timed out after %v", d.config.StatusTimeout))
+		fmt.Errorf("timed out after %v", d.config.StatusTimeout))
 	defer cancel()
 	code, output, err := runProgram(ctx, d.path, "action=metadata\n")
 	if err != nil {

@@ -50,7 +50,7 @@ var (
 	snmpProfile   = agentProfile{
 		evidence: fencing.EvidenceFeedsOff, risk: riskMedium, parallel: true, needsListCheck: true,
 		riskReason: "When it is given several plugs, this agent switches only the first but reports success for all. " +
-			"Quorate therefore runs the agent once per plug",
+			"Quorate avoids the problem by running the agent once per plug",
 	}
 	bladeProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, parallel: true, needsListCheck: true,

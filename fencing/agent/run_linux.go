@@ -54,7 +54,7 @@ func runProgram(ctx context.Context, path, input string, env ...string) (code in
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
-		return 0, out.String(), fmt.Errorf("the fence agent was killed: %w", context.Cause(ctx))
+		return 0, out.String(), fmt.Errorf("%w, so the fence agent was killed", context.Cause(ctx))
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
 		return 0, out.String(), nil
 	case errors.As(err, &exit) && exit.Exited():

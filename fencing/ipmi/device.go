@@ -65,7 +65,7 @@ func (d *Device) readChassisStatus(ctx context.Context) (fencing.Reading, *chass
 	// The BMC responded without a state: it is busy or starting, or its response is too short.
 	case errors.As(err, &responseErr):
 		if rejection := d.handleRejection(ctx, err); rejection != nil {
-			return reading, nil, rejection
+			return reading, nil, fmt.Errorf("cannot read the chassis status: %w", rejection)
 		}
 		reading.Raw = err.Error()
 		return reading, nil, nil
@@ -174,7 +174,8 @@ func (d *Device) sendChassisControl(ctx context.Context, command chassis.Chassis
 	})
 	code, refused := completionCodeOf(err)
 	if refused && sendCount > 1 {
-		return fmt.Errorf("the BMC may have executed the %s command, although it rejected a repeated attempt: %w",
+		return fmt.Errorf("the BMC may have executed the %s command. "+
+			"The first attempt got no response, and the second was rejected: %w",
 			name, err)
 	}
 	// This code means "not supported in present state" (IPMI 2.0, table 5-2). BMCs return it for a
@@ -207,7 +208,7 @@ func (d *Device) handleRejection(ctx context.Context, err error) error {
 	if code == types.CodeInsufficientPrivilege && d.session.hasReadState && !d.sessionRenewed {
 		_ = d.Close(ctx) // If the logout fails, the session times out on the BMC.
 		d.sessionRenewed = true
-		return fmt.Errorf("the IPMI session lost its privilege level, so the witness will log in again: %w", err)
+		return fmt.Errorf("the BMC no longer authorizes this IPMI session (%w). The witness will log in again", err)
 	}
 	if errors.Is(classified, fencing.ErrPermanent) {
 		return classified

@@ -121,13 +121,13 @@ func TestFaults(t *testing.T) {
 			set:     func(m *fakeBMC) { m.tamper = dropWhen(func(bool, []byte) bool { return true }) },
 			outcome: fencing.Refused,
 			on:      true,
-			reason:  "first contact",
+			reason:  "the device did not respond within",
 		},
 		"silent after login": {
 			set:     func(m *fakeBMC) { m.tamper = dropWhen(inSession) },
 			outcome: fencing.Refused,
 			on:      true,
-			reason:  "first contact",
+			reason:  "the device did not respond within",
 		},
 		"wrong password": {
 			config:  func(c *ipmi.Config) { c.Password = "wrong" },
@@ -210,7 +210,7 @@ func TestFaults(t *testing.T) {
 			}
 			timing := fencetest.LongTiming
 			switch {
-			case c.reason == "first contact" || c.reason == "stopped responding":
+			case c.reason == "the device did not respond within" || c.reason == "stopped responding":
 				timing = fencetest.ShortContactTiming
 			case c.outcome == fencing.Unknown || name == "not now":
 				timing = fencetest.ShortAttemptTiming

@@ -51,10 +51,14 @@ func (d *Device) connect(ctx context.Context) error {
 			d.session = s
 			return nil
 		}
-		errs = append(errs, fmt.Errorf("the attempt with cipher suite %d failed: %w", suiteID, err))
-		if !isSuiteRejected(err) && !errors.Is(err, errSuiteIgnored) {
+		if errors.Is(err, errSuiteIgnored) {
+			continue // The last suite never fails with this error, so errs does not stay empty.
+		}
+		if !isSuiteRejected(err) {
+			errs = append(errs, err)
 			break
 		}
+		errs = append(errs, fmt.Errorf("cipher suite %d was rejected: %w", suiteID, err))
 	}
 	err := errors.Join(errs...)
 	if isSuiteRejected(errs[len(errs)-1]) {
@@ -133,7 +137,7 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot open a session: %w", err)
+		return nil, explainNoResponse("the login request", err)
 	}
 	negotiated := cipherSuite{
 		auth:      types.AuthAlg(opened.AuthAlg),
@@ -148,7 +152,7 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 		return sess.client.RAKPMessage1(ctx)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("authentication did not complete: %w", err)
+		return nil, explainNoResponse("the authentication request", err)
 	}
 	sess.guid = challenge.ManagedSystemGUID
 	request := rmcpplus.RAKPMessage1{RequestedMaximumPrivilegeLevel: d.privilege, NameOnlyLookup: true}
@@ -160,12 +164,12 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 	callCtx, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
 	defer cancel()
 	if _, err = sess.client.RAKPMessage3(callCtx); err != nil {
-		return nil, fmt.Errorf("authentication did not complete: %w", err)
+		return nil, explainNoResponse("the authentication request", err)
 	}
 	if _, err = callWithResend(ctx, d, func(ctx context.Context) (*app.SetSessionPrivilegeLevelResponse, error) {
 		return sess.client.SetSessionPrivilegeLevel(ctx, d.privilege)
 	}); err != nil {
-		return nil, fmt.Errorf("cannot obtain the privilege level %s: %w", d.privilege, err)
+		return nil, explainNoResponse("the last request of the login", err)
 	}
 	return sess, nil
 }
@@ -195,6 +199,15 @@ func isDefiniteFailure(err error) bool {
 		return true
 	}
 	return errors.Is(err, client.ErrRAKPAuthentication) || errors.Is(err, fencing.ErrPermanent)
+}
+
+// explainNoResponse adds the name of a request and advice to err if the BMC did not respond to the
+// request. It returns a rejection by the BMC unchanged.
+func explainNoResponse(request string, err error) error {
+	if isDefiniteFailure(err) {
+		return err
+	}
+	return fmt.Errorf("%s got no response. Check the network and IPMI over LAN. Cause: %w", request, err)
 }
 
 // isSuiteRejected reports whether err means that the BMC does not support the requested cipher
@@ -247,7 +260,8 @@ func (d *Device) classifyError(err error) error {
 			"Raise the user's privilege limit on the BMC's LAN channel. Cause: %w",
 			fencing.ErrPermanent, user, d.privilege, err)
 	case types.RmcpStatusCodeInvalidIntegrityCheckValue:
-		return fmt.Errorf("%w: the BMC rejected the password of user %q: %w", fencing.ErrPermanent, user, err)
+		return fmt.Errorf("%w: the BMC rejected the password of user %q. Correct the setting `password`. Cause: %w",
+			fencing.ErrPermanent, user, err)
 	case types.RmcpStatusCodeNoResToCreateSess, types.RmcpStatusCodeNoResToCreateSessAtRole:
 		return fmt.Errorf("the BMC has no free session for another IPMI login. "+
 			"Idle sessions normally expire after one minute. Cause: %w", err)

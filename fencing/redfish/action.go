@@ -1,6 +1,7 @@
 package redfish
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -22,8 +23,10 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	}
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
-		return "", "", fmt.Errorf("the BMC does not support %s for this system. "+
-			"The configured chassis cannot be used instead: %w", resetType, chassisErr)
+		return "", "", fmt.Errorf(
+			"the BMC does not support %s for this system, and the fallback in the setting `chassis` failed too: %w",
+			resetType, chassisErr,
+		)
 	}
 	return d.config.Chassis, target, nil
 }
@@ -44,7 +47,7 @@ func (d *Device) validateResetAction(
 	}
 	target, err := localPath(d.origin, action.target)
 	if err != nil {
-		return "", fmt.Errorf("%w: invalid target for action %s: %w", fencing.ErrPermanent, name, err)
+		return "", unusableLinkError("the action "+name, err)
 	}
 	allowed := action.allowed
 	if action.actionInfo != "" && !slices.Contains(allowed, string(resetType)) {
@@ -54,10 +57,11 @@ func (d *Device) validateResetAction(
 	case len(allowed) == 0 || slices.Contains(allowed, string(resetType)):
 		return target, nil
 	case resetType == gofishsystem.OnResetType:
-		return "", fmt.Errorf("%w: the BMC does not support the reset type On (supported: %s). "+
-			"Power this host on manually", fencing.ErrPermanent, strings.Join(allowed, ", "))
+		return "", fmt.Errorf("%w: the BMC does not support the reset type On (supported: %s), "+
+			"so the host can only be powered on manually", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.lastSystem.power == "Off" && allowsOnlyPowerOn(allowed):
-		return "", fmt.Errorf("%w (the BMC currently allows only %s)",
+		return "", fmt.Errorf("%w (off). The BMC offers no power-off command while the host is off (available "+
+			"commands: %s)",
 			fencing.ErrAlreadyInState, strings.Join(allowed, ", "))
 	default:
 		return "", fmt.Errorf("%w: the BMC does not support %s, "+
@@ -89,15 +93,13 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 	for _, system := range o.getObject("Links").getObjects("ComputerSystems") {
 		path, err := localPath(d.origin, system.getString("@odata.id"))
 		if err != nil {
-			return "", fmt.Errorf("%w: invalid system link in chassis %s: %w",
-				fencing.ErrPermanent, d.config.Chassis, err)
+			return "", unusableLinkError("a system of the chassis", err)
 		}
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}
 	if len(systems) != 1 || systems[0] != strings.TrimSuffix(d.systemPath, "/") {
-		return "", fmt.Errorf("%w: cannot fence through chassis %s. "+
-			"The chassis must contain only the system to fence, but the BMC lists %q",
-			fencing.ErrPermanent, d.config.Chassis, systems)
+		return "", fmt.Errorf("%w: %s must contain only the system to fence, but contains %s. Use another fence device",
+			fencing.ErrPermanent, d.config.Chassis, cmp.Or(strings.Join(systems, ", "), "no system"))
 	}
 	return d.validateResetAction(d.config.Chassis, "Chassis.Reset", o.resetAction("#Chassis.Reset"), kind)
 }

@@ -25,7 +25,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if !d.hasSystem {
 		ready.AddError(fmt.Errorf("the power state of the host is unknown. "+
-			"The BMC responds, but its system resource cannot be read (%s)", reading.Raw))
+			"The BMC responds, but its system resource cannot be read. "+
+			"Check the setting `system`, or retry if the BMC is restarting. Cause: %s",
+			reading.Raw))
 		return ready, nil
 	}
 	if reading.State == fencing.PowerOn {
@@ -88,7 +90,8 @@ func (d *Device) checkResetActions(ready *fencing.Readiness) {
 				"Fencing will try ForceOff anyway")
 		}
 		if _, _, err := d.findResetAction(gofishsystem.OnResetType); err != nil {
-			ready.AddWarning("this BMC can power the machine off, but cannot power it on again: %v", err)
+			ready.AddWarning("this BMC can power the machine off, but cannot power it on again: %s",
+				strings.ReplaceAll(err.Error(), fencing.ErrPermanent.Error()+": ", ""))
 		}
 	}
 }

@@ -202,7 +202,14 @@ func (d *Device) readResponse(resp *http.Response, err error) (response, error) 
 
 // errUnexpectedResponse marks an unusable response from a BMC that is reachable. Many BMCs send
 // such responses while the power state changes, so the error is not permanent.
-var errUnexpectedResponse = errors.New("unexpected BMC response")
+var errUnexpectedResponse = errors.New("unexpected Redfish response")
+
+// unusableLinkError returns the permanent error for a link that the device returned and that
+// localPath rejected. The argument target describes what the link should lead to.
+func unusableLinkError(target string, err error) error {
+	return fmt.Errorf("%w: the device's firmware returned an unusable link to %s: %w",
+		fencing.ErrPermanent, target, err)
+}
 
 // statusError returns nil if r has a success status, and otherwise an error that names the
 // activity, such as "logging out". The error is permanent if the BMC denies access or does not

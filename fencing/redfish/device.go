@@ -121,7 +121,7 @@ func (d *Device) interpretSystemResponse(r response) (fencing.Reading, error) {
 	}
 	sys, err := parseSystem(r.body)
 	if err != nil { // BMCs send empty bodies while the power state changes.
-		reading.Raw = "cannot parse the response: " + err.Error()
+		reading.Raw = err.Error()
 		return reading, nil
 	}
 	if err := d.checkIdentityMismatch(sys); err != nil {

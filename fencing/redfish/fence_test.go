@@ -125,11 +125,11 @@ func TestFaults(t *testing.T) {
 		},
 		"stall connect": {
 			faults: faultList(simulated.StallConnect),
-			want:   want{refused, "On", "first contact"},
+			want:   want{refused, "On", "the device did not respond within"},
 		},
 		"stall after TLS": {
 			faults: faultList(simulated.StallTLS),
-			want:   want{refused, "On", "first contact"},
+			want:   want{refused, "On", "the device did not respond within"},
 		},
 		"unauthorized": {faults: faultList(simulated.Unauthorized), want: want{refused, "On", "401"}},
 		"unauthorized, session": {
@@ -218,7 +218,7 @@ func TestFaults(t *testing.T) {
 		},
 		"10 s for each answer": {
 			faults: faultList(simulated.SlowResponses),
-			want:   want{refused, "On", "first contact"},
+			want:   want{refused, "On", "the device did not respond within"},
 		},
 		"only the chassis": {
 			config:  withSystems(simulated.System{ChassisReset: true}),

@@ -103,9 +103,9 @@ func (d *Device) chooseSystem(all []listedSystem) (string, error) {
 		return found[0].path, nil
 	case len(found) <= 1 && len(unreadable) > 0:
 		// The path comes first because the evidence keeps only the start of this text.
-		return "", fmt.Errorf("%w: %s cannot be read. "+
-			"Quorate therefore cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
-			errUnexpectedResponse, unreadable[0].path, len(all), d.selectionHint(), unreadable[0].err)
+		return "", fmt.Errorf("cannot tell which of the BMC's %d systems to fence because of an %w. %s. "+
+			"%s cannot be read: %w",
+			len(all), errUnexpectedResponse, d.selectionHint(), unreadable[0].path, unreadable[0].err)
 	case d.isPinned() && len(found) == 0:
 		settings := strings.Join(d.pinnedSettings(), " and ")
 		return "", fmt.Errorf("%w: none of the BMC's %d systems has the configured %s. Available systems: %s",
@@ -191,8 +191,8 @@ func (d *Device) checkNotAmbiguousVM() error {
 		return nil
 	}
 	return fmt.Errorf("%w: the system to fence is ambiguous. %s is a virtual machine on %s, and both have uuid %s. "+
-		"To fence the host, set `system` to %s. To fence the VM, remove `uuid`",
-		fencing.ErrPermanent, d.systemPath, path, d.config.UUID, path)
+		"Remove `uuid`, and set `system` to the path of the one to power off",
+		fencing.ErrPermanent, d.systemPath, path, d.config.UUID)
 }
 
 // systemNotFoundError returns the permanent error for a system path that the BMC does not have. The
@@ -233,7 +233,7 @@ func (d *Device) listCollection(next, noun, advice string) ([]string, error) {
 		}
 		pagePath, err := localPath(d.origin, next)
 		if err != nil {
-			return nil, fmt.Errorf("%w: invalid link to the list of %s: %w", fencing.ErrPermanent, noun, err)
+			return nil, unusableLinkError("its list of "+noun, err)
 		}
 		r, err := d.get(pagePath)
 		if err != nil {
@@ -244,12 +244,12 @@ func (d *Device) listCollection(next, noun, advice string) ([]string, error) {
 		}
 		var links []string
 		if links, next, err = parseMembers(r.body); err != nil {
-			return nil, fmt.Errorf("%w: cannot parse the list of %s: %w", errUnexpectedResponse, noun, err)
+			return nil, fmt.Errorf("%w when listing %s: %w", errUnexpectedResponse, noun, err)
 		}
 		for _, link := range links {
 			member, err := localPath(d.origin, link)
 			if err != nil {
-				return nil, fmt.Errorf("%w: invalid link in the list of %s: %w", fencing.ErrPermanent, noun, err)
+				return nil, unusableLinkError("one of its "+noun, err)
 			}
 			members = append(members, member)
 		}

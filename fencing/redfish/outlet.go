@@ -155,7 +155,7 @@ func (d *OutletDevice) readPart(s *powerTarget) (fencing.PartReading, error) {
 	}
 	res, err := parseOutlet(r.body, s.kind)
 	if err != nil {
-		part.Raw = "unparseable"
+		part.Raw = "invalid Redfish response"
 		return part, nil
 	}
 	// A response without the PowerControl action must not replace an earlier, complete one.
@@ -286,7 +286,7 @@ func (d *OutletDevice) powerControlPath(s *powerTarget, state string) (string, e
 	}
 	target, err := localPath(d.conn.origin, s.last.target)
 	if err != nil {
-		return "", fmt.Errorf("%w: invalid target for action %s.PowerControl: %w", fencing.ErrPermanent, s.kind, err)
+		return "", unusableLinkError("the action "+s.kind+".PowerControl", err)
 	}
 	allowed := s.last.allowed
 	if s.last.actionInfo != "" && !slices.Contains(allowed, state) {

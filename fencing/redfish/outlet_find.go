@@ -74,7 +74,7 @@ func (d *OutletDevice) findGroup() error {
 	for _, link := range group.last.members {
 		member, err := localPath(d.conn.origin, link)
 		if err != nil {
-			return fmt.Errorf("%w: invalid outlet link in group %s: %w", fencing.ErrPermanent, uri, err)
+			return unusableLinkError("an outlet of "+group.name, err)
 		}
 		members = append(members, &powerTarget{name: path.Base(member), uri: member, kind: "Outlet"})
 	}
@@ -134,7 +134,7 @@ func (d *OutletDevice) listPDUs() ([]string, error) {
 			fencing.ErrPermanent)
 	}
 	if equipment, err = localPath(d.conn.origin, equipment); err != nil {
-		return nil, fmt.Errorf("%w: invalid PowerEquipment link: %w", fencing.ErrPermanent, err)
+		return nil, unusableLinkError("its list of PDUs", err)
 	}
 	return d.listLinkedCollection(equipment, "RackPDUs")
 }

@@ -72,7 +72,7 @@ type jsonObject map[string]json.RawMessage
 func parseObject(data []byte) (jsonObject, error) {
 	var o jsonObject
 	if err := json.Unmarshal(data, &o); err != nil {
-		return nil, fmt.Errorf("the response is not a JSON object: %w", err)
+		return nil, fmt.Errorf("invalid JSON (%w)", err)
 	}
 	return o, nil
 }

@@ -222,8 +222,8 @@ func TestTrees(t *testing.T) {
 				!strings.Contains(r.Reason, c.says) {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}
-			claimsCommands := strings.Contains(r.Reason, "command(s)") &&
-				!strings.Contains(r.Reason, "after 0 command(s)")
+			claimsCommands := strings.Contains(r.Reason, "commands sent:") &&
+				!strings.Contains(r.Reason, "commands sent: 0")
 			if len(bmc.Commands()) == 0 && (r.Outcome == fencing.Unknown || claimsCommands) {
 				t.Errorf("nothing was sent, and yet %s: %s", r.Outcome, r.Reason)
 			}

@@ -74,7 +74,12 @@ func TestFaults(t *testing.T) {
 		on      bool
 		reason  string
 	}{
-		"silent":         {fault: "silent", outcome: fencing.Refused, on: true, reason: "first contact"},
+		"silent": {
+			fault:   "silent",
+			outcome: fencing.Refused,
+			on:      true,
+			reason:  "the device did not respond within",
+		},
 		"unauthorized":   {fault: "unauthorized", outcome: fencing.Refused, on: true},
 		"wrong password": {config: func(c *relay.Config) { c.Password = "wrong" }, outcome: fencing.Refused, on: true},
 		"redirect":       {fault: "redirect", outcome: fencing.Unknown, on: true},

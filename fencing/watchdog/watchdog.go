@@ -67,8 +67,8 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 // host needs to fence itself.
 func (d *Device) Off(context.Context) error {
 	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. "+
-		"With `on_unconfirmed_fencing: lease-expiry`, "+
-		"a cluster can still fail over once the host has not renewed its lease for %v",
+		"A cluster fails over anyway only if it is set to `on_unconfirmed_fencing: lease-expiry`. "+
+		"The reset is due %v after the last lease renewal",
 		fencing.ErrPermanent, d.config.ResetDelay())
 }
 

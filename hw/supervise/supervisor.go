@@ -270,19 +270,19 @@ func (m *Supervisor) Report() hw.Report {
 func (m *Supervisor) Close(orderly bool) {
 	m.stop()
 	m.done.Wait()
-	var err error
+	warnIfError := func(message string, err error) {
+		if err != nil {
+			m.log.Warn(message, "err", err)
+		}
+	}
 	if orderly {
-		err = m.clearRunningMark()
+		warnIfError("cannot record the clean shutdown, so the next start may report a crash", m.clearRunningMark())
 	}
 	if m.watchdog != nil && orderly {
-		err = errors.Join(err, m.watchdog.Close())
+		warnIfError("cannot disarm the watchdog at shutdown, so it may reboot this machine", m.watchdog.Close())
 	}
 	if m.led != nil {
-		err = errors.Join(err, m.led.Close())
-	}
-	if err != nil {
-		m.log.Warn("cannot clean up at shutdown. This may affect the watchdog, the status LED or the shutdown record",
-			"err", err)
+		warnIfError("cannot reset the status LED at shutdown, so it may show a wrong state", m.led.Close())
 	}
 }
 

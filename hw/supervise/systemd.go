@@ -76,7 +76,8 @@ func serializeChecks(check func(context.Context) error) func(context.Context) er
 			defer func() { <-semaphore }()
 			return check(ctx)
 		case <-ctx.Done():
-			return fmt.Errorf("an earlier health check of this witness has not finished: %w", ctx.Err())
+			return fmt.Errorf("the witness appears to hang, because its previous health check is still running (%w)",
+				ctx.Err())
 		}
 	}
 }

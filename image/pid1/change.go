@@ -210,8 +210,8 @@ func (c *settingsManager) confirmTrial(ctx context.Context, id string) (*hw.Tria
 	defer c.mu.Unlock()
 	trial := c.lastTrial
 	if trial == nil || trial.ID != id {
-		return nil, errors.New("this settings change is not waiting for confirmation. " +
-			"Run `witnessctl events` to see its outcome")
+		return nil, errors.New("the appliance is no longer testing this settings change. " +
+			"Run `witnessctl events` to see whether the change was kept or rolled back")
 	}
 	if !c.hasPendingTrial() {
 		return new(trial.Trial), nil
@@ -244,7 +244,8 @@ func (c *settingsManager) finishTrial(trial *settingsTrial, state string) {
 	queueErr := c.queueEvent(trial.toEvent())
 	removeErr := os.Remove(filepath.Join(c.dir, changeFile))
 	syncErr := syncAndClose(os.Open(c.dir))
-	logIfError("cannot finish recording the settings change, so its outcome may be missing from the event log",
+	logIfError("the outcome of the settings change may be missing from the event log, "+
+		"because writing to the disk or to the event queue failed",
 		errors.Join(queueErr, removeErr, syncErr))
 }
 

@@ -143,6 +143,9 @@ func (c *clockSyncer) run(ctx context.Context) {
 	}
 }
 
+// errNoTimeServer means that none of the time servers responded.
+var errNoTimeServer = errors.New("no time server responds")
+
 // syncOnce queries the time servers, corrects the clock, and reports whether it succeeded. A
 // failure is reported to the operator as a problem of the appliance.
 func (c *clockSyncer) syncOnce(ctx context.Context) bool {
@@ -162,15 +165,20 @@ func (c *clockSyncer) syncOnce(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false // These settings have been replaced in the meantime.
 	}
+	withCommand := " with `witnessctl appliance set " + cmp.Or(c.Name, "NAME") + " ntp=SERVER`"
+	nextStep := "configure time servers that report the correct time" + withCommand
+	if errors.Is(err, errNoTimeServer) {
+		nextStep = "configure a time server that is reachable on UDP port 123" + withCommand
+	}
 	if err == nil {
+		nextStep = "reboot this machine if the error persists. The fault is on this machine, not on the time servers"
 		err = c.applyOffset(offset)
 	}
 	if err != nil {
 		reportProblem("time", hw.HardwareProblem{
 			Text: fmt.Sprintf("cannot synchronize the clock with the time servers (%s): %v",
 				strings.Join(servers, ", "), err),
-			NextStep: "configure a time server that is reachable on UDP port 123 with `witnessctl appliance set " +
-				cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
+			NextStep: nextStep,
 		})
 		return false
 	}
@@ -208,7 +216,7 @@ func measureClockOffset(servers []string) (time.Duration, error) {
 // place.
 func majorityOffset(offsets []time.Duration) (time.Duration, error) {
 	if len(offsets) == 0 {
-		return 0, errors.New("no time server responds")
+		return 0, errNoTimeServer
 	}
 	slices.Sort(offsets)
 	var best []time.Duration
@@ -238,7 +246,7 @@ func (c *clockSyncer) applyOffset(offset time.Duration) error {
 	} else {
 		slew := &unix.Timex{Modes: unix.ADJ_OFFSET_SINGLESHOT, Offset: offset.Microseconds()}
 		if _, err := unix.Adjtimex(slew); err != nil {
-			return fmt.Errorf("cannot adjust the clock: %w", err)
+			return fmt.Errorf("the kernel refused to adjust the clock: %w", err)
 		}
 	}
 	// Mark the clock as synchronized, so that the kernel copies it to the battery-backed clock.
@@ -257,7 +265,7 @@ func (c *clockSyncer) applyOffset(offset time.Duration) error {
 func setClock(t time.Time) error {
 	tv := unix.NsecToTimeval(t.UnixNano())
 	if err := unix.Settimeofday(&tv); err != nil {
-		return fmt.Errorf("cannot set the clock: %w", err)
+		return fmt.Errorf("the kernel refused to set the clock: %w", err)
 	}
 	return nil
 }

@@ -38,7 +38,8 @@ const (
 
 var (
 	errAlreadyWitness = errors.New("this machine is already a witness. " +
-		"To erase it, put a file named factory-reset on the boot partition (QUORATE)")
+		"Only if you want to erase this machine and set it up again, " +
+		"put a file named factory-reset on the boot partition (QUORATE)")
 	seedLabels = []string{"cidata", "CIDATA"}
 )
 
@@ -227,8 +228,8 @@ func removeFromBoot(names []string) error {
 		return errors.Join(errs...)
 	})
 	if err != nil {
-		return fmt.Errorf("cannot delete %s from the boot partition. "+
-			"Delete these files manually, because they may contain secrets. Cause: %w", strings.Join(names, " "), err)
+		return fmt.Errorf("secrets may remain on the boot partition, because deleting %s failed. "+
+			"Delete the listed files manually. Cause: %w", strings.Join(names, " "), err)
 	}
 	return nil
 }

@@ -132,8 +132,11 @@ func mountDisk(ctx context.Context, drivers *driverLoader) error {
 	}
 	// The witness syncs its own writes. Updating access times would wear out the flash memory.
 	if err := unix.Mount(data, dataDir, "ext4", secureMountFlags|unix.MS_NOATIME, "errors=remount-ro"); err != nil {
-		return fmt.Errorf("cannot mount the data partition %s. Write the appliance image to another disk. "+
-			"Then join this machine to the witness cluster under a new name. Cause: %w", data, err)
+		return fmt.Errorf("cannot mount the data partition %s (%w). The disk may be damaged. "+
+			"If so, replace it and write the appliance image to the new disk. "+
+			"The witness's identity is lost with the old disk, "+
+			"so join this machine to the witness cluster under a new name",
+			data, err)
 	}
 	for _, dir := range []string{configDir, witnessDataDir} {
 		if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chown(dir, uid, gid)); err != nil {

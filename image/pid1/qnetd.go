@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -32,8 +33,8 @@ func copyQnetd(from string) error {
 		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("the directory `%s` on the boot partition is incomplete. "+
-			"It must contain the files %v (see docs/guides/pacemaker.md). Cause: %w", qnetdDir, qnetdFiles, err)
+		return fmt.Errorf("the directory `%s` must contain the files %s (see docs/guides/pacemaker.md): %w",
+			qnetdDir, strings.Join(qnetdFiles, ", "), err)
 	}
 	for _, name := range qnetdFiles {
 		errs = append(errs, writeWitnessFile(configDir, filepath.Join(qnetdDir, name), files[name]))

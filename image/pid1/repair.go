@@ -43,8 +43,8 @@ func repairBootFilesystem(device string) {
 	defer f.Close()
 	freed, err := fatrepair.Repair(f, partialVersionShortName)
 	if err != nil {
-		logf("the boot partition is damaged, so the new version may not fit. "+
-			"Check it on another computer with fsck.vfat. Cause: %v", err)
+		logf("cannot check or repair the boot partition, which may be damaged. The upgrade continues, but may fail. "+
+			"Check the partition on another computer with fsck.vfat. Cause: %v", err)
 	} else if freed > 0 {
 		logf("removed %d MB left over from an upgrade that was interrupted by a power loss", (freed+1e6-1)/1e6)
 	}

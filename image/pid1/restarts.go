@@ -56,7 +56,8 @@ func (sup *supervisor) loadRebootCount(file, publishedFile string) {
 	}
 	sup.rebootCount.Store(int64(n))
 	// The witness reports the count to the other witnesses.
-	logIfError("cannot pass the count of automatic reboots to the witness", os.WriteFile(publishedFile, raw, 0o644))
+	logIfError("the status of this witness will not show its automatic reboots, because their count cannot be saved",
+		os.WriteFile(publishedFile, raw, 0o644))
 }
 
 // logRebootCount logs the number of automatic reboots and the current timeout, so that an operator

@@ -37,9 +37,11 @@ var errConfigAndBackup = errors.New("the boot partition has both a witness confi
 func (session *setupSession) restoreFromBoot() {
 	s := &machineSettings{Settings: session.current.Load().Settings}
 	files, err := readRestoreFiles(restoreDir)
-	if s.Name == "" || len(session.state.Load().Faults) > 0 {
-		err = errors.Join(err,
-			fmt.Errorf("set `name` in %s, and correct any errors in the files on the boot partition", settingsFile))
+	if s.Name == "" {
+		err = errors.Join(err, fmt.Errorf("this witness has no name yet, so set `name` in %s", settingsFile))
+	}
+	if len(session.state.Load().Faults) > 0 {
+		err = errors.Join(err, errors.New("the files on the boot partition have errors. Correct them first"))
 	}
 	for name, raw := range files {
 		err = errors.Join(err, writeWitnessFile(filepath.Dir(settings.RestoreDir), restoreRelativePath(name), raw))

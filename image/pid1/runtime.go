@@ -199,7 +199,7 @@ func (r *witnessRuntime) verifySettings(ctx context.Context, before *settings.Se
 	s := r.current
 	active := r.current.uplink.Load()
 	if active == nil {
-		return errors.New("the network did not come up")
+		return errors.New("the network did not come up with the new settings, so they were not saved")
 	}
 	var errs settings.ValidationErrors
 	check := func(setting string, try func() error) {

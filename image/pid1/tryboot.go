@@ -132,7 +132,8 @@ func (t *trybootLoader) trialName() string {
 func (t *trybootLoader) confirmVersion() error {
 	runningPart, _ := t.bootPartitions()
 	if runningPart == 0 {
-		return errors.New("the running version was not found on any partition of the SD card")
+		return errors.New("cannot tell which partition of the SD card it was booted from. " +
+			"The next reboot may return to the previous version")
 	}
 	return withWritableMount(t.dir, func() error { return t.setDefaultPartition(runningPart) })
 }
@@ -160,8 +161,8 @@ func (t *trybootLoader) setDefaultPartition(part int) error {
 func (t *trybootLoader) stageVersion(running, _ string, from versionSource) error {
 	runningPart, defaultPart := t.bootPartitions()
 	if runningPart == 0 || runningPart != defaultPart {
-		return fmt.Errorf("cannot upgrade, because a rollback would be impossible. "+
-			"The SD card does not boot the running version %s by default. "+
+		return fmt.Errorf("a rollback would be impossible if the update failed. "+
+			"The current version %s is not the SD card's default boot entry. "+
 			"Write the appliance image to the SD card again", running)
 	}
 	f, err := t.open(systemA + systemB - runningPart)
@@ -195,7 +196,7 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	}
 	written := io.NewSectionReader(headOverlay{to, firstSector}, 0, int64(len(firstSector))+n)
 	if err := from.checkCopy(written); err != nil {
-		return fmt.Errorf("verification after writing failed: %w", err)
+		return fmt.Errorf("the copy on the card failed verification, so the card may be faulty: %w", err)
 	}
 	if _, err := to.WriteAt(firstSector, 0); err != nil {
 		return err

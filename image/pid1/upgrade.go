@@ -128,9 +128,8 @@ func stageEFIFile(dir, running, version string, efi versionSource) error {
 	}
 	isRunning := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
 	if !slices.ContainsFunc(files, isRunning) {
-		return fmt.Errorf("cannot upgrade, because a rollback would be impossible. "+
-			"The boot partition has no file quorate-%s.efi. "+
-			"Find the .efi file of the running version, and give it that name", running)
+		return fmt.Errorf("a rollback would be impossible, because the boot partition has no file quorate-%s.efi. "+
+			"If the file in EFI/Linux on that partition was renamed, restore its name", running)
 	}
 	for _, f := range files {
 		if !isRunning(f) {
@@ -181,7 +180,7 @@ func (o offeredUpdate) checkCopy(copied *io.SectionReader) error {
 		return err
 	}
 	if r, err := update.ReadRelease(copied); err != nil || r != o.release {
-		return errors.Join(fmt.Errorf("the update that was written to the disk reads back as version %s instead of %s",
+		return errors.Join(fmt.Errorf("the copy reads back as version %s instead of %s",
 			r.Version, o.release.Version), err)
 	}
 	return nil
@@ -209,7 +208,7 @@ func writeChecked(name string, from versionSource) error {
 		return err
 	}
 	if err := from.checkCopy(io.NewSectionReader(back, 0, info.Size())); err != nil {
-		return fmt.Errorf("verification of %s failed after writing: %w", path.Base(name), err)
+		return fmt.Errorf("the temporary file %s failed verification: %w", path.Base(name), err)
 	}
 	return nil
 }

@@ -58,8 +58,8 @@ func (sup *supervisor) handleWitnessRequest(ctx context.Context, request, text s
 	case request == settings.RequestInstall:
 		return sup.installUpdate(fmt.Sprintf("%.200s", text))
 	case sup.isOnTrial() && (request == settings.RequestCheckConfirmed || request == settings.RequestChange):
-		return "", errors.New("the last upgrade may still be rolled back. " +
-			"It becomes permanent when the witness is healthy. Try again then")
+		return "", errors.New("this appliance accepts no changes while it is testing its last upgrade. " +
+			"The upgrade may still be rolled back, and becomes permanent when the witness is healthy. Try again then")
 	case request == settings.RequestCheckConfirmed:
 		return "", nil
 	case manager == nil:
@@ -76,7 +76,7 @@ func (sup *supervisor) handleWitnessRequest(ctx context.Context, request, text s
 	case request == settings.RequestChange:
 		err = fmt.Errorf("the settings change has %d bytes, but the limit is %d", len(text), maxChangeBytes)
 	default:
-		err = fmt.Errorf("the init process of the appliance does not know the request %.20q", request)
+		err = fmt.Errorf("this appliance does not know the request %.20q. Report this as a bug", request)
 	}
 	if err != nil {
 		return "", err

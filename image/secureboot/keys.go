@@ -56,7 +56,7 @@ func GenerateKeys(dir, owner string, trust []*x509.Certificate) error {
 	}
 	for _, name := range keyNames {
 		if _, err := os.Stat(filepath.Join(dir, name+".key")); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("%s already contains keys. "+
+			return errors.Join(fmt.Errorf("the directory %q already contains keys. "+
 				"They are not overwritten, because machines that trust the old keys would not boot images "+
 				"that are signed with new keys. Use another directory", dir), err)
 		}
@@ -77,7 +77,8 @@ func GenerateKeys(dir, owner string, trust []*x509.Certificate) error {
 		}
 		for _, c := range certs {
 			if err := list.Append(signature.CERT_X509_GUID, *util.BytesToGUID(ownerGUID), c.Raw); err != nil {
-				return fmt.Errorf("cannot add the certificate of %s: %w", c.Subject, err)
+				return fmt.Errorf("cannot add the certificate of %s to the trusted Secure Boot certificates. "+
+					"Check that it is not given twice. Cause: %w", c.Subject, err)
 			}
 		}
 		_, signed, err := signature.SignEFIVariable(efiVariables[name], list, signer.key, signer.cert)

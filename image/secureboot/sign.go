@@ -43,7 +43,7 @@ func Load(dir string) (*Signer, error) {
 	}
 	block, _ := pem.Decode(key)
 	if block == nil {
-		return nil, fmt.Errorf("db.key in %s is not a PEM key", dir)
+		return nil, fmt.Errorf("db.key in the directory %q is not a PEM key", dir)
 	}
 	private, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -55,7 +55,7 @@ func Load(dir string) (*Signer, error) {
 	signer, isSigner := private.(crypto.Signer)
 	public, isComparable := s.cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if !isSigner || !isComparable || !public.Equal(signer.Public()) {
-		return nil, fmt.Errorf("db.crt in %s does not match db.key", dir)
+		return nil, fmt.Errorf("db.crt in the directory %q does not match db.key", dir)
 	}
 	s.key = signer
 	return s, nil

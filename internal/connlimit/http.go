@@ -10,7 +10,7 @@ import (
 
 // ErrQuotaExceeded is returned when reading a request body would exceed the memory quota of the
 // client.
-var ErrQuotaExceeded = errors.New("this client has too many unfinished requests or unread responses on this witness")
+var ErrQuotaExceeded = errors.New("this client has too many unfinished requests on this witness at the same time")
 
 // LimitRequestBodies returns a handler that counts the bytes that next reads from a request body
 // against the memory quota of the connection, until next returns.

@@ -243,8 +243,10 @@ func ParseGrant(text string) (Grant, error) {
 		key, value, _ := strings.Cut(field, "=")
 		scopeField, known := scopes[key]
 		if !known || value == "" || *scopeField != "" {
-			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is not a valid role scope. "+
-				"Use `cluster=`, `site=`, `tier=`, `as=` or `member=`, each at most once", field)
+			return Grant{}, entry.Errorf(entry.CodeInvalid, "cannot limit a role with %q, which is not a valid role "+
+				"scope. Write KEY=VALUE, such as `cluster=demo`. "+
+				"The keys are cluster, site, tier, as and member, each at most once",
+				field)
 		}
 		*scopeField = value
 	}

@@ -78,15 +78,19 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	old := tx.State.PrincipalByLogin(c.Login)
 	switch {
 	case old == nil || !textutil.IsValidName(c.Account):
-		return entry.Errorf(entry.CodeNotFound, "no principal has the SSO login %q", textutil.TruncateName(c.Login))
+		return entry.Errorf(entry.CodeNotFound,
+			"no Quorate user has the SSO login %q. Ask an admin to grant access to this login",
+			textutil.TruncateName(c.Login))
 	case old.LinkedAccount(c.Login) == c.Account:
 		return nil
 	case old.LinkedAccount(c.Login) != "":
-		return entry.Errorf(entry.CodeConflict, "cannot link the SSO login %q to this identity provider account. "+
-			"The login is already linked to another account", c.Login)
+		return entry.Errorf(entry.CodeConflict, "the SSO login %q is already linked to another account at the "+
+			"identity provider. The name may have belonged to someone else before. Ask an admin to check this login",
+			c.Login)
 	case tx.State.PrincipalByAccount(c.Account) != nil:
-		return entry.Errorf(entry.CodeConflict, "cannot link the SSO login %q to this identity provider account. "+
-			"The account is already linked to another login", c.Login)
+		return entry.Errorf(entry.CodeConflict, "cannot sign in as %q. Your identity provider account is already "+
+			"linked to another login name in Quorate. If your account was renamed, ask an admin to update your login",
+			c.Login)
 	}
 	p := *old
 	p.LinkedLogins = append(slices.Clone(old.LinkedLogins), c.LinkedLogin)

@@ -231,7 +231,8 @@ func (tx Tx) closeClusterAccess(c CloseClusterAccess) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 {
 		return entry.Errorf(entry.CodeNotFound,
-			"cluster %q has no exemption from access control, so nothing was changed", c.Cluster)
+			"nothing was changed, because cluster %q has no exemption from access control to remove. "+
+				"Only exempt clusters accept clients without credentials", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
 	tx.Emit(entry.Event{

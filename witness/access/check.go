@@ -116,7 +116,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	switch {
 	case !textutil.IsValidName(t.ID) || !isHash || t.ExpiresAt < 0:
 		return entry.Errorf(entry.CodeInvalid,
-			"the token was not created, because its ID, hash or expiry time is invalid")
+			"the token was not created, because the request is malformed (invalid ID, hash or expiry time). "+
+				"Check the token's lifetime, and report a bug if the lifetime is valid")
 	case len(t.CreatedBy)+len(t.Description) > maxTextBytes:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created. "+
 			"Its description and the name of its creator must have at most %d bytes together", maxTextBytes)
@@ -131,8 +132,9 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	}
 	if len(t.Accounts) > maxAccountsBytes {
 		return entry.Errorf(entry.CodeExhausted,
-			"the token was not created, because too many SSO accounts were involved in creating your credential. "+
-				"Every token must record these accounts. Sign in directly with the identity provider and try again")
+			"the token was not created. Sign in directly with SSO and try again. "+
+				"A token records every SSO user who created it or the credentials behind it, "+
+				"and with your current credential that list would be too long")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)
@@ -147,7 +149,8 @@ func (tx Tx) setBreakGlassCodes(c SetBreakGlassCodes) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
 		if !textutil.IsValidName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
-			return entry.Errorf(entry.CodeInvalid, "the list of break-glass codes is invalid")
+			return entry.Errorf(entry.CodeInvalid, "the new break-glass codes were not saved, "+
+				"because one is malformed or a duplicate. Generate the codes again")
 		}
 		seen[g.ID] = true
 	}

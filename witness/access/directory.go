@@ -111,7 +111,7 @@ func (s *Directory) Load(
 	}
 	for _, p := range principals {
 		if p == nil {
-			return fmt.Errorf("the snapshot contains an empty principal")
+			return fmt.Errorf("the data is damaged (one user record is empty)")
 		}
 		s.storePrincipal(p.Name, p)
 	}

@@ -49,7 +49,7 @@ func Open(
 		return nil, err
 	}
 	log.Info("self-fencing is active", "method", a.selfFence.Guard,
-		"within", time.Duration(a.selfFence.Within)*time.Second, "reset", config.Guard.Reset)
+		"stops_service_within", time.Duration(a.selfFence.Within)*time.Second, "guard.reset", config.Guard.Reset)
 	for _, missing := range a.selfFence.Lacks {
 		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process could not get " +
 			missing)
@@ -105,8 +105,9 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 			errs = append(errs, selffence.ResetHost(a.config.Guard))
 		}
 		errs = append(errs, fmt.Errorf("the agent stopped, because %w. "+
-			"Without that process, the agent cannot safely run a primary, so it stepped down from its leases. "+
-			"Start the agent again", selffence.ErrExited))
+			"A primary is not safe without self-fencing, so the agent first stepped down wherever it was primary. "+
+			"Start the agent again",
+			selffence.ErrExited))
 	}
 	closeCtx, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
 	defer cancel()

@@ -109,10 +109,8 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	if len(job.Releases) > 0 {
 		job.startReleaser(e.Releaser, log)
 		if e.Releaser.Process != nil && releaserWouldBeKilled() {
-			log.Warn("the command has stopped. " +
-				"The agent keeps running until the witnesses confirm the lease release. " +
-				"It cannot release the lease in the background, " +
-				"because this container or systemd unit stops with the agent")
+			log.Warn("the command has stopped, but the agent keeps running until the witnesses confirm the lease " +
+				"release. If this takes long, check that the witnesses are reachable")
 			_ = e.Releaser.Wait() // The exit code to return is that of the command.
 		}
 	}

@@ -48,8 +48,9 @@ func (c *execDriver) Send(_ context.Context, request selffence.Request) error {
 		c.disarmedTerm = request.Term
 		return c.alarm.Set(0)
 	case request.Term <= c.disarmedTerm:
-		return errors.New("the command given to `witness-agent exec` is not allowed to run. " +
-			"The agent has already stepped down as the lease holder")
+		return errors.New(
+			"the agent has already stepped down as the lease holder, so no command may run under this lease",
+		)
 	case request.Strike > 0:
 		c.killDeadline.Store(int64(request.Strike))
 		c.sendDeadlineToSupervisor()

@@ -217,7 +217,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 	pending := pendingRelease{Lease: old.Lease, Request: from.addTo(request)}
 	for ctx.Err() == nil {
 		if mayRun && old.Supervisor.isRunning() {
-			err = errors.New("the command that the previous witness-agent process started is still running")
+			err = errors.New("the command from the earlier run is still running")
 		} else if err = pending.send(ctx, witnesses); err == nil {
 			_ = os.Remove(path)
 			return nil
@@ -226,8 +226,8 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		}
 		retry.Sleep(ctx, releaseRetryInterval)
 	}
-	return fmt.Errorf("%w. A previous witness-agent process on this host exited without releasing the lease. "+
-		"The attempt to release it now timed out. Cause: %w", ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
+	return fmt.Errorf("%w, because an earlier witness-agent run on this host still holds the lease. "+
+		"Releasing that lease timed out: %w", ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
 }
 
 // readAbandoned locks and reads a record. It returns false if the record's agent is running, or if

@@ -155,8 +155,9 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
-			"This member may have promised the primary not to take over, and that promise must expire first. "+
-			"Wait for the TTL of the lease %s plus the primary's self-fencing time. Then delete %s. Cause: %w",
+			"The file stops this replica from being promoted while the primary may be running without the witnesses. "+
+			"Before you delete the file, wait for the TTL of the lease %s plus the stops_service_within time that "+
+			"the primary's agent logs at startup. Then delete %s. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link

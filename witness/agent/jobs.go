@@ -106,7 +106,7 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 	h.lastPromotion.Store(&holder)
 	scope := h.hookScope(holder)
 	if err := h.selfFence.Send(ctx, selffence.Request{Lease: h.Name, Term: job.Term, Scope: new(scope)}); err != nil {
-		return fmt.Errorf("cannot register the promotion with self-fencing: %w", err)
+		return fmt.Errorf("the agent's self-fencing process, which must protect every primary, is unavailable: %w", err)
 	}
 	// Self-fencing learns the process group of each running command, so that it can kill the
 	// command before it stops the service.

@@ -207,7 +207,8 @@ func (h *leaseHandler) handleArmResult(now time.Duration, arm *core.ArmRequest, 
 	// Once the agent is stepping down, an error is expected: the request to disarm may have arrived
 	// first.
 	if h.core.WritableUntil() != 0 {
-		h.warnOnce("guard", "cannot arm self-fencing", err)
+		h.warnOnce("guard",
+			"cannot arm self-fencing, so this member cannot be primary. If this persists, restart witness-agent", err)
 	}
 	h.core.HandleArmResult(now, arm, err)
 }

@@ -28,7 +28,8 @@ func (h *leaseHandler) runReconciler(ctx context.Context) {
 		err := d.Reconcile(turn)
 		cancel()
 		if err != nil && !failed && ctx.Err() == nil {
-			h.log.Warn("a periodic check or repair of the service failed, and will be retried", "err", err)
+			h.log.Warn("the periodic check of the database's replication failed, and will be retried. "+
+				"Check that the database is running and responding", "err", err)
 		}
 		failed = err != nil
 	}

@@ -175,7 +175,7 @@ func (b *State) Load(stored []*Alert) error {
 	for _, a := range stored {
 		if a == nil || len(a.Conditions) == 0 || len(a.Stages) == 0 {
 			return entry.Errorf(entry.CodeInvalid,
-				"cannot load the stored alerts, because one alert has no conditions or no severity history")
+				"a stored alert is incomplete, so the data is damaged. Replace this witness, or restore from a backup")
 		}
 		b.putAlert(a)
 	}

@@ -249,14 +249,17 @@ func (tx Tx) applyCheckpoint(checkpoint Checkpoint) {
 	usesActiveKey := activeKey != nil && activeKey.ID == checkpoint.KeyID
 	isThisCluster := checkpoint.ClusterID == fmt.Sprintf("%016x", tx.State.ClusterID)
 	if !usesActiveKey || !isThisCluster || len(checkpoint.HeadHash) != 2*sha256.Size {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the signature of the audit log was rejected. "+
-			"It must come from a witness of this witness cluster, with that witness's published key")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the witness cluster rejected the signature. "+
+			"The signature is malformed, names another witness cluster, "+
+			"or was made with a key that is not the signer's current key")
 		return
 	}
 	public, err := ParsePublicKey(activeKey.PublicKey)
 	if err != nil || !checkpoint.IsSignedBy(public) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the signature of the audit log was rejected, because it does not match key %s", activeKey.ID)
+			"the witness cluster rejected the signature. "+
+				"It does not match key %s, which is the registered audit signing key of witness %s",
+			activeKey.ID, checkpoint.Witness)
 		return
 	}
 	if checkpoint.Seq > tx.State.LastEventSeq() {

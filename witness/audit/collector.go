@@ -133,8 +133,9 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 			textutil.TruncateName(progress.Collector))
 		return
 	case progress.Seq < old.Seq || progress.Seq > tx.State.LastEventSeq():
-		tx.Err = entry.Errorf(entry.CodeConflict, "a progress report for audit collector %s was rejected. "+
-			"Its event number must be between %d (already delivered) and the latest event", progress.Collector, old.Seq)
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"cannot mark event %d as delivered to audit collector %s. Only events %d to %d can be marked",
+			progress.Seq, progress.Collector, old.Seq, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a progress report for an audit collector has the unknown status %d",

@@ -262,16 +262,17 @@ func (b *Backup) Decrypt(key io.Reader) (*Content, error) {
 		return nil, err
 	}
 	if got := content.State.Hash(); got != b.StateHash {
-		return nil, fmt.Errorf("the backup is damaged, because its state does not match its manifest. "+
-			"Use another backup. "+
-			"The state hash is %s, but the manifest has %s", got, b.StateHash)
+		return nil, fmt.Errorf("the backup is damaged. "+
+			"The hash of its data (%s) does not match the hash in its manifest (%s). Use another backup",
+			got, b.StateHash)
 	}
 	for name, raw := range files {
 		if text, ok := strings.CutPrefix(name, keyDir); ok {
 			version, versionErr := strconv.ParseUint(text, 10, 64)
 			dataKey, decodeErr := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 			if err := errors.Join(decodeErr, versionErr); err != nil {
-				return nil, fmt.Errorf("the backup is damaged. Key %q for decrypting its secrets cannot be read: %w",
+				return nil, fmt.Errorf("the backup is damaged. It contains an unreadable encryption key (version %q) "+
+					"for the stored secrets. Use another backup. Cause: %w",
 					text, err)
 			}
 			content.DataKeys[version] = dataKey

@@ -17,8 +17,9 @@ const eventPollWait = 10 * time.Second
 // ErrEventGap means that the next event is no longer kept, or that the witnesses have fewer events
 // than the caller has seen. Call [Client.LastEvent], read the current state again, and continue
 // from there.
-var ErrEventGap = errors.New("some events cannot be delivered. " +
-	"They are no longer kept, or the witnesses were restored from a backup")
+var ErrEventGap = errors.New("the witnesses do not have the requested events. " +
+	"The events are too old, or were lost in a restore from backup. " +
+	"Read the current state again, and continue from Client.LastEvent")
 
 // LastEvent returns the sequence number of the newest event.
 func (c *Client) LastEvent(ctx context.Context) (uint64, error) {

@@ -32,8 +32,8 @@ func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.Requ
 	// power-off.
 	if request.DryRun || request.IdempotencyKey != "" {
 		return nil, errors.New("the request was not sent, " +
-			"because Client.Fence does not support the fields DryRun and Key. " +
-			"To use them, call POST /v1/fences with Client.InTurn")
+			"because Client.Fence does not support DryRun and IdempotencyKey. " +
+			"Leave these fields empty, or send the request directly to the HTTP API (POST /v1/fences)")
 	}
 	request.Wait = ""
 	body, err := json.Marshal(request)

@@ -172,7 +172,8 @@ func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err e
 		return "", entry.Errorf(entry.CodeNotFound, "%q is not a configured member of %s", member, cluster)
 	}
 	if ok, reason := c.kind.HasVote(s, c, spec.Host); !ok {
-		return "", entry.Refusedf("token.primary", "%s is not the primary of %s: %s", member, cluster, reason)
+		return "", entry.Refusedf("token.primary",
+			"only the primary gets a fencing token, and %s is not the primary of %s (%s)", member, cluster, reason)
 	}
 	lease, ok := s.KV.Lease(c.PrimaryLease)
 	holdsValidLease := ok && !lease.Dead && c.Primary == member
@@ -181,11 +182,12 @@ func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err e
 			member, cluster)
 	}
 	if s.Host(spec.Host).Fenced {
-		return "", entry.Refusedf("token.fenced", "%s, the host of %s, was fenced and has not been seen running since",
-			spec.Host, member)
+		return "", entry.Refusedf("token.fenced", "member %s gets no fencing token, because its host %s was fenced. "+
+			"The witnesses have not yet confirmed that the host is running again", member, spec.Host)
 	}
 	if s.PendingPowerOff(spec.Host) != nil {
-		return "", entry.Refusedf("token.fencing", "%s, the host of %s, is being powered off", spec.Host, member)
+		return "", entry.Refusedf("token.fencing",
+			"member %s gets no fencing token, because its host %s is being powered off", member, spec.Host)
 	}
 	return spec.Host, nil
 }

@@ -252,6 +252,18 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 	return nil
 }
 
+// DescribeEvidence returns the name of the mechanism behind a kind of evidence, for use in
+// messages.
+func DescribeEvidence(evidence host.Evidence) string {
+	switch evidence {
+	case host.EvidenceSelfFenced:
+		return "self-fencing"
+	case host.EvidenceSyncReplication:
+		return "synchronous replication"
+	}
+	return string(evidence) + " evidence"
+}
+
 // checkNamedEvidence refuses a configuration whose accepted_evidence newly names evidence that the
 // settings of the running cluster rule out. An unchanged list passes, so that it does not block
 // other changes.
@@ -269,7 +281,8 @@ func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Erro
 		if err := rules.CheckEvidenceSettings(s, c, evidence); err != nil {
 			return entry.Refusedf("config.evidence",
 				"cluster %s cannot use %s as evidence that a failed primary has stopped. "+
-					"Reason: %v. Alternatively, remove %[2]s from `accepted_evidence`", c.Name, evidence, err)
+					"Reason: %v. Alternatively, remove `%s` from `accepted_evidence`",
+				c.Name, DescribeEvidence(evidence), err, evidence)
 		}
 	}
 	return nil

@@ -147,7 +147,7 @@ func (s *Registry) CheckDevicesTested(host string) (bool, health.Finding) {
 	text := "the fence device of " + host + " has been tested"
 	if !ok {
 		text = fmt.Sprintf("the fence device of %[1]s is untested and might control another machine. "+
-			"Its power-off report is not trusted while %[1]s may %[2]s. "+
+			"Even if the device reports that the power is off, %[1]s may %[2]s. "+
 			"Test the device in a maintenance window with `%[3]s`",
 			host, s.describePrimaryRisk(host), fenceTestCommand(s.Cluster(s.Placements[host].Cluster), host))
 	}

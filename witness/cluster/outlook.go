@@ -76,8 +76,8 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	}
 	for _, e := range evidence {
 		if e.Lost {
-			reason := fmt.Sprintf("a failover can no longer rely on %s evidence to prevent split-brain. "+
-				"Reason: %s", e.Kind, e.Reason)
+			reason := fmt.Sprintf("a failover can no longer rely on %s to prevent split-brain. Reason: %s",
+				DescribeEvidence(e.Kind), e.Reason)
 			assessments = append(assessments, Assessment{
 				Cause:     health.CauseEvidenceLost,
 				Reason:    reason,
@@ -368,7 +368,7 @@ func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 		case e.Available || e.Kind == host.EvidenceAssumed:
 		case len(e.NextSteps) == 0:
 			fix = append(fix, api.Remedy{
-				Text: fmt.Sprintf("a failover cannot rely on %s evidence at the moment: %s", e.Kind, e.Reason),
+				Text: fmt.Sprintf("a failover cannot rely on %s at the moment: %s", DescribeEvidence(e.Kind), e.Reason),
 			})
 		default:
 			fix = append(fix, e.NextSteps...)

@@ -65,7 +65,8 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 	for c, member := range s.MembersOnHost(name) {
 		booter, ok := c.kind.(BootChecker)
 		if !ok {
-			return fmt.Errorf("the witnesses do not know whether a member of %s starts read-only", c.Name)
+			return fmt.Errorf("the host might start as a second primary of %s. "+
+				"The witnesses do not know whether its service starts read-only", c.Name)
 		}
 		if err := booter.CheckStartsReadOnly(c, member); err != nil {
 			return err
@@ -185,7 +186,7 @@ func (b *powerOnBlocker) toFinding(name string) health.Finding {
 		text := fmt.Sprintf("%s will be powered on automatically, but not yet: %s", name, b.reason)
 		return health.Finding{Rule: b.rule, Verdict: health.Wait, Text: text}
 	}
-	text := fmt.Sprintf("%s is not powered on automatically: %s", name, b.reason)
+	text := fmt.Sprintf("%s will not be powered on automatically: %s", name, b.reason)
 	return health.Finding{Rule: b.rule, Verdict: health.No, Text: text}
 }
 

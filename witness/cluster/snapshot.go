@@ -49,7 +49,8 @@ func (s *Registry) Load(
 ) error {
 	for _, c := range clusters {
 		if c == nil || s.Config.Cluster(c.Name) == nil {
-			return fmt.Errorf("the snapshot contains a cluster that is not configured")
+			return fmt.Errorf("the data is inconsistent, because it has the status of a cluster but not its " +
+				"configuration. Replace this witness, or restore from a backup")
 		}
 		c.Spec = s.Config.Cluster(c.Name)
 		c.kind = s.Kinds.Of(c.Spec)
@@ -59,7 +60,8 @@ func (s *Registry) Load(
 		}
 		c.KindState = nil
 		if !c.kind.Load(c, kindState) {
-			return fmt.Errorf("the stored state of cluster %s does not match its kind", c.Name)
+			return fmt.Errorf("the stored data of cluster %s is damaged or was written for another cluster type. "+
+				"Replace this witness, or restore from a backup", c.Name)
 		}
 		s.clusters = s.clusters.Set(c.Name, c)
 		Tx{State: s}.updateDirtySet(c)

@@ -38,8 +38,8 @@ const (
 	displacementWindow = time.Hour
 )
 
-var errSuperseded = errors.New("this witness has stopped voting, because an operator confirmed a copy of it " +
-	"on another machine. Shut this machine down")
+var errSuperseded = errors.New("this witness has stopped voting, because it was moved to another machine. " +
+	"An operator confirmed a copy of its data directory there with `witnessd confirm-move`. Shut this machine down")
 
 // machineIdentity maps the name of an identifier to its values.
 type machineIdentity map[string][]string
@@ -141,8 +141,8 @@ func ConfirmMove(o Options, by string, force bool) error {
 	}
 	if _, needed := record.needsConfirmation(current); !needed && !force {
 		return errors.New("nothing was changed, because this witness has not moved. " +
-			"A copy of this witness on an identical machine cannot be detected as a move. " +
-			"To stop such a copy from voting, repeat the command on this machine with --force and restart this witness")
+			"If the machine was cloned and this is the one that you want to keep, " +
+			"repeat the command with --force and restart this witness. The other machine then loses its vote")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }
@@ -283,9 +283,10 @@ func (b *peerTable) recordBinding(name, disk string, claimed binding) (raised bo
 	}
 	previous := peer.Seen.Binding
 	if previous.supersedes(claimed) {
-		return false, fmt.Errorf("this copy of witness %q cannot vote, "+
-			"because an operator has confirmed a different copy. "+
-			"Shut this copy down", name)
+		return false, fmt.Errorf("witness %q is still running on its old machine, which cannot vote. "+
+			"An operator has confirmed its move to another machine with `witnessd confirm-move`. "+
+			"Shut the old machine down",
+			name)
 	}
 	peer.Seen.Binding = claimed
 	if err := b.saveLocked(); err != nil {

@@ -328,8 +328,9 @@ func (n *Node) haltDiverged(reason string) {
 	defer n.guard.mu.Unlock()
 	n.guard.record.DivergenceReason = reason
 	if err := n.guard.record.save(); err != nil {
-		n.opts.Log.Error("do not restart this witness. Its copy of the replicated state is wrong. "+
-			"The witness could not mark that copy as wrong on disk, so it might serve the wrong state after a restart",
+		n.opts.Log.Error("do not restart this witness. Remove it with `witnessctl witness remove`. "+
+			"It has stopped serving because its data differs from the other witnesses. "+
+			"It could not record that on disk, so it might serve wrong data after a restart",
 			"err", err)
 	}
 }
@@ -348,7 +349,8 @@ func (h *commitNotifier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddre
 ) error {
 	if h.node.disputed.Load() {
 		return errors.New(
-			"this witness cannot send a Raft snapshot until a majority confirms that its state is correct",
+			"a majority of the witnesses has not confirmed that this witness's data is correct. " +
+				"Until then, it sends no Raft snapshot, so that wrong data cannot spread",
 		)
 	}
 	return h.NetworkTransport.InstallSnapshot(id, addr, req, res, data)

@@ -265,7 +265,7 @@ func readSnapshot(r io.Reader) (*witness.State, error) {
 	}
 	state, err := witness.Unmarshal(body)
 	if err != nil {
-		return nil, fmt.Errorf("the Raft snapshot is unusable: %w", err)
+		return nil, err
 	}
 	// The state is deliberately encoded again. A hash of the body would detect damage, but not a
 	// field that this version does not know and has silently dropped.

@@ -82,8 +82,8 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	}
 	// Raft's msgpack decoder trusts its input, so no data may reach it before these checks pass.
 	if head[0] != kindRaft && head[0] != kindRPC {
-		return 0, g, fmt.Errorf("a client that is not a witness connected to the peer port (first byte 0x%02x). "+
-			"Check which port the client uses", head[0])
+		return 0, g, fmt.Errorf("a client used the wrong protocol on the peer port, which is only for witnesses. " +
+			"Check which port the client uses")
 	}
 	size := binary.BigEndian.Uint16(head[1:])
 	if size > maxHandshake {

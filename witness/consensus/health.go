@@ -104,7 +104,7 @@ func (n *Node) probeDisk() error {
 // leak another goroutine.
 func runHealthProbe(ctx context.Context, pending *atomic.Bool, probe func() error) error {
 	if !pending.CompareAndSwap(false, true) {
-		return errors.New("the previous check of this witness's health is still hanging")
+		return errors.New("the previous health check has still not finished")
 	}
 	done := make(chan error, 1)
 	panics.Go(func() {

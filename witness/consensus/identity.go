@@ -92,10 +92,10 @@ func claimDataDir(o *Options) (identity, error) {
 	if hasLog, err := raftlog.Exists(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("cannot check for a Raft log in %s: %w", o.DataDir, err)
 	} else if o.LogStore == nil && !hasLog {
-		return identity{}, fmt.Errorf("data directory %s contains %s but no Raft log. "+
+		return identity{}, fmt.Errorf("data directory %s has an identity file (%s) but no Raft log. "+
 			"Without that log, this witness could vote twice in one Raft election. "+
 			"Empty the directory and join this witness under a new name. "+
-			"If the witness has never run, it can keep its name",
+			"A new name is unnecessary only if the witness has never run",
 			o.DataDir, identityFile)
 	}
 	return id, nil

@@ -39,7 +39,8 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 		if pause := detector.detectPause(now); pause > 0 {
 			n.metrics.pauses.Inc()
 			n.opts.Log.Warn(
-				"the TTL of every lease restarts, because this witness was paused and may have missed renewals",
+				"all leases were reset to their full TTL, because this witness may have missed renewals. "+
+					"Its process was paused, for example by an overloaded or suspended machine",
 				"pause", pause,
 			)
 			lead.lessor.Resume(now, n.State())

@@ -70,14 +70,16 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 	self.To, self.Probe = name, true
 	_, remote, err := p.exchangeHandshakes(c, kindRPC, self)
 	if err == nil && (remote.From != name || remote.Cluster != self.Cluster) {
-		err = fmt.Errorf("this address belongs to witness %q of witness cluster %q", remote.From, remote.Cluster)
+		err = fmt.Errorf("a different witness responds at that address (%s of witness cluster %s). Correct the address",
+			remote.From, remote.Cluster)
 	}
 	latest := self.Binding
 	if name != self.From {
 		latest = p.lastSeenOf(name).Binding
 	}
 	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
-		err = errors.New("this address belongs to a halted or replaced copy of the witness, which cannot vote")
+		err = errors.New("the machine that responds there cannot vote. " +
+			"It has halted or was replaced by another machine. Check its log")
 	}
 	return remote.ProcessID, err
 }
@@ -118,7 +120,7 @@ func (n *Node) detectMove(ctx context.Context, name, processID, from, to string)
 	case oldAddrErr == nil && processID != "":
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("witness %q is unreachable at %s. The other witnesses keep using %s. Cause: %w",
+		return false, fmt.Errorf("%s is unreachable at %s, so its old address %s stays in use. Cause: %w",
 			name, to, from, err)
 	}
 	return true, ctx.Err()

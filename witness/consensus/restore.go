@@ -223,7 +223,8 @@ func (st *stores) recoverCluster(
 	// a snapshot. A second run finds only that snapshot, and changes nothing.
 	onlySelf := o.singleVoterConfiguration()
 	if err := raft.RecoverCluster(cfg, machine, st.log, st.stable, st.snaps, trans, onlySelf); err != nil {
-		return nil, fmt.Errorf("the recovery cannot make this witness the only witness of its cluster: %w", err)
+		return nil, fmt.Errorf("the recovery failed while it was removing the lost witnesses. "+
+			"Check the disk and run `witnessd recover` again. Cause: %w", err)
 	}
 	old := machine.current.Load().state
 	if earlier != nil && earlier.ClusterID != 0 && earlier.ClusterID == old.ClusterID {

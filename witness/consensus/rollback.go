@@ -138,7 +138,7 @@ func readExistingBootRecord(dataDir string) (*bootRecord, error) {
 	m := new(bootRecord)
 	found, err := readJSON(filepath.Join(dataDir, bootRecordFile), m)
 	if err == nil && !found {
-		err = fmt.Errorf("nothing was changed, because no witness has run in %s. "+
+		err = fmt.Errorf("nothing was changed, because the data directory %s has never been used by a witness. "+
 			"Check that --config names the right configuration file", dataDir)
 	}
 	return m, err

@@ -227,9 +227,9 @@ func (n *Node) checkRollback(ctx context.Context) error {
 	n.guard.mu.Unlock()
 	if neverTookPart && n.isRollbackPending() {
 		// The original may have joined and voted since this copy was made.
-		return errors.New("this witness cannot start, because it runs from a copy or snapshot that has no Raft log. " +
-			"The original may have joined and voted since the copy was made. " +
-			"Empty its data directory and join it under a new name")
+		return errors.New("this witness cannot start, because its machine was cloned or restored from a snapshot. " +
+			"The snapshot has no Raft log, so any votes that the witness cast after it was taken are unknown. " +
+			"Empty the data directory on this machine, and join the witness under a new name")
 	}
 	if neverTookPart {
 		return nil

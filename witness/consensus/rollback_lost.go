@@ -20,9 +20,9 @@ import (
 // at a graceful shutdown. Raft's RestoreCommittedLogs option can also keep the index, but Raft then
 // applies all entries before it starts, and has buffer space for only some of them.
 
-var errLostEntries = errors.New("this witness is stopping, " +
-	"because the other witnesses have lost committed Raft log entries. " +
-	"It has saved those entries to a file in its data directory. After a restart, it continues without them")
+var errLostEntries = errors.New("this witness is stopping, because it has committed Raft log entries that the others " +
+	"have lost. A copy of those entries is in the file lost-*.jsonl in its data directory. Restart this witness. " +
+	"It then discards the entries, so that its Raft log matches the other witnesses")
 
 // withCommitIndex returns the entries of one write, with the current commit index stored in the
 // Extensions field of the last entry.

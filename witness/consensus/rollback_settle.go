@@ -59,8 +59,8 @@ func (n *Node) resolveRollback(inquiry *rollbackInquiry) error {
 		stable.Set(stableVoteFor, []byte("nobody")),
 	)
 	if err != nil {
-		return fmt.Errorf("this witness cannot vote again after its rollback to an earlier state. "+
-			"Saving the Raft term failed: %w", err)
+		return fmt.Errorf("this witness cannot resume voting after its rollback, "+
+			"because saving the Raft term failed. Check the disk. Cause: %w", err)
 	}
 	incident.Resolved = true
 	record.VoteFloor = floor
@@ -112,7 +112,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			n.guard.mu.Unlock()
 			if err != nil {
 				n.opts.Log.Warn(
-					"cannot save that the rollback of this witness was reported, so the event may appear twice",
+					"the event log may show the rollback of this witness twice, because a disk write failed",
 					"err", err,
 				)
 			}

@@ -76,9 +76,10 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 	case applied >= at.Index:
 		return fmt.Errorf("Raft log entry %d cannot be skipped, because this witness has already applied it", at.Index)
 	case at.Index <= r.VersionFrom && !provenByCrash:
-		return fmt.Errorf("Raft log entry %d cannot be skipped. "+
-			"Another version of Quorate may have applied it on this witness. "+
-			"Start the previous Quorate version instead", at.Index)
+		return fmt.Errorf("Raft log entry %d cannot be skipped. The Quorate version that previously ran on this "+
+			"witness may already have applied the entry. "+
+			"To get past the entry without skipping it, start that version again",
+			at.Index)
 	}
 	return nil
 }
@@ -169,8 +170,8 @@ func (n *Node) forgetCrash(applied uint64) {
 	n.guard.record.Crashed = nil
 	n.guard.record.CommitIndex = applied
 	if err := n.guard.record.save(); err != nil {
-		n.opts.Log.Error("cannot clear the record of an earlier crash. "+
-			"The Raft log entry that caused the crash has now been applied", "err", err)
+		n.opts.Log.Error("this witness has recovered from an earlier crash, but cannot remove the crash record. "+
+			"Check the disk", "err", err)
 	}
 }
 
@@ -248,8 +249,8 @@ func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) 
 		// applied it anywhere. Another version may have, just before a power cut.
 		if !crashedVersions[statuses[name].Version] {
 			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
-				"Skipping is safe only if the Quorate version on %[1]s crashes at this entry, "+
-				"and no witness has reported such a crash",
+				"No witness has crashed at this entry with the Quorate version that %[1]s runs, "+
+				"so that version may be able to apply it. Try that version on the witnesses that crash",
 				name)
 		}
 	}

@@ -446,7 +446,8 @@ func (p *transport) initiateHandshake(c *trackedConn, kind byte, name string) (n
 		return nil, haltedError{*remote.Halted}
 	}
 	if remote.Halted != nil {
-		return nil, fmt.Errorf("this address belongs to witness %q, which has halted", remote.From)
+		return nil, fmt.Errorf("a different witness (%q) responded at this address, and that witness is out of service",
+			remote.From)
 	}
 	// The addressee of a response needs no check. The identity of its sender is checked below.
 	remote.To = ""

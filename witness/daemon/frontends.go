@@ -110,7 +110,8 @@ func (p *components) openQnetd() error {
 		return err
 	}
 	if cfg.TLS != qnetd.TLSRequired {
-		p.log.Warn("the quorum device port does not require TLS, so any client can pose as a corosync node",
+		p.log.Warn("the quorum device port accepts connections without TLS, "+
+			"so any client can pose as a corosync node. To prevent this, set `qnetd.tls` to `required`",
 			"tls", cfg.TLS)
 	}
 	p.node.Handle(qnetd.AliveMethod, server.HandleAlive)

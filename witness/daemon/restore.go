@@ -40,10 +40,10 @@ func newRestoreEntry(s *witness.State, index uint64, now time.Time, cmd witness.
 func printRestoreNotice(w io.Writer, subject string, s *witness.State) {
 	fmt.Fprintf(w, "%s has the new witness cluster ID %016x.\n", subject, s.ClusterID)
 	fmt.Fprintf(w,
-		"Epochs (the numbers of successive primaries), etcd revisions and DNS serials must never decrease.\n"+
-			"They are now based on the current time, %s.\n"+
-			"If that time is wrong, start over and give the correct time with --clock.\n"+
-			"A wrong time could make these numbers decrease in a later restore.\n",
+		"Check that this is the current time: %s.\nIf it is wrong, "+
+			"start over and give the correct time with --clock.\nThe time matters because Quorate used it to set new "+
+			"epochs (the numbers of successive primaries),\n"+
+			"etcd revisions and DNS serials. These numbers must never decrease.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 

@@ -61,7 +61,7 @@ func (s *Log) Load(events []*Event, seq uint64, head, base string, buckets []Tok
 func LoadMap[K cmp.Ordered, V any](to *kv.Map[K, *V], what string, list []*V, key func(*V) K) error {
 	for _, v := range list {
 		if v == nil {
-			return fmt.Errorf("the snapshot contains an empty %s", what)
+			return fmt.Errorf("the data is damaged (one %s record is empty)", what)
 		}
 		*to = to.Set(key(v), v)
 	}

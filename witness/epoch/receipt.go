@@ -79,7 +79,8 @@ func LoadReceipt(path string) (*Receipt, error) {
 	}
 	var r Receipt
 	if err := json.Unmarshal(raw, &r); err != nil {
-		return nil, fmt.Errorf("%w. %s does not contain a saved epoch token", ErrForged, path)
+		return nil, fmt.Errorf("%w. The token file %s is damaged or has the wrong format. Request a new token",
+			ErrForged, path)
 	}
 	return &r, nil
 }

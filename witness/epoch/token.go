@@ -14,7 +14,7 @@ import (
 // These errors are the reasons for rejecting a token. Every rejection wraps one of them.
 var (
 	// ErrForged means that the signature is not trusted, or that the value is not a token.
-	ErrForged = errors.New("the token is not signed by a trusted witness")
+	ErrForged = errors.New("the token is invalid")
 	// ErrStale means that the token is too old, is from another boot, or has a lower epoch.
 	ErrStale = errors.New("the token is stale")
 	// ErrMismatch means that the token is for another cluster, member or request.
@@ -103,14 +103,15 @@ const maxTokenBytes = 8 << 10
 func Verify(text string, keys []Key, want Expected) (*Token, error) {
 	parts := strings.SplitN(strings.TrimSpace(text), ".", 4)
 	if len(parts) != 3 || len(text) > maxTokenBytes {
-		return nil, fmt.Errorf("%w. The value does not have the format of a token", ErrForged)
+		return nil, fmt.Errorf("%w. It does not have the format of an epoch token. Check that it was copied completely",
+			ErrForged)
 	}
 	head := parts[0]
 	body := parts[1]
 	sig := parts[2]
 	var header jwsHeader
 	if err := decodePart(head, &header); err != nil || header.Alg != "EdDSA" || header.Typ != tokenType {
-		return nil, fmt.Errorf("%w. The value is not an epoch token", ErrForged)
+		return nil, fmt.Errorf("%w. Its header is not that of a Quorate epoch token", ErrForged)
 	}
 	signature, err := encoding.DecodeString(sig)
 	if err != nil {
@@ -155,7 +156,7 @@ func verifyAndDecode(keys []Key, id, payload string, signature []byte, t *Token,
 		}
 		return nil
 	}
-	return fmt.Errorf("%w. The signature matches no known key (key ID %.40q). "+
+	return fmt.Errorf("%w. It is not signed by any witness in the key file (key ID %.40q). "+
 		"If a witness was added, update the key file with `witnessctl audit keys -o json`", ErrForged, id)
 }
 

@@ -144,7 +144,8 @@ func (k *kvService) executeWrite(ctx context.Context, txn kv.TxnRequest) (res kv
 // error it keeps the lease, tries to renew it next, and demotes itself (see
 // leaseService.renewLease).
 var errDeadLease = status.Error(codes.InvalidArgument,
-	"quorate: the lease has expired or was revoked. Its keys are kept until the old primary is known to have stopped")
+	"quorate: cannot write with this lease, because it has expired or was revoked. "+
+		"If it was a primary's lease, its keys remain until that primary is known to have stopped")
 
 // usesDeadLease reports whether any put in the transaction, including nested ones, refers to a dead
 // lease.

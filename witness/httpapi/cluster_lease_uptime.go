@@ -36,8 +36,8 @@ func (u *uptimeTracker) checkAndRecord(m *lease.MemberUpdate) *entry.Error {
 	key := leaseMember{m.Lease, m.Member}
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
-		return entry.Refusedf(api.RuleLeaseEnded, "the caller cannot use the session of member %s in cluster %s. "+
-			"The caller reports a lower uptime than in an earlier call. "+
+		return entry.Refusedf(api.RuleLeaseEnded, "the lease request for member %s of cluster %s was rejected. "+
+			"The machine reports a lower uptime than in its previous request, although it has not rebooted. "+
 			"It may be a copy of the member's machine, resumed from a snapshot. If so, stop the copy",
 			m.Member, m.Lease)
 	}

@@ -84,11 +84,15 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&snap); err != nil {
-		return fmt.Errorf("cannot decode the key-value snapshot: %w", err)
+		return fmt.Errorf("the etcd data is damaged or from another Quorate version (%w)", err)
+	}
+	if snap.Format != snapshotFormat {
+		return fmt.Errorf("the etcd data has format %d, but this Quorate version reads only format %d",
+			snap.Format, snapshotFormat)
 	}
 	next, err := snap.buildStore()
 	if err != nil {
-		return fmt.Errorf("the key-value snapshot is damaged: %w", err)
+		return fmt.Errorf("the etcd data is damaged (%w)", err)
 	}
 	*s = *next
 	return nil
@@ -97,13 +101,9 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 // buildStore validates the snapshot and returns the Store that it describes. It loads the state at
 // the compacted revision, and then replays all later revisions.
 func (snap *snapshot) buildStore() (*Store, error) {
-	if snap.Format != snapshotFormat {
-		return nil, fmt.Errorf("the snapshot has format %d, but this version reads only format %d",
-			snap.Format, snapshotFormat)
-	}
 	first := max(snap.Compacted, 1) // Revision 1 is the empty store, and has no events.
 	if snap.Compacted < 0 || snap.Revision < first || snap.Revision-first != int64(len(snap.Log)) {
-		return nil, fmt.Errorf("revisions %d to %d do not match the %d history entries",
+		return nil, fmt.Errorf("the history from revision %d to %d has the wrong length of %d entries",
 			snap.Compacted, snap.Revision, len(snap.Log))
 	}
 	s := &Store{rev: first, compacted: snap.Compacted, restoredRev: snap.RestoredRevision}
@@ -140,7 +140,8 @@ func (snap *snapshot) restoreLeases(s *Store) error {
 		isValidTTL := lease.TTL >= 1 && lease.TTL <= MaxLeaseTTL
 		isValidEpoch := lease.Epoch >= 1 && lease.Epoch <= snap.Epoch
 		if !isValidID || !isValidTTL || !isValidEpoch {
-			return fmt.Errorf("lease %x is invalid (TTL %d, epoch %d)", lease.ID, lease.TTL, lease.Epoch)
+			return fmt.Errorf("lease %x has an invalid ID, TTL or epoch; its TTL is %d and its epoch is %d",
+				lease.ID, lease.TTL, lease.Epoch)
 		}
 		previousID = lease.ID
 		s.leases = s.leases.Set(lease.ID, &Lease{
@@ -163,7 +164,7 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 		case kv == nil || len(kv.Key) == 0:
 			return errors.New("a key has no name")
 		case i > 0 && bytes.Compare(snap.Keys[i-1].Key, kv.Key) >= 0:
-			return fmt.Errorf("key %q is out of order", kv.Key)
+			return fmt.Errorf("the keys are not sorted at key %q", kv.Key)
 		case !hasValidRevisions(kv, s.compacted) || kv.Version < 1:
 			return fmt.Errorf("key %q has invalid metadata: create revision %d, mod revision %d, version %d",
 				kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version)
@@ -190,7 +191,7 @@ func hasValidRevisions(kv *KeyValue, latest int64) bool {
 func (snap *snapshot) restoreBoundary(s *Store) error {
 	if len(snap.Boundary) == 0 {
 		if snap.Compacted > 1 && snap.Compacted != snap.RestoredRevision {
-			return fmt.Errorf("the events of the compacted revision %d are missing", snap.Compacted)
+			return fmt.Errorf("revision %d, the oldest in the history, is missing", snap.Compacted)
 		}
 		return nil
 	}
@@ -206,7 +207,7 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 		stored := s.Get(string(le.KV.Key))
 		if le.Type == Put {
 			if stored == nil || !equalKeyValues(stored, le.KV) {
-				return fmt.Errorf("key %q differs from its last put", le.KV.Key)
+				return fmt.Errorf("key %q does not match the last write in its history", le.KV.Key)
 			}
 			le.KV = stored
 		} else if stored != nil {
@@ -244,7 +245,8 @@ func (s *Store) replayRevision(logged []loggedEvent) error {
 		case le.Type == Delete && prev == nil:
 			return fmt.Errorf("key %q is deleted, but did not exist", key)
 		case le.Type == Put && (le.KV.CreateRevision != created || le.KV.Version != version):
-			return fmt.Errorf("key %q has create revision %d and version %d instead of %d and %d",
+			return fmt.Errorf("key %q has create revision %d and version %d, "+
+				"but its history requires create revision %d and version %d",
 				key, le.KV.CreateRevision, le.KV.Version, created, version)
 		}
 		tx.applyEvent(key, Event{Type: le.Type, KV: le.KV, Prev: prev})

@@ -250,7 +250,7 @@ func (d *decoder) decodeSettings(n *yaml.Node, v reflect.Value, path string) {
 	}
 	if count := len(n.Content) / 2; count > maxSettings {
 		d.invalid[path] = true
-		d.addError(n, path, "there are %d settings, but the limit is %d", count, maxSettings)
+		d.addError(n, path, "this block has %d settings, but the limit is %d", count, maxSettings)
 		return
 	}
 	v.Set(reflect.MakeMap(v.Type()))

@@ -190,7 +190,8 @@ func (tx Tx) applyCA(c CA) {
 			"the certificate authority (CA) of the witnesses must have a certificate and an encrypted key")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the witness cluster already has a certificate authority (CA)")
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"cannot store this certificate authority (CA), because the witnesses already use a different CA")
 		return
 	case old == nil || old.Cert != c.Cert:
 		tx.Emit(entry.Event{
@@ -233,7 +234,7 @@ func (tx Tx) applyInvite(c Invite) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "this invitation already exists")
 	case tx.State.invites.Len() >= maxInvites:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the limit of %d invitations is reached. "+
-			"Try again later, because each invitation is deleted only one day after it expires", maxInvites)
+			"An invitation counts toward the limit until one day after it expires. Try again later", maxInvites)
 	default:
 		tx.State.invites = tx.State.invites.Set(c.Hash, &Invitation{Invite: c, CreatedAt: tx.State.Now})
 		tx.Emit(entry.Event{

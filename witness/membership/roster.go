@@ -145,8 +145,10 @@ func (tx Tx) applyNodeKey(c NodeKey) {
 	case known == c.PublicKey:
 	case known != "":
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"witness %s has already published a different key for encrypting secrets. "+
-				"The key is stored on its disk. If that disk was lost, join the witness under a new name", c.Node)
+			"witness %s cannot register a new key for encrypting secrets, because it already has one. "+
+				"The original key was in its data directory. "+
+				"If that directory was lost, join the witness under a new name",
+			c.Node)
 	default:
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.PublicKey)
 		tx.Emit(entry.Event{Kind: "node-key", Message: message.New("witness.key-published", "witness", c.Node)})

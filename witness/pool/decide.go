@@ -62,13 +62,13 @@ func Decide(v View, p *Pool) Decision {
 		if up, reason := evaluateTarget(v, p, t); up {
 			next.Up = append(next.Up, t.Name)
 		} else {
-			down = append(down, t.Name+" is down: "+reason)
+			down = append(down, "Target "+t.Name+" is down: "+reason)
 		}
 	}
 	var reason string
 	next.Chosen, reason = chooseTargets(v, p, next.Up)
 	next.LowTTL = len(down) > 0 || p.ActiveOverride(entry.OverridePrepare, v.Now) != nil
-	next.Reason = strings.Join(append([]string{reason}, down...), "; ")
+	next.Reason = strings.Join(append([]string{reason}, down...), ". ")
 	return next
 }
 
@@ -82,7 +82,7 @@ func evaluateTarget(v View, p *Pool, t *TargetState) (up bool, reason string) {
 		return false, "its host is fenced"
 	}
 	if override := p.overrideOf(t.Name, v.Now); override != nil && override.State != entry.OverridePrimary {
-		return override.State == entry.OverrideUp, fmt.Sprintf("overridden by %s (comment: %s)",
+		return override.State == entry.OverrideUp, fmt.Sprintf("%s set this state with an override (comment: %s)",
 			override.By, override.Reason)
 	}
 	if p.Spec.Check.Kind == CheckNone {
@@ -161,7 +161,7 @@ func chooseTargets(v View, p *Pool, up []string) (chosen []string, reason string
 			chosen = append(chosen, name)
 		}
 	}
-	return chosen, "DNS returns " + strings.Join(chosen, ", ") + reason
+	return chosen, "DNS directs clients to " + strings.Join(chosen, ", ") + reason
 }
 
 // describeEmptyResponse describes what DNS returns while no target is chosen, according to the

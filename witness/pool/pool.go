@@ -49,14 +49,13 @@ func (s *Table) SamePools(o *Table) bool { return s.pools == o.pools }
 func (s *Table) Load(pools []*Pool) error {
 	for _, p := range pools {
 		if p == nil || s.Config.Pool(p.Name) == nil {
-			return fmt.Errorf("the Raft snapshot is inconsistent and cannot be loaded. " +
-				"It has state for a DNS pool, but no configuration for that pool")
+			return fmt.Errorf("the data is damaged (it refers to a DNS pool that is not configured)")
 		}
 		p.Spec = s.Config.Pool(p.Name)
 		for i := range p.Targets {
 			if p.Spec.Target(p.Targets[i].Name) == nil {
-				return fmt.Errorf("the Raft snapshot is inconsistent and cannot be loaded. "+
-					"It has state for a target of pool %s, but no configuration for that target", p.Name)
+				return fmt.Errorf("the data is damaged (it refers to a target that is not configured in DNS pool %s)",
+					p.Name)
 			}
 		}
 		s.pools = s.pools.Set(p.Name, p)

@@ -204,7 +204,7 @@ func (tx Tx) editOpenStep(id uint64, step string, states ...string) (*Execution,
 			id, textutil.TruncateName(step))
 	case !e.IsOpen() || !slices.Contains(states, e.Step(step).State):
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"step %s of execution %d cannot accept this request, because the step's state is %s",
+			"it is too early or too late for this action on step %q of execution %d (step state: %s)",
 			step, id, e.Step(step).State)
 	default:
 		e = e.clone()
@@ -315,7 +315,8 @@ func (tx Tx) endStep(c EndStep) {
 	case e == nil:
 	case c.Agent != s.Agent && (c.Agent != "" || c.Outcome.OK):
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the result of step %s of execution %d was rejected. The step is not assigned to the agent on %q",
+			"the reported result of step %q of execution %d was ignored. "+
+				"It came from the agent on %q, which was not asked to run that step",
 			s.ID, e.ID, textutil.TruncateName(c.Agent))
 	case s.Kind == StepApprove && c.Outcome.OK:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an approval step can be completed only by a user's approval")
@@ -407,9 +408,10 @@ func (tx Tx) Abort(cmd Abort) {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", cmd.Execution)
 	case cmd.Rollback && execution.IsFinalizing():
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"cannot roll back execution %d, because it has already changed the primaries. "+
-				"Only follow-up steps remain. To stop those steps, abort the execution without a rollback. "+
-				"To switch back, run `witnessctl execution failback %[1]d --reason TEXT`", execution.ID)
+			"it is too late to roll back execution %d, because the change of primary is complete. "+
+				"To stop its remaining steps, abort it without a rollback. "+
+				"To return to the previous primaries, run `witnessctl execution failback %[1]d --reason TEXT`",
+			execution.ID)
 		// A rollback itself can be aborted.
 	case execution.State != Running && (cmd.Rollback || execution.FinalState != RolledBack):
 		tx.Err = entry.Errorf(entry.CodeConflict, "cannot abort execution %d, because its state is already %s",

@@ -117,13 +117,14 @@ func (s *Keyring) DataKeyVersion() uint64 {
 func (tx Tx) addDataKey(c DataKey) {
 	if c.Version != tx.State.DataKeyVersion()+1 {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"another witness has just created a new key for encrypting secrets (data key %d)",
+			"another rotation finished first and created key version %d. "+
+				"Check `witnessctl secrets status` before you try again",
 			tx.State.DataKeyVersion())
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
 		tx.Err = entry.Errorf(entry.CodeExhausted,
-			"cannot create a new key for encrypting secrets, because %d old keys are still in use. "+
+			"%d old encryption keys are still in use, which is the maximum. "+
 				"Check `witnessctl secrets status`. "+
 				"To release the old keys, apply the configuration again with all its secrets", maxDataKeys)
 		return
@@ -132,16 +133,16 @@ func (tx Tx) addDataKey(c DataKey) {
 	for _, wrapped := range c.Wrapped {
 		hasPublicKey := tx.State.KeyUsers.WitnessPublicKey(wrapped.Node) != ""
 		if !hasPublicKey || !isValidKeyText(wrapped.Key) || seen[wrapped.Node] {
-			tx.Err = entry.Errorf(entry.CodeInvalid, "the new key for encrypting secrets is invalid. "+
-				"It must be shared at most once with each witness, "+
-				"and only with witnesses that have published a public key")
+			tx.Err = entry.Errorf(entry.CodeInvalid,
+				"the copy of the new key for witness %s is invalid or duplicated, or that witness has no public key",
+				wrapped.Node)
 			return
 		}
 		seen[wrapped.Node] = true
 	}
 	if len(c.Wrapped) == 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the new key for encrypting secrets must be shared with at least one witness")
+			"the new key was rejected, because no witness would be able to read it")
 		return
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
@@ -165,8 +166,8 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		}
 		usesPublishedKey := tx.State.KeyUsers.WitnessPublicKey(c.Node) == c.PublicKey && c.PublicKey != ""
 		if !usesPublishedKey || !isValidKeyText(c.Key) {
-			tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets with witness %s. "+
-				"Data key %d was not correctly encrypted with the public key of that witness", c.Node, c.Version)
+			tx.Err = entry.Errorf(entry.CodeConflict, "witness %s would be unable to read its copy of key version "+
+				"%d. The copy was not made for the current public key of that witness", c.Node, c.Version)
 			return
 		}
 		if tx.State.WrappedKey(c.Version, c.Node) != "" {
@@ -181,8 +182,8 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		})
 		return
 	}
-	tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets. "+
-		"Data key %d, which was meant for witness %s, does not exist", c.Version, c.Node)
+	tx.Err = entry.Errorf(entry.CodeConflict, "key version %d does not exist, so it cannot be sent to witness %s",
+		c.Version, c.Node)
 }
 
 // DropUnusedDataKeys removes the data keys with which no secret is sealed. It always keeps the

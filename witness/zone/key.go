@@ -167,7 +167,8 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", key.Zone)
 	case !key.isWellFormed():
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot add the DNSSEC key. It requires an ID, a DS record and an encrypted private key")
+			"cannot add the DNSSEC key. "+
+				"The witness generated it without a valid ID, DS record or encrypted private key. Report this bug")
 	case at >= 0 && tx.State.zoneKeys[at].DS != key.DS:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s already has a different DNSSEC key with the ID %s. "+
 			"Run the command again to generate a key with another ID", key.Zone, key.ID)
@@ -241,7 +242,8 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	keys := slices.Clone(tx.State.zoneKeys)
 	key := &keys[at]
 	if tx.State.Now < key.Until {
-		tx.Err = entry.Refusedf("dns.key-time", "DNSSEC key %s of zone %s must stay in stage %s for another %s. "+
+		tx.Err = entry.Refusedf("dns.key-time", "the next rollover step for DNSSEC key %s of zone %s is not allowed "+
+			"yet. The key must stay in stage %q for another %s. "+
 			"Resolvers may have older records of the zone in their caches until then",
 			key.ID, key.Zone, key.Stage, key.Until.Sub(tx.State.Now))
 		return
@@ -261,7 +263,7 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	case c.Stage == "" && key.Stage == KeyLeaving:
 		text = message.New("dnssec.ksk-removed", "key", key.ID, "zone", key.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %s cannot move from stage %s to stage %q. "+
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %s cannot move from stage %q to stage %q. "+
 			"Check the key with `witnessctl dns key list`", key.ID, key.Zone, key.Stage, c.Stage)
 		return
 	}

@@ -74,8 +74,9 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 		text = message.New("dnssec.kept",
 			"zone", c.Zone, "by", by, "wait_seconds", delay, "key", keys[last].ID)
 	case c.Stage == KeyLeaving && !isDisabling:
-		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC for zone %s is not being disabled, "+
-			"so its DS record must stay. To disable DNSSEC, run `witnessctl dns key remove %s` first", c.Zone, c.Zone)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record the removal of the DS record of zone %s, "+
+			"because DNSSEC is not being disabled. "+"To disable DNSSEC, run `witnessctl dns key remove %s` first",
+			c.Zone, c.Zone)
 	case c.Stage == KeyLeaving && from == KeyEnding:
 		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", boundedDSTTL(c))
 	case c.Stage == "" && from == KeyLeaving && tx.State.Now < until:
@@ -84,7 +85,7 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 	case c.Stage == "" && from == KeyLeaving:
 		text = message.New("dnssec.disabled", "zone", c.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the DNSSEC keys of zone %s cannot move from stage %s to stage %q. "+
+		tx.Err = entry.Errorf(entry.CodeConflict, "the DNSSEC keys of zone %s cannot move from stage %q to stage %q. "+
 			"Check them with `witnessctl dns key list`", c.Zone, from, c.Stage)
 	}
 	if tx.Err != nil {

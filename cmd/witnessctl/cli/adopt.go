@@ -122,8 +122,9 @@ func (a *app) requireCA(ctx context.Context) error {
 		return err
 	}
 	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). " +
-		"The cluster needs a certificate, so you must set it up manually. Add --dry-run to print the configuration, " +
-		"and apply that with `witnessctl apply`. " +
+		"This command needs that CA to issue a certificate for the cluster. " +
+		"To adopt the cluster manually, print its configuration with --dry-run, " +
+		"and apply the configuration with `witnessctl apply`. " +
 		"Then issue the certificate with your own CA (docs/guides/certificates.md)")
 }
 

@@ -98,7 +98,7 @@ func (o *corosyncAdoptionReport) writeNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "  ssh root@%s sh < %s\n", n, o.Script)
 	}
 	fmt.Fprintf(w, "\nThen delete the script, which contains the cluster's private key. "+
-		"Check that the quorum device votes with `witnessctl qnetd status`.\n")
+		"Run `witnessctl qnetd status` to check that the quorum device is voting.\n")
 	fmt.Fprint(w, "The script sets up SBD on each node that has a watchdog. Automatic failover after a site failure\n"+
 		"needs both SBD and the fence agent fence_witness (docs/guides/pacemaker.md).\n"+
 		"Run `witnessctl status` to check that both are set up.\n")

@@ -34,9 +34,11 @@ evidence that the old primary cannot commit. The choices are:
 
 // siteFailoverOutcomes describes the effect of each choice after the script has run on every host.
 var siteFailoverOutcomes = map[adopt.SiteFailover]string{
-	adopt.FailoverSync:        "automatic, based on synchronous replication",
-	adopt.FailoverWatchdog:    "automatic, based on the watchdog, which the script verifies on each host",
-	adopt.FailoverLeaseExpiry: "automatic, on the ASSUMPTION that a primary steps down when its lease expires",
+	adopt.FailoverSync:     "automatic, based on synchronous replication",
+	adopt.FailoverWatchdog: "automatic, based on the watchdog, which the script verifies on each host",
+	adopt.FailoverLeaseExpiry: "automatic, on the ASSUMPTION that Patroni demotes the primary when its leader key " +
+		"expires.\nIf Patroni hangs while PostgreSQL keeps running, a failover can cause split-brain.\n" +
+		"To avoid that risk, use --site-failover sync or watchdog",
 	adopt.FailoverManual: "manual: an operator must verify that the old primary is off and run `witnessctl " +
 		"fence confirm-off HOST`",
 }

@@ -250,7 +250,7 @@ func (p *pairAdoption) planAdoption(ctx context.Context) error {
 	}
 	index, err := pairproto.FindPrimary(servers)
 	if err != nil {
-		p.report.Problemf("The servers are not a primary and its replica: %s.", err)
+		p.report.Problemf("The servers cannot be adopted: %s.", err)
 		return nil
 	}
 	p.primary, p.replica = p.hosts[index], p.hosts[1-index]

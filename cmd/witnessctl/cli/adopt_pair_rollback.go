@@ -45,8 +45,12 @@ func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) er
 // incompleteRollbackError returns the error for a rollback that failed. It does not wrap cause,
 // because a wrapped API error would replace the exit code.
 func (p *pairAdoption) incompleteRollbackError(cause error) error {
-	return fmt.Errorf("the rollback of %s is incomplete, and the pair may have no automatic failover.\n  %s\n"+
-		"To continue the rollback, run the same command with --rollback", p.report.Cluster, cause.Error())
+	nextStep := "After you have fixed this problem, run the same command with --rollback to finish the rollback"
+	if errors.Is(cause, errFailedOver) {
+		nextStep = "Check the state of the pair with `witnessctl cluster show " + p.report.Cluster + "`"
+	}
+	return fmt.Errorf("the rollback of %s is incomplete, and the pair may have no automatic failover.\n  %s\n%s",
+		p.report.Cluster, cause.Error(), nextStep)
 }
 
 // rollBackInterrupted runs `cluster adopt --rollback`. It undoes an interrupted adoption from the
@@ -159,17 +163,20 @@ func (p *pairAdoption) preventFailover(ctx context.Context) error {
 func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 	view, err := p.queryCluster(ctx)
 	if err != nil {
-		return fmt.Errorf("the rollback stopped, because the witnesses cannot confirm which server is the primary. "+
-			"Continuing could cause split-brain. The agents keep running. Cause: %w", err)
+		return fmt.Errorf("the agents were left running, because the witnesses cannot confirm which server is the "+
+			"primary. A rollback without that confirmation could cause split-brain. Cause: %w",
+			withoutServerAdvice(err))
 	}
 	isFirstPrimary := view.Epoch == 1 && cmp.Or(view.Primary, view.LastPrimary) == p.primary.report.Name
 	if view.Epoch == 0 || isFirstPrimary {
 		return nil
 	}
-	return fmt.Errorf("the rollback stopped, because the cluster has failed over since the adoption began. "+
-		"Continuing could lose writes. The agents keep running. Check the cluster with `witnessctl cluster show %s`",
-		view.Name)
+	return errFailedOver
 }
+
+// errFailedOver stops a rollback that a second attempt could not finish either.
+var errFailedOver = errors.New("the agents were left running, " +
+	"because the cluster has failed over since the adoption began. A rollback could now lose writes")
 
 // restoreWitnesses removes the cluster, its principals, and the other objects that this run added.
 func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {

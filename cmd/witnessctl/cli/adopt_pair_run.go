@@ -142,9 +142,9 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("timed out after %s waiting for the agent on %s. "+
-				"Check `journalctl -u witness-agent` on both hosts. The last check failed: %w",
-				timeout, h.report.Name, err)
+			return fmt.Errorf("the pair was still not ready %s after the agent on %s was started.\n  %w\n"+
+				"  For details, run `journalctl -u witness-agent` on both hosts",
+				timeout, h.report.Name, withoutServerAdvice(err))
 		}
 		if !retry.Sleep(ctx, pairPollInterval) {
 			return errors.New("the command was interrupted")
@@ -168,7 +168,7 @@ func findMemberView(view *adminapi.ClusterView, name string) api.MemberView {
 func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := findMemberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
-		return fmt.Errorf("%s has not reported its replication position. Current state: %s",
+		return fmt.Errorf("replica %s has not reported its replication position (%s)",
 			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	}
 	return nil
@@ -181,13 +181,13 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	primary, replica := p.primary.report.Name, findMemberView(view, p.replica.report.Name)
 	switch {
 	case view.Primary != primary || view.Epoch != 1:
-		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s",
+		return fmt.Errorf("the witnesses have not registered %s as the initial primary (%s)",
 			primary, view.Health.Reason)
 	case !replica.Ready:
-		return fmt.Errorf("replica %s could not take over if the primary failed: %s",
+		return fmt.Errorf("replica %s is not eligible for promotion (%s)",
 			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	case !isSteady(view.Health):
-		return fmt.Errorf("the cluster's health status is %s: %s", view.Health.Status, view.Health.Reason)
+		return fmt.Errorf("%s (health status %q)", view.Health.Reason, view.Health.Status)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
 		return fmt.Errorf("%s does not replicate synchronously, although the replication mode is sync", primary)
 	}

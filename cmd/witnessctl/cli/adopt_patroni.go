@@ -171,14 +171,14 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 
 // writeNextSteps prints the steps with which the operator moves Patroni to the witnesses.
 func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
-	fmt.Fprintf(w, "%s is configured on the witnesses. The database hosts are unchanged until you run the script.\n",
-		o.Cluster)
+	fmt.Fprintf(w, "%s is configured on the witnesses. The database hosts are unchanged until you run the script %s.\n",
+		o.Cluster, o.Script)
 	fmt.Fprintf(w, "Site failover will be %s.\n\n", siteFailoverOutcomes[o.SiteFailover])
-	fmt.Fprintln(w, "This paragraph applies only if Patroni is running with another DCS, such as etcd.")
-	fmt.Fprintln(w, "Programs that read the old DCS stop working when Patroni moves to the witnesses.")
-	fmt.Fprintln(w, "On the database hosts, the script reconfigures vip-manager. If any other program on these hosts")
-	fmt.Fprintln(w, "reads the old DCS, the script refuses to run.")
-	fmt.Fprintln(w, "On other hosts, first stop all programs that read the old DCS, such as confd on a load balancer.")
+	fmt.Fprintln(w, "If Patroni now uses another DCS, such as etcd, programs that read that DCS will stop working.")
+	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
+	fmt.Fprintln(w, "- Stop every such program outside the database hosts, such as confd on a load balancer.")
+	fmt.Fprintln(w, "- On the database hosts, only vip-manager may still read the old DCS. The script reconfigures")
+	fmt.Fprintln(w, "  vip-manager, and refuses to run if it finds any other such program.")
 	fmt.Fprintln(w)
 	fmt.Fprintln(w,
 		"1. For a new cluster, skip this step. If Patroni is running, check each host and pause the cluster:")
@@ -225,10 +225,13 @@ func (a *app) ensureMemberPrincipal(ctx context.Context, principal, cluster, mem
 			}
 			if p.Disabled {
 				return fmt.Errorf("the principal %s already exists, but is disabled. "+
-					"Check it with `witnessctl access list`", principal)
+					"If it is meant for member %s, run `witnessctl access enable %[1]s --reason TEXT`",
+					principal, member)
 			}
-			return fmt.Errorf("the principal %s already exists, but lacks the role %s. "+
-				"Check it with `witnessctl access list`", principal, role)
+			return fmt.Errorf("the principal %s already exists, but lacks the role to act as member %s of %s. "+
+				"If the principal is meant for that member, "+
+				"run `witnessctl access grant %[1]s cluster:%[3]s --member %[2]s --reason TEXT`",
+				principal, member, cluster)
 		}
 	}
 	return a.send(ctx, putCall(apiPath("access", "principals", principal), request), nil)

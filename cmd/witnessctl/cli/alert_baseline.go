@@ -108,7 +108,8 @@ func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 		if c.IsCurrent {
 			currentMark = " (current setting)"
 		}
-		fmt.Fprintf(w, "  lease TTL of %2g s, renewed every %.3g s%s: this TTL would have caused %s in %s\n",
+		fmt.Fprintf(w,
+			"  lease TTL of %2g s, renewed every %.3g s%s: a simulation with the observed delays gives %s in %s\n",
 			c.TTL, c.RenewInterval, currentMark, failovers, observed)
 	}
 }

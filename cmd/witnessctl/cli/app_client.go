@@ -197,10 +197,28 @@ func (a *app) send(ctx context.Context, c apiCall, out any) error {
 // response. failures has one error for each witness that was tried.
 func unreachableError(failures []error) error {
 	if len(failures) == 1 { // Other witnesses may be running, so the message names none of them.
-		return fmt.Errorf("no witness is reachable at this address. "+
-			"Check --server, and check that the witness is running. Cause: %w", failures[0])
+		return &singleServerError{failures[0]}
 	}
 	return withFailures("no witness is reachable. Check --server, and check that the witnesses are running", failures)
+}
+
+// singleServerError reports that the only witness that was tried did not respond.
+type singleServerError struct{ failure error }
+
+func (e *singleServerError) Error() string {
+	return "no witness is reachable at this address. Check --server, and check that the witness is running. Cause: " +
+		e.failure.Error()
+}
+
+func (e *singleServerError) Unwrap() error { return e.failure }
+
+// withoutServerAdvice reduces a [singleServerError] to the failed request, for callers that give
+// their own advice. It returns any other error unchanged.
+func withoutServerAdvice(err error) error {
+	if single, ok := errors.AsType[*singleServerError](err); ok {
+		return single.failure
+	}
+	return err
 }
 
 // withFailures returns an error that lists each failure on its own line below a summary.

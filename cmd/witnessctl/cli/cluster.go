@@ -231,7 +231,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	}
 	writeClusterDNS(w, body)
 	if r := c.LastRelease; r != nil {
-		fmt.Fprintf(w, "old primary %s, was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
+		fmt.Fprintf(w, "old primary %s, lost the role at the end of epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
 	}
 	if c.Transition != nil {
 		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n",

@@ -100,9 +100,10 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 		}
 		note := ""
 		if len(changed) < len(p.Findings) {
-			note = ", without the unchanged rules"
+			note = ". Rules with the same result as in an earlier phase are omitted"
 		}
-		fmt.Fprintf(w, "safety rules checked in the phase %s (deciding rule: %s)%s:\n", p.Name, p.Rule, note)
+		fmt.Fprintf(w, "Safety rules checked in the %q phase. The rule %q determined the outcome%s:\n",
+			p.Name, p.Rule, note)
 		writeFindings(w, changed, p.Rule)
 		for _, f := range changed {
 			shown[f.Rule] = f
@@ -117,7 +118,7 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 // withoutRepeatedError removes the sentences of a fencing error that are in seen, and adds the
 // others to it. Every retry of a power-off reports the same advice.
 func withoutRepeatedError(text string, seen map[string]bool) string {
-	for _, result := range []string{" is unconfirmed", " was refused"} {
+	for _, result := range []string{" is unconfirmed", " was not carried out"} {
 		head, cause, found := strings.Cut(text, result+": ")
 		if !found {
 			continue

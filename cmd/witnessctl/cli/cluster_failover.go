@@ -341,7 +341,8 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\n",
+		fmt.Fprintf(w, "If %s is really off, the failover continues when the lease of %s expires (TTL %s).\n"+
+			"If %[2]s keeps renewing its lease, there is no failover.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }
@@ -375,8 +376,8 @@ func (f *failoverRun) checkPowerOffAllowed(
 		return err
 	}
 	if body.Preview == nil {
-		return errors.New("no failover was started, because the power-off could not be checked in advance. " +
-			"The witness returned no result for the dry run")
+		return errors.New("no failover was started, because the witness did not report whether the power-off is " +
+			"safe. Run `witnessctl version` to check that witnessctl and the witnesses have the same version")
 	}
 	if plan := body.Preview.Decision; plan != nil && plan.Refuse {
 		return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: plan.Rule, Message: plan.Reason}
@@ -388,7 +389,7 @@ func (f *failoverRun) checkPowerOffAllowed(
 // data loss. It warns if the fence device is untested.
 func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 	r := &f.report
-	fmt.Fprintf(w, "Power off:           %s, which runs the primary %s, without a shutdown\n",
+	fmt.Fprintf(w, "Power off:           %s, which runs the primary %s. The power is cut without a shutdown\n",
 		r.Host, r.PreviousPrimary)
 	fmt.Fprintf(w, "New primary:         %s\n", strings.Join(r.Candidates, " or "))
 	fmt.Fprintf(w, "Expected data loss:  %s\n", cmp.Or(r.DataLoss, "unknown"))
@@ -487,7 +488,8 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 	case c.Primary == r.PreviousPrimary && c.Epoch == r.Epoch:
 		return true, fmt.Errorf("%s did not fail over. %s is still the primary", c.Name, c.Primary)
 	case c.Primary == r.PreviousPrimary:
-		return true, fmt.Errorf("%s did not fail over. %s has become the primary again", c.Name, c.Primary)
+		return true, fmt.Errorf("%s did not fail over to a replica. "+
+			"The old primary %s lost its lease, but then acquired the lease again", c.Name, c.Primary)
 	}
 	r.Primary = c.Primary
 	r.Epoch = c.Epoch

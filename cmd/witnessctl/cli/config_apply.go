@@ -246,10 +246,10 @@ func writeConfigChanges(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 	last := ""
 	for _, l := range plan.Losses {
 		if l.Name != last {
-			fmt.Fprintf(w, "! %s %s is in use: %s. With this change, it would lose:\n", l.Kind, l.Name, l.CurrentState)
+			fmt.Fprintf(w, "! %s %s is in use: %s. If you apply this change:\n", l.Kind, l.Name, l.CurrentState)
 			last = l.Name
 		}
-		fmt.Fprintf(w, "    %-11s %s\n", l.What, l.Text)
+		fmt.Fprintf(w, "    - %s\n", l.Text)
 	}
 }
 

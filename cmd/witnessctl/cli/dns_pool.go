@@ -64,7 +64,7 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 	t.write(w)
 	for _, p := range body.Pools {
 		if p.Reason != "" {
-			fmt.Fprintf(w, "pool %s: %s (Raft log entry %d)\n", p.Name, p.Reason, p.Index)
+			writeMessage(w, fmt.Sprintf("pool %s (as of Raft log entry %d): ", p.Name, p.Index), p.Reason)
 		}
 		for _, f := range p.Overrides {
 			until := "until it is cleared"
@@ -115,8 +115,9 @@ func (a *app) overridePool(c *cobra.Command) action {
 		request := postCall(apiPath("pools", args[0]), override).asRepeatable()
 		return sendAndPrint(ctx, a, request, func(w io.Writer, done *api.OverrideResponse) {
 			if dry {
-				fmt.Fprintf(w, "Dry run, nothing was changed. The result for pool %s would be: %s\n",
-					args[0], done.DryRunSummary)
+				fmt.Fprintf(w, "Dry run, nothing was changed. With the override, pool %s would be in this state:\n",
+					args[0])
+				writeMessage(w, "  ", done.DryRunSummary)
 				return
 			}
 			fmt.Fprintf(w, "Applied the override %q to pool %s (Raft log entry %d).\n",

@@ -163,18 +163,19 @@ func writePropagations(w io.Writer, changes []*propagationReport) {
 			}
 		}
 		resolverCount := formatCount(len(s.Resolvers), "resolver")
-		fmt.Fprintf(w, "%s  %s changed (Raft log entry %d, previous TTL %d s): fetched by %s, "+
-			"%d of them after the previous TTL had expired (late)\n",
-			formatTime(s.Time), s.Name, s.Index, s.TTL, resolverCount, late)
+		fmt.Fprintf(w, "%s  the records of %s changed (Raft log entry %d).\n"+
+			"  %s fetched the new records. %d took longer than the previous TTL of %d s, which counts as late.\n",
+			formatTime(s.Time), s.Name, s.Index, resolverCount, late, s.TTL)
 		for _, n := range s.Late {
-			fmt.Fprintf(w, "  late in network %s: %d of %s\n", n.Network, n.Late, formatCount(n.Total, "resolver"))
+			fmt.Fprintf(w, "  in network %s, %d of %s fetched the new records late\n",
+				n.Network, n.Late, formatCount(n.Total, "resolver"))
 		}
 		for _, f := range s.Resolvers {
 			mark := ""
 			if f.Late {
 				mark = " (late)"
 			}
-			fmt.Fprintf(w, "  after %5.1f s, resolver %s fetched the response from witness %s%s\n",
+			fmt.Fprintf(w, "  after %5.1f s, resolver %s fetched the new records from witness %s%s\n",
 				f.After, f.Resolver, f.Witness, mark)
 		}
 	}

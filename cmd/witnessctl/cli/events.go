@@ -91,7 +91,8 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 		server++
 		failures++
 		if failures > 3*len(a.servers) {
-			return fmt.Errorf("cannot follow events, because no witness is reachable: %w", unwrapURLError(err))
+			return fmt.Errorf("cannot follow events, because the connection to each witness in --server keeps "+
+				"failing. Check the witnesses with `witnessctl status`. Last error: %w", unwrapURLError(err))
 		}
 		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return nil

@@ -52,6 +52,10 @@ func (a *app) runFenceTests(ctx context.Context, host string) []fenceTestResult 
 				isHarmless:   true,
 			}, &tests[i])
 			if err != nil {
+				if single, ok := errors.AsType[*singleServerError](err); ok {
+					// The result already contains the address of the witness.
+					err = fmt.Errorf("the request failed: %w", errors.Unwrap(single.failure))
+				}
 				tests[i].Error = err.Error()
 			}
 		})

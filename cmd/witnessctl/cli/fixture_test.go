@@ -113,7 +113,7 @@ func newFixture(t *testing.T, customize ...func(*fixture, *httpapi.Options)) *fi
 					}
 				case "CZ0":
 					out[name] = api.DeviceTest{
-						Errors: []string{"the device did not respond within 4.9s of the first contact attempt"},
+						Errors: []string{"the device did not respond within 4.9s"},
 					}
 				}
 			}

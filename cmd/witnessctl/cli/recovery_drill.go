@@ -118,7 +118,8 @@ func (a *app) runDrill(c *cobra.Command) action {
 		params := buildQuery("index", fmt.Sprint(started.ID-1), "wait", "5s")
 		if err := a.get(ctx, apiPath("executions", fmt.Sprint(started.ID)), params, &body); err != nil {
 			return fmt.Errorf("the drill started as execution %d, but its status cannot be read. "+
-				"Check the drill with `witnessctl execution show %[1]d`. Cause: %[2]w", started.ID, err)
+				"Check the drill with `witnessctl execution show %[1]d`. Cause: %[2]w",
+				started.ID, withoutServerAdvice(err))
 		}
 		if err := a.followExecution(ctx, options, &body, true); err != nil || body.Execution.IsOpen() {
 			return err

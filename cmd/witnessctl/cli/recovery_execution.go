@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -180,15 +179,11 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	writeUnmetRules(w, e)
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
-			phases := mapSlice(m.Phases, func(p api.MeasuredPhase) string {
-				text := p.Name + " " + textutil.FormatAge(p.At.Std().Abs())
-				if p.At < 0 {
-					text += " before that write"
-				}
-				return text
-			})
-			fmt.Fprintf(w, "Phases of %s (step %s), measured from the last write: %s\n",
-				s.Cluster, s.ID, strings.Join(phases, ", "))
+			fmt.Fprintf(w, "Timeline of %s, measured by step %q, relative to the last write before the outage:\n",
+				s.Cluster, s.ID)
+			for _, p := range m.Phases {
+				fmt.Fprintf(w, "  %+7.2f s  %s\n", p.At.Std().Seconds(), p.Name)
+			}
 		}
 	}
 	for _, p := range e.Pauses {
@@ -197,8 +192,9 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 		fmt.Fprintf(w, "Paused at +%s for %s by %s%s\n", offset, duration, p.By, formatReasonSuffix(p.Reason))
 	}
 	if p := e.Paused; p != nil {
-		fmt.Fprintf(w, "Paused by %s%s\nThe execution is aborted at %s unless you run `witnessctl execution resume "+
-			"%d --reason TEXT`.\n",
+		fmt.Fprintf(w,
+			"Paused by %s%s\nThe execution will be aborted at %s unless you run `witnessctl execution resume "+
+				"%d --reason TEXT`.\n",
 			p.By, formatReasonSuffix(p.Reason), formatTime(p.Until), e.ID)
 	}
 	if e.Reason != "" {
@@ -307,8 +303,10 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 		}
 		return a.print(body, func(w io.Writer) {
 			fmt.Fprintf(w, "The abort is queued, because witness %s has no Raft leader. "+
-				"If the execution has paused client connections, this witness resumes them without a leader. "+
-				"The abort is recorded when a leader is elected.\n", body.Node)
+				"The execution will be aborted when a leader is elected.\n"+
+				"Any client connections that the execution has paused do not wait for the election. "+
+				"This witness resumes them now.\n",
+				body.Node)
 		})
 	}
 	err := a.followExecution(ctx, options, &body, false)

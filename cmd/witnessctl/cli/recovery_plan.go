@@ -370,7 +370,7 @@ func writeClusterImpact(w io.Writer, e *api.Execution, f api.PlanForecast) {
 	if target.RTO != 0 {
 		rto = fmt.Sprintf(" (RTO %s)", target.RTO)
 	}
-	fmt.Fprintf(w, "Cluster %s%s; downtime of previous primary changes: %s%s\n",
+	fmt.Fprintf(w, "Cluster %s%s\n  downtime of each earlier switchover or failover: %s%s\n",
 		f.Cluster, move, formatDurations(f.Outages), rto)
 	if f.TargetLag == nil {
 		return

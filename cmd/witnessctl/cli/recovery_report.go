@@ -111,7 +111,8 @@ func (a *app) sendReportNote(ctx context.Context, id string, request api.ReportN
 	request.Reason = a.reason
 	return sendAndPrint(ctx, a, postCall(apiPath("reports", id, "notes"), request),
 		func(w io.Writer, done *api.CommitResponse) {
-			fmt.Fprintf(w, "Recorded in report %s (Raft log entry %d). Download the report again to include it.\n",
+			fmt.Fprintf(w, "Your note was added to report %s (Raft log entry %d). "+
+				"Download the report again to get a copy with the note.\n",
 				id, done.ID)
 		})
 }

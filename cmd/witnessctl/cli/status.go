@@ -138,8 +138,8 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 	t.write(w)
 	if len(s.Quotas) > 0 {
 		u := slices.MaxFunc(s.Quotas, func(x, y connlimit.Usage) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
-		fmt.Fprintf(w, "highest quota usage on %s: %s on the %s port (%.0f%%)\n",
-			s.Node, u.Resource, u.Port, 100*u.Ratio())
+		fmt.Fprintf(w, "highest quota usage on %s: %.0f%% of the %s service's %q quota\n",
+			s.Node, 100*u.Ratio(), u.Port, u.Resource)
 	}
 	if s.Machine != "" {
 		fmt.Fprintf(w, "hardware of %s: %s\n", s.Node, s.Machine)

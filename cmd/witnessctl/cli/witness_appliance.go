@@ -209,9 +209,10 @@ func (a *app) confirmTrial(ctx context.Context, trial *hw.Trial, force bool) (ad
 	lastPrinted := ""
 	for {
 		if !retry.Sleep(ctx, time.Second) {
-			return adminapi.SettingsTrialBody{}, fmt.Errorf("the witness was not confirmed healthy, "+
-				"so the appliance rolls the change back. "+
-				"For details, check `witnessctl events` and the appliance's console. Cause: %w", ctx.Err())
+			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting before the witness passed " +
+				"its health check with the new settings. Without that check, " +
+				"the appliance restores its previous settings automatically. " +
+				"To see the outcome, check `witnessctl events` and the appliance's console")
 		}
 		var body adminapi.SettingsTrialBody
 		var apiErr *api.Error

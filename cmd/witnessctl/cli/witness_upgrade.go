@@ -151,9 +151,10 @@ func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
 			}
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
-			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. The upgrade continues only "+
-				"when that witness votes with version %s and the witness cluster is fully healthy. "+
-				"Check `witnessctl status` and the witness's console. The remaining witnesses were not upgraded",
+			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. "+
+				"Either that witness has not rejoined the quorum with version %s, "+
+				"or the witness cluster is not fully healthy. The remaining witnesses were not upgraded. "+
+				"Check `witnessctl status` and the witness's console, and then run the command again",
 				u.witnessTimeout, name, u.version)
 		}
 	}
@@ -205,8 +206,8 @@ func (u *rollingUpgrade) retryTransient(ctx context.Context, step func() error) 
 	err := step()
 	for began, lastPrinted := time.Now(), ""; isTransient(err); err = step() {
 		if time.Since(began) >= u.retryTimeout {
-			return fmt.Errorf("the upgrade stopped after waiting for %s. When `witnessctl status` shows healthy "+
-				"witnesses, run the command again to continue. Last error: %w", u.retryTimeout, err)
+			return fmt.Errorf("the upgrade stopped, because this problem was still present after %s:\n  %w\n"+
+				"After you have fixed the problem, run the command again to continue", u.retryTimeout, err)
 		}
 		if lastPrinted != err.Error() {
 			lastPrinted = err.Error()
@@ -281,7 +282,7 @@ func (u *rollingUpgrade) installOnNextWitness(
 			isHarmless:  true,
 		}, nil)
 		if err != nil {
-			return nil, fmt.Errorf("cannot upload the update to witness %s: %w", target.Name, err)
+			return nil, fmt.Errorf("cannot upload the update to witness %s: %w", target.Name, withoutServerAdvice(err))
 		}
 	}
 	// The upload can take minutes on a slow link, and another witness may have failed in that time.

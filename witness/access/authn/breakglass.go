@@ -145,8 +145,8 @@ func (g *Authenticator) recordBreakGlassUses(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			g.opts.Log.Warn("a break-glass session was ended. Its code was accepted while there was no quorum, "+
-				"but the quorum has now rejected the code", "err", err)
+			g.opts.Log.Warn("a break-glass session was ended. This witness had accepted the code on its own during a "+
+				"loss of quorum. The code was checked again when quorum returned, and was rejected", "err", err)
 		}
 		g.mu.Lock()
 		g.unrecordedCodeUses = slices.DeleteFunc(g.unrecordedCodeUses, func(u access.UseBreakGlassCode) bool {

@@ -167,7 +167,7 @@ func (p *Provider) signingKeys(ctx context.Context, isKeyMissing bool) ([]jose.J
 		p.lastAttemptAt = time.Now()
 	}
 	p.mu.Unlock()
-	err := errors.New("the last attempt was only a few seconds ago. Try again shortly")
+	err := errors.New("an attempt a few seconds ago failed or is still running. Try again shortly")
 	if shouldFetch {
 		var fresh []jose.JSONWebKey
 		var metadata providerMetadata
@@ -181,8 +181,7 @@ func (p *Provider) signingKeys(ctx context.Context, isKeyMissing bool) ([]jose.J
 		}
 	}
 	if keys == nil || age > maxKeyAge {
-		return nil, fmt.Errorf("cannot fetch the signing keys of %s. No keys were cached in the last %s. Cause: %w",
-			p.cfg.Issuer, maxKeyAge, err)
+		return nil, fmt.Errorf("cannot fetch the signing keys of %s: %w", p.cfg.Issuer, err)
 	}
 	return keys, nil
 }
@@ -217,7 +216,7 @@ func (p *Provider) fetchMetadataAndKeys(ctx context.Context) (metadata providerM
 	}
 	if metadata.Issuer != p.cfg.Issuer {
 		return metadata, nil, fmt.Errorf("the identity provider reports its issuer as %q. "+
-			"Set `access.oidc.issuer` to exactly that URL", metadata.Issuer)
+			"Set `access.oidc.issuer` to exactly that URL. Even a trailing slash must match", metadata.Issuer)
 	}
 	var set jose.JSONWebKeySet
 	if err := p.getJSON(ctx, metadata.JWKSURI, "", &set); err != nil {
@@ -225,7 +224,8 @@ func (p *Provider) fetchMetadataAndKeys(ctx context.Context) (metadata providerM
 	}
 	if len(set.Keys) == 0 {
 		return metadata, nil, errors.New(
-			"the identity provider publishes no signing keys, so its tokens cannot be verified",
+			"the identity provider returned an empty key list. " +
+				"Check that it is configured to sign tokens with a published key",
 		)
 	}
 	return metadata, set.Keys, nil

@@ -209,7 +209,7 @@ func (a *agent) reportSBD(ctx context.Context, v *hostList) (armed bool) {
 	path := "/v1/hosts/" + url.PathEscape(self.Name) + "/sbd"
 	if err := a.client.post(ctx, path, thisNode.inspectSBD(ctx), &body); err != nil {
 		fmt.Fprintln(a.errOut, "fence_witness: cannot report the SBD status to the witnesses. "+
-			"They need these reports to accept an SBD watchdog reset as fencing. Cause:", err)
+			"Without a recent report, they cannot rely on SBD to fence this node. Cause:", err)
 		return false
 	}
 	fmt.Fprintln(a.out, body.SelfFencing.Reason)

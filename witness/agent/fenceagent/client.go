@@ -90,7 +90,7 @@ func (c *quorumClient) retryAndDecode(ctx context.Context, try func(context.Cont
 		select {
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
-				return fmt.Errorf("%w within the time limit: %w", errNoQuorum, lastErr)
+				return fmt.Errorf("%w within the time limit. Last error: %w", errNoQuorum, lastErr)
 			}
 			return fmt.Errorf("fence_witness was interrupted. If the witnesses have already accepted a request, "+
 				"they still carry it out. Last error: %w", lastErr)

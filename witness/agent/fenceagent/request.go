@@ -205,8 +205,8 @@ func (a *agent) submitRequest(
 	case err != nil:
 		return body, err
 	case body.Request == nil:
-		return body, errors.New("the response is not from a witness, " +
-			"because it does not describe the fencing request. Check the url parameter")
+		return body, errors.New("the server sent an unexpected response to the fencing request. " +
+			"Check that the url parameter points to a witness")
 	}
 	return body, nil
 }
@@ -230,7 +230,8 @@ func (a *agent) awaitResult(ctx context.Context, body *api.RequestStatusBody) er
 		var next api.RequestStatusBody
 		query := url.Values{"wait": {wait.Round(time.Millisecond).String()}}
 		if err := a.client.get(ctx, fmt.Sprintf("/v1/requests/%d", id), query, wait, &next); err != nil {
-			return fmt.Errorf("the result of fencing request %d is unknown, and the request may still be running: %w",
+			return fmt.Errorf("the result of fencing request %d is unknown, and the request may still be running. "+
+				"Check it with `witnessctl events`. Cause: %w",
 				id, err)
 		}
 		if next.Request != nil {

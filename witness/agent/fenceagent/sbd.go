@@ -200,10 +200,12 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 		switch {
 		case p.Name == "no-quorum-policy" && value == "ignore":
 			return errors.New(
-				"no-quorum-policy is ignore, so a node that was reset can start resources again without quorum",
+				"Pacemaker has no-quorum-policy=ignore. After SBD resets an isolated node, " +
+					"the node could boot and start its resources again. Choose another policy",
 			)
 		case p.Name == "maintenance-mode" && enabled:
-			return errors.New("maintenance-mode is on, so Pacemaker can shut down while its resources keep running")
+			return errors.New("maintenance-mode is on. In this mode, " +
+				"stopping Pacemaker and SBD leaves the resources running, with no watchdog to reset the node")
 		case (p.Name == "stonith-enabled" || p.Name == "fencing-enabled") && !enabled:
 			return errors.New(p.Name + " is off, so Pacemaker does not wait for fencing")
 		}

@@ -248,7 +248,8 @@ func readRedisConfig(command []string) (*redisConfig, error) {
 func (c *redisConfig) readFile(path string, depth int) error {
 	const maxDepth = 8
 	if depth > maxDepth {
-		return fmt.Errorf("cannot read %s, because the include directives are nested too deeply", path)
+		return fmt.Errorf("the include directives are nested too deeply at %s. Check for a file that includes itself",
+			path)
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {

@@ -86,8 +86,8 @@ func InContainer() bool {
 func checkResetAllowed(c Config) error {
 	switch {
 	case os.Getenv("QUORATE_NEVER_RESET") != "" && (c.Reset != "none" || c.Watchdog != ""):
-		return errors.New("the environment variable QUORATE_NEVER_RESET is set, " +
-			"so the agent may not reset this host. " +
+		return errors.New("the environment variable QUORATE_NEVER_RESET conflicts with the agent's configuration. " +
+			"The variable forbids resetting this host. " +
 			"Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
 	case c.Reset != "none" && InContainer():
 		return errors.New("the default `reset: sysrq` cannot be used in a container, " +

@@ -46,10 +46,13 @@ func openJournal(dir string) (*journal, error) {
 		return nil, fmt.Errorf("cannot open the task journal in the agent's state directory (state_dir): %w", err)
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(
-			fmt.Errorf("another agent is already running tasks with the state directory %s. Stop that agent first. "+
-				"Cause: %w", dir, err), f.Close(),
-		)
+		if errors.Is(err, syscall.EWOULDBLOCK) {
+			err = fmt.Errorf("another agent is already running tasks with the state directory %s. "+
+				"Stop that agent first", dir)
+		} else {
+			err = fmt.Errorf("cannot lock the state directory %s: %w", dir, err)
+		}
+		return nil, errors.Join(err, f.Close())
 	}
 	return &journal{dir, f}, nil
 }

@@ -73,7 +73,8 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 			"Check what the command has already changed, "+
 			"and increase the step's timeout", name, textutil.FormatAge(time.Since(rec.Started))).Text
 	case errors.Is(context.Cause(ctx), errStepEnded):
-		outcome.Text = w.failedOutcome("%s was killed, because %v", name, errStepEnded).Text
+		outcome.Text = w.failedOutcome("%s was killed, because the witnesses no longer wait for its result. "+
+			"The step was canceled or has already ended, for example by a timeout", name).Text
 	default:
 		outcome.Text = w.interruptedOutcome(name).Text
 	}

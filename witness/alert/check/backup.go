@@ -90,7 +90,7 @@ func evaluateBackups(reports []agentReport, maxAge time.Duration, now time.Time,
 		if report.Label != "" {
 			continue
 		}
-		noBackupErr = fmt.Errorf("the agent on %s found no backup: %s", report.Host, report.Error)
+		noBackupErr = fmt.Errorf("the agent on %s reports: %s", report.Host, report.Error)
 		if now.Sub(report.firstReceivedAt) < agentReportTimeout {
 			hasRecentFailure = true
 		}

@@ -268,7 +268,7 @@ func TestBackups(t *testing.T) {
 			"agent on h1 has not reported")
 		tr.checkers["w2"].RecordBackupReport("demo", api.BackupReport{Host: "h2", Error: "the repository is gone"})
 		time.Sleep(3 * time.Second)
-		must.Contain(t, tr.checkers["w1"].Conditions(tr.View())[0].Text, "h2 found no backup: the repository is gone")
+		must.Contain(t, tr.checkers["w1"].Conditions(tr.View())[0].Text, "h2 reports: the repository is gone")
 	})
 }
 

@@ -57,8 +57,8 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 		cl := c.Node.State().Cluster(s.spec.Cluster)
 		if name == "" {
 			if cl == nil || cl.Spec.Zone == "" {
-				return errors.New("there is no DNS name to check, because the cluster has no zone. " +
-					"Set `name` in the check's settings")
+				return errors.New("there is no DNS name to check, because the cluster has no DNS zone. " +
+					"Set `name` in the check's settings to the DNS name that clients use")
 			}
 			name = "primary." + cl.Name + "." + cl.Spec.Zone
 		}
@@ -67,13 +67,15 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 			want = c.Resolver.Addresses(name)
 		}
 		if len(want) == 0 {
-			return fmt.Errorf("the check does not know which address to expect for %s. "+
-				"If Quorate does not serve this name, set `expect`", name)
+			return fmt.Errorf("the check does not know which address to expect for %s, "+
+				"because Quorate serves no address for that name. "+
+				"Correct the name, or set `expect` in the check's settings to the expected addresses",
+				strings.TrimSuffix(name, "."))
 		}
 		if len(resolvers) == 0 {
 			if resolvers, err = parent.SystemResolvers(); err != nil {
-				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings. "+
-					"Cause: %w", err)
+				return fmt.Errorf("cannot find the system's DNS resolvers (%w). "+
+					"Set `resolvers` in the check's settings", err)
 			}
 			// The system's resolvers may run on this machine, so they have their own dialer.
 			dial = c.DialResolver

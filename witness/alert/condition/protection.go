@@ -26,7 +26,7 @@ func protectionConditions(
 			if e.Lost {
 				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind),
 					"failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s",
-					e.Kind, e.Reason)
+					cluster.DescribeEvidence(e.Kind), e.Reason)
 				out = append(out, withSteps(lost, e.NextSteps...))
 			}
 		}

@@ -113,7 +113,8 @@ func (c *Notifier) executeRequest(
 	ctx context.Context, s sender, recv *receiver, request deliveryRequest, all []*alert.Alert,
 ) (delivered []alert.Delivered, err error) {
 	if recv.err != nil {
-		return nil, fmt.Errorf("witness %s cannot use the receiver's settings: %w", s.witness, recv.err)
+		return nil, fmt.Errorf("witness %s cannot use the receiver's settings (%w). "+
+			"Correct them with `witnessctl apply`", s.witness, recv.err)
 	}
 	limit := attemptTimeout
 	if recv.Driver == alert.DriverEmail {
@@ -202,7 +203,8 @@ func (c *Notifier) HandleRPC(ctx context.Context, _ string, request []byte) ([]b
 	var o deliveryRequest
 	if err := json.Unmarshal(request, &o); err != nil {
 		return nil, entry.Errorf(entry.CodeInvalid,
-			"another witness sent a malformed request to deliver a notification")
+			"witness %s was asked to send the notification, but cannot read the request. "+
+				"Check that all witnesses run the same Quorate version", c.Node.Name())
 	}
 	if !c.confirmQuorum(ctx) && !o.Test {
 		return nil, entry.ErrNoQuorum

@@ -130,8 +130,8 @@ func (a *Archive) reopenNewestSegment() (bool, error) {
 	}
 	if lostLines > 1 { // A crash damages at most one line, so keep a copy for investigation.
 		a.opts.Log.Error("a file of the audit archive is damaged. "+
-			"The witness keeps a copy of the file, and archives the events after the damage again",
-			"file", path, "lines", lostLines, "kept", path+".damaged")
+			"The witness saves a copy of the damaged file, and then rewrites the file from the point of the damage",
+			"file", path, "discarded_lines", lostLines, "kept", path+".damaged")
 		if err := copyFile(path, path+".damaged"); err != nil {
 			return false, errors.Join(err, f.Close())
 		}

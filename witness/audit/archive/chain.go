@@ -30,23 +30,26 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 	switch {
 	case line.Header != nil:
 		if c.header != nil {
-			return nil, fmt.Errorf("the file has a second start record, at event %d", line.Header.FirstSeq)
+			return nil, fmt.Errorf("the file has a second header line, before event %d. "+
+				"Two files may have been concatenated", line.Header.FirstSeq)
 		}
 		if line.Header.FirstSeq == 0 {
-			return nil, fmt.Errorf("the start record has event number 0, but events start at 1")
+			return nil, fmt.Errorf("the header line of the file is invalid. " +
+				"It gives 0 as the first event number, but events start at 1")
 		}
 		c.header = line.Header
 		c.seq = line.Header.FirstSeq - 1
 		c.head = line.Header.PrevHash
 	case c.header == nil:
-		return nil, fmt.Errorf("the start record is missing at the beginning of the file")
+		return nil, fmt.Errorf("the start record is missing. " +
+			"It is the header line of the file, so the beginning of the file may have been cut off")
 	case line.Event != nil:
 		return c.advanceEvent(line)
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
-			return nil, fmt.Errorf("the file marks events %d to %d as missing, but that range cannot follow event %d",
-				gap.From, gap.To, c.seq)
+			return nil, fmt.Errorf("the file has an invalid note about missing events (%d to %d). "+
+				"The range must start at event %d and must not be empty", gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To
 		c.head = gap.PrevHash
@@ -72,8 +75,8 @@ func (c *chain) advanceEvent(line *Line) (*entry.Event, error) {
 	case ev.Seq != c.seq+1:
 		return nil, fmt.Errorf("event %d follows event %d, so events were removed, added or reordered", ev.Seq, c.seq)
 	case entry.ChainHash(c.head, line.Event) != line.Hash:
-		return nil, fmt.Errorf("the hash of event %d does not match. "+
-			"The event or the hash of the previous event was changed", ev.Seq)
+		return nil, fmt.Errorf("the hash of event %d does not match its content. "+
+			"This event or the line before it was changed", ev.Seq)
 	case ev.Hash != "" || bytes.ContainsAny(line.Event, "\n\r"):
 		return nil, fmt.Errorf("event %d was modified. Its line is not in the exact format that witnesses write",
 			ev.Seq)

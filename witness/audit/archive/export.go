@@ -169,7 +169,9 @@ func (a *Archive) Export(w io.Writer, want TimeRange, keys []Key, sign SignFunc)
 		return err
 	}
 	if export.header == nil || export.seq != to {
-		return fmt.Errorf("the audit archive ends at event %d instead of event %d", export.seq, to)
+		return fmt.Errorf("the export is incomplete. "+
+			"The audit archive ends at event %d, but should continue to event %d. Export from another witness",
+			export.seq, to)
 	}
 	trailer := Trailer{
 		ClusterID: export.header.ClusterID,

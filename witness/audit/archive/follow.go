@@ -108,8 +108,9 @@ func (f *Follower) reportWriteResult(err error) {
 	}
 	switch {
 	case err != nil && !f.failed:
-		f.Archive.opts.Log.Error("cannot write the audit archive. Check the disk. "+
-			"If this lasts too long, the archive will miss events", "err", err)
+		f.Archive.opts.Log.Error("cannot write the audit archive. "+
+			"If this lasts too long, the archive will miss events. If the cause is an I/O error, check the disk",
+			"err", err)
 		f.queueNote(audit.NoteDisk, "witness %s cannot write its audit archive. Cause: %v", f.Archive.opts.Witness, err)
 	case err == nil && f.failed:
 		f.queueNote(audit.NoteResumed, "witness %s can write its audit archive again", f.Archive.opts.Witness)

@@ -134,7 +134,7 @@ func parseLine(raw []byte) (Line, error) {
 		}
 	}
 	if kinds != 1 || (l.Event != nil) != (l.Hash != "") {
-		return l, errors.New("the line must contain exactly one known type of record")
+		return l, errors.New("the line is valid JSON, but not a valid audit record. The file was edited or is damaged")
 	}
 	return l, nil
 }

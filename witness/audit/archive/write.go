@@ -78,7 +78,8 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 			before, ok := state.HashBefore(seq)
 			if !ok {
 				return nil, false, errors.New(
-					"cannot start the audit archive, because the hash of the event before its first event is unknown",
+					"a new archive must continue the hash chain of the audit log, " +
+						"but this witness no longer has the previous hash",
 				)
 			}
 			next.header = &Header{

@@ -37,7 +37,10 @@ func (w *worker) run(ctx context.Context) {
 		if progressed || w.failingSince.IsZero() {
 			w.failingSince = time.Now()
 			pause = w.timing.retry
-			w.Log.Warn("cannot send events to an audit collector, and will retry", "collector", w.spec.Name, "err", err)
+			w.Log.Warn(
+				"cannot send events to an audit collector, and will retry as long as the collector is configured",
+				"collector", w.spec.Name, "err", err,
+			)
 		}
 		w.reportStall(ctx, err)
 		retry.Sleep(ctx, pause)
@@ -74,7 +77,8 @@ func (w *worker) recordProgress(ctx context.Context, progress audit.RecordForwar
 	defer cancel()
 	_, err := w.Node.Propose(ctx, progress)
 	if err != nil && ctx.Err() == nil {
-		w.Log.Info("cannot record the progress of an audit collector, so it may receive some events twice",
+		w.Log.Info("cannot record which events were sent to an audit collector. "+
+			"If sending continues, some events may be sent twice",
 			"collector", w.spec.Name, "err", err)
 	}
 	return err == nil
@@ -119,7 +123,7 @@ func (w *worker) runSession(ctx context.Context) (progressed bool, err error) {
 		changed := w.Node.Changed()
 		progress := w.Node.State().CollectorProgress(w.spec.Name)
 		if progress == nil {
-			return progressed, errors.New("the audit collector is no longer configured")
+			return progressed, errors.New("the audit collector was just removed from the configuration")
 		}
 		upTo, lost, err := w.sendBatch(conn, progress.Seq)
 		if err != nil {
@@ -136,7 +140,8 @@ func (w *worker) runSession(ctx context.Context) (progressed bool, err error) {
 			}
 			if !w.recordProgress(ctx, next) {
 				return progressed, errors.New(
-					"cannot record in the Raft log which events the audit collector has received",
+					"sending is paused, because the witnesses could not record which events were already delivered. " +
+						"Check that the witnesses have quorum",
 				)
 			}
 			progressed = true

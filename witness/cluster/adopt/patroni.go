@@ -89,8 +89,9 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 	namespace, scope := path.Split(location.keyPrefix())
 	namespace = strings.TrimSuffix(namespace, "/")
 	if namespace == "" {
-		return nil, errors.New("the witnesses do not support Patroni's namespace /. Configure the cluster manually, " +
-			"and give Patroni another namespace when you change its DCS (docs/guides/patroni.md)")
+		return nil, errors.New("the cluster cannot be adopted, because the witnesses do not support Patroni's " +
+			"namespace \"/\". Migrate the cluster manually to another namespace, " +
+			"such as /service (see docs/guides/patroni.md)")
 	}
 	if namespace == defaultNamespace {
 		namespace = ""

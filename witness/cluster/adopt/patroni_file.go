@@ -156,8 +156,10 @@ func SourcesFromPatroniDir(name string, files []Source) ([]Source, error) {
 		return files, nil
 	}
 	if len(members) > 1 {
-		return nil, fmt.Errorf("%s mixes the configurations of several members with other YAML files. "+
-			"Pass one file or directory for each member", name)
+		return nil, fmt.Errorf("cannot tell which files in %s belong to which member. "+
+			"The directory has the configurations of several members and additional YAML files. "+
+			"Pass one file or directory for each member",
+			name)
 	}
 	data, err := yaml.Marshal(merged)
 	return []Source{{Name: name, Data: data}}, err

@@ -163,7 +163,7 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 		name := NodeName(c.Spec, node.ID)
 		switch {
 		case node.Session != nil && node.Session.WantedVote == vote.NACK:
-			why = fmt.Sprintf("%s has not yet confirmed that it lost the vote (NACK %d)", name, node.Session.VoteSeq)
+			why = fmt.Sprintf("%s has not yet confirmed that it has stopped using the vote", name)
 		case node.Session != nil: // The node has neither won nor lost yet.
 			why = fmt.Sprintf(
 				"%s may still use the vote, and does not agree with the other nodes on the membership yet", name,

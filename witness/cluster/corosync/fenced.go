@@ -149,8 +149,9 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("%[2]s might still be quorate, in which case SBD does not reset it. "+
-			"The other partition (%[1]s) is not quorate, although it has the quorum device's vote",
+		return 0, fmt.Errorf("the witnesses cannot assume that SBD has reset %[2]s. "+
+			"The remaining partition (%[1]s) is not quorate even with the quorum device's vote, "+
+			"so %[2]s might still be quorate and keep running",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.

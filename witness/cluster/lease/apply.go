@@ -168,7 +168,7 @@ func applyMemberUpdate(tx cluster.Tx, update MemberUpdate) {
 	// A new session would invalidate the result of the power-off, for which other leases may wait.
 	if own.Session == 0 && tx.State.PendingPowerOff(hostName) != nil {
 		tx.Err = entry.Refusedf("lease.fencing",
-			"cannot start a session, because %s is being powered off. Try again when the power-off has finished",
+			"the agent cannot register with the witnesses, because its host %s is being powered off",
 			hostName)
 		return
 	}

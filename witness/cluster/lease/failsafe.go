@@ -215,13 +215,14 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("%[1]s could keep running in failsafe mode. In that mode, it accepts writes as long as "+
-			"the replicas that it knows allow it. "+
-			"Those replicas were all replaced, and %[1]s may not know the new ones",
+		return fmt.Errorf("the witnesses cannot rely on %[1]s to stop. In failsafe mode, "+
+			"a primary keeps accepting writes while it can reach its replicas. "+
+			"The replicas were all replaced, so the witnesses cannot ask the old ones whether %[1]s still reaches them",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
-		return fmt.Errorf("%s may be running in failsafe mode. In that mode, it accepts writes as long as "+
-			"its replicas allow it. The witnesses cannot check this, because the replicas are disconnected too",
+		return fmt.Errorf("%s may be running in failsafe mode. In that mode, "+
+			"a primary keeps accepting writes while it can reach its replicas. "+
+			"No replica is connected to the witnesses, so they cannot find out whether the primary has stopped",
 			c.Primary)
 	}
 	return nil

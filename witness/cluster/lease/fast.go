@@ -67,7 +67,7 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 	eval.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
 	if !passesFastFailoverRules(eval) {
 		eval.Conclude(eval.Verdict.DecisiveRule,
-			"%s appears to be down, but is not fenced before its lease expires: %s", name,
+			"%s appears to be down, but fencing waits until its lease expires: %s", name,
 			eval.Verdict.Summary)
 		return
 	}

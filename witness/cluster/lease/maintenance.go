@@ -51,7 +51,8 @@ func (m SetMaintenance) validateFor(c *cluster.Cluster) *entry.Error {
 	case c == nil:
 		return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", m.Cluster)
 	case c.Spec.Kind != Name:
-		return entry.Errorf(entry.CodeInvalid, "%s is not a lease cluster. Use `patronictl pause` for Patroni, "+
+		return entry.Errorf(entry.CodeInvalid, "this command works only for clusters with `kind: lease`, "+
+			"and %s is not a lease cluster. Use `patronictl pause` for Patroni, "+
 			"or the maintenance-mode property for Pacemaker", c.Name)
 	case strings.TrimSpace(m.By) == "" || strings.TrimSpace(m.Reason) == "":
 		return entry.Errorf(entry.CodeInvalid, "the request needs an author and a reason for the audit log")

@@ -13,13 +13,15 @@ const maxHistory = 128
 func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > api.MaxReportText {
-			return entry.Errorf(entry.CodeInvalid, "a warning in the member's report has %d bytes, but the limit is %d",
+			return entry.Errorf(entry.CodeInvalid,
+				"the agent's status report was rejected. A warning in it has %d bytes, but the limit is %d",
 				len(warning), api.MaxReportText)
 		}
 	}
 	for _, member := range r.Unreachable {
 		if len(member) > api.MaxReportText {
-			return entry.Errorf(entry.CodeInvalid, "a member name in the report has %d bytes, but the limit is %d",
+			return entry.Errorf(entry.CodeInvalid,
+				"the agent's status report was rejected. A member name in it has %d bytes, but the limit is %d",
 				len(member), api.MaxReportText)
 		}
 	}

@@ -175,8 +175,9 @@ func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.C
 	if m.holdsLease(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
 	}
-	return entry.Refusedf(api.RuleLeaseDeferred, "the session of %s in cluster %s is not released yet. "+
-		"A session from before the host's last reboot can be released only after it has expired. Try again shortly",
+	return entry.Refusedf(api.RuleLeaseDeferred, "the agent of %s cannot rejoin cluster %s yet. "+
+		"The witnesses still have its session from before the host rebooted, and that session must time out first. "+
+		"Try again shortly",
 		m.Member, m.Lease)
 }
 

@@ -96,7 +96,8 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 	eval.AddFinding("race.won", health.No, inputs, "no member has acquired the leader key within the expected time")
 	advice := ineligible
 	if len(eligible) > 0 {
-		advice = "Patroni could promote " + strings.Join(eligible, " or ") + ", so check the Patroni log there"
+		advice = "Patroni could promote " + strings.Join(eligible, " or ") +
+			", but has not done so. To find out why, check the Patroni log there"
 	}
 	eval.Conclude("race.won", "%s has had no primary since %s lost that role (%s). %s",
 		c.Name, c.LastPrimary, c.LastRelease.Describe(),
@@ -455,7 +456,7 @@ func waitsForLeaseEnd(eval *cluster.Evaluator) bool {
 	finding.Verdict = health.Wait
 	finding.Inputs = fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
 	eval.Verdict.Findings = append(eval.Verdict.Findings, finding)
-	eval.Conclude(finding.Rule, "%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s",
+	eval.Conclude(finding.Rule, "%s will be fenced after its lease TTL has run out. Reason for the delay: %s",
 		hostName, finding.Text)
 	return true
 }

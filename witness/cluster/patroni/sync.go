@@ -43,7 +43,7 @@ func checkSyncSettings(settings eligibility.Settings) error {
 	case !settings.Sync && !settings.Quorum:
 		return errors.New("synchronous_mode is off")
 	case settings.Standby:
-		return errors.New("a standby cluster does not replicate synchronously")
+		return errors.New("this is a Patroni standby cluster, and a standby cluster does not replicate synchronously")
 	case settings.LocalCommit:
 		return errors.New("synchronous_commit is local or off, so commits do not wait for a standby")
 	}

@@ -41,7 +41,8 @@ func (f *Fencer) openDevice(cfg *witness.Config, name string) fencing.Device {
 	if f.DecryptSettings != nil {
 		var err error
 		if settings, err = f.DecryptSettings(name, settings); err != nil {
-			return fencing.NewUnusableDevice(name, fmt.Errorf("cannot read the secrets of device %s: %w", name, err))
+			return fencing.NewUnusableDevice(name, fmt.Errorf("this witness cannot decrypt the stored secrets of "+
+				"device %s, so it did not contact the device. Cause: %w", name, err))
 		}
 	}
 	dev, err := driver(settings)

@@ -37,8 +37,9 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 		return nil // The certificate is from the user's own CA.
 	}
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
-		return fmt.Errorf("cannot add %s to this witness's certificate, because it is the name of another witness. "+
-			"Use an IP address as the peer address", host)
+		return fmt.Errorf("this witness's peer address %s is also the name of another witness. "+
+			"Such an address cannot be added to the certificate. Change this witness's peer address to an IP address",
+			host)
 	}
 	addresses := slices.Clone(leaf.DNSNames)
 	for _, ip := range leaf.IPAddresses {

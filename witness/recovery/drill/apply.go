@@ -47,7 +47,8 @@ func (tx Tx) editOccurrence(drill string, version uint64) (*Spec, *Occurrence) {
 	occurrence := *cmp.Or(tx.State.NextOccurrence(drill), &Occurrence{Drill: drill})
 	if spec == nil || spec.Interval == "" || occurrence.Version != version {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"a scheduled action for drill %q was skipped, because the drill's schedule has changed",
+			"the schedule of drill %q has just changed, so the old schedule no longer applies. "+
+				"Run `witnessctl drill list` to see the next run",
 			textutil.TruncateName(drill))
 		return nil, nil
 	}
@@ -307,8 +308,10 @@ func (tx Tx) applySkip(c Skip) {
 			"drill %s was not skipped, because it has been rescheduled to %s. Check the new time and try again",
 			c.Drill, formatWallTime(next.From))
 	case tx.State.hasUpcomingSkip(c.Drill):
-		tx.Err = entry.Errorf(entry.CodeConflict, "an upcoming run of drill %s has already been skipped. "+
-			"To suspend the drill for longer, set its `blackout_windows`", c.Drill)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot skip another run of drill %s, "+
+			"because one upcoming run has already been skipped. "+
+			"To suspend the drill for longer, set its `blackout_windows`",
+			c.Drill)
 	default:
 		reason := message.New("log.requester", "by", textutil.TruncateName(c.By), "reason", tx.ReasonSuffix(c.Reason))
 		tx.recordResult(tx.newNotRunResult(spec, next, Skipped, reason))

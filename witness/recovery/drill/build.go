@@ -43,7 +43,7 @@ func (v View) BuildStart(name string, who entry.Attribution) (Start, *entry.Erro
 	if spec.Kind == KindDryRun {
 		request := recovery.StartRequest{Plan: cmp.Or(spec.Plan, spec.Cluster), To: spec.To, Who: who}
 		if _, err := v.View.BuildExecution(request); err != nil {
-			return Start{}, entry.Refusedf(rulePlan, "the dry run found that the plan would be refused: %s", err.Msg)
+			return Start{}, entry.Refusedf(rulePlan, "the drill's plan cannot be started now. Cause: %s", err.Msg)
 		}
 	}
 	plan := &recovery.PlanSpec{
@@ -83,9 +83,12 @@ func checkSwitchoverIsTested(execution *recovery.Execution) *entry.Error {
 	hasStep := func(kind string) bool {
 		return slices.ContainsFunc(execution.Steps, func(s *recovery.Step) bool { return s.Kind == kind })
 	}
-	if hasStep(recovery.StepFailover) || !hasStep(recovery.StepSwitchover) {
-		return entry.Refusedf(RuleSubject, "a switchover drill requires a plan with a switchover step. "+
-			"Any failover step must have `when: [failover]`, so that the drill skips it")
+	if hasStep(recovery.StepFailover) {
+		return entry.Refusedf(RuleSubject, "the switchover drill cannot start, because its plan would run a failover "+
+			"step. Add `when: [failover]` to that step, so that it runs only in a real failover")
+	}
+	if !hasStep(recovery.StepSwitchover) {
+		return entry.Refusedf(RuleSubject, "the switchover drill cannot start, because its plan has no switchover step")
 	}
 	return nil
 }
@@ -110,7 +113,8 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 		return entry.Refusedf(RuleBusy, "the drill cannot start, because %s", err)
 	}
 	if h := v.Witnesses(); !h.Status.OK() || len(v.Available()) < len(v.Voters) {
-		return entry.Refusedf(RuleUnhealthy, "a drill requires all witnesses to be healthy. Current status: %s",
+		return entry.Refusedf(RuleUnhealthy, "the drill cannot start, because it requires all witnesses to be "+
+			"healthy. Run `witnessctl status` to see which witness is not. Currently, %s",
 			h.Reason)
 	}
 	for name, c := range v.DrillState.clusters.Clusters() {

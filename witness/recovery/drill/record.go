@@ -178,7 +178,8 @@ func (d *State) checkCanAddNote(n Note) *entry.Error {
 		return entry.Errorf(entry.CodeNotFound, "execution or drill result %d does not exist or is no longer stored",
 			n.ReportID)
 	case n.Kind == NoteAccepted && execution != nil && execution.IsOpen():
-		return entry.Errorf(entry.CodeConflict, "cannot accept the result of execution %d, because it is still running",
+		return entry.Errorf(entry.CodeConflict,
+			"cannot mark the report of execution %d as accepted, because the execution is still running",
 			n.ReportID)
 	case n.Kind == NoteAccepted && !d.isAccepted(n.ReportID):
 		return nil // The first acceptance of a report is exempt from the quotas below.

@@ -108,7 +108,7 @@ func (c *console) queryRows(ctx context.Context, command string, keep func(row) 
 			rows = append(rows, r)
 		}
 		if len(rows) > maxRows {
-			return errors.New("the response is too long")
+			return errors.New("PgBouncer returned more rows than Quorate can read")
 		}
 		return nil
 	})

@@ -107,7 +107,7 @@ func (j *job) resumeProcess(ctx context.Context, p *process) error {
 			return nil
 		}
 		if attempt > 0 && err == nil {
-			err = errors.New("a database is still paused after RESUME")
+			err = errors.New("a database was still paused after RESUME")
 		}
 		for _, db := range paused {
 			if err == nil {
@@ -115,7 +115,8 @@ func (j *job) resumeProcess(ctx context.Context, p *process) error {
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("clients may still be paused. Run `RESUME %s` in each PgBouncer process. Cause: %w",
+			return fmt.Errorf("the automatic resume failed, so clients may still be paused. "+
+				"Run `RESUME %s` manually in each PgBouncer process. Cause: %w",
 				j.databases[0], err)
 		}
 	}
@@ -232,8 +233,8 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 		err := j.confirmDatabase(ctx, db)
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
-			text = fmt.Sprintf("has resumed its clients, and lists no connection to a member other than %s. "+
-				"However, %v",
+			text = fmt.Sprintf("has resumed its clients, and appears to send them to the primary %s. "+
+				"Verify this manually: %v",
 				j.step.Primary.Member, err)
 			continue
 		}

@@ -71,9 +71,8 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 	}
 	c.pg, err = pgconn.ConnectConfig(ctx, pg)
 	if err != nil && strings.Contains(err.Error(), "require_auth check failed") {
-		return errors.New("the login was aborted to protect the password. The server's identity is unverified, " +
-			"and the server did not request SCRAM authentication. " +
-			"Use scram-sha-256 on the server, or set `ca` so that its certificate can be verified")
+		return errors.New("the password was not sent, because the server is unverified and did not request SCRAM. " +
+			"Use scram-sha-256 on the server, or set `ca` in the endpoint's settings")
 	}
 	// The text of a ConnectError names the placeholder address, so only its cause is kept.
 	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok {

@@ -84,7 +84,7 @@ func (c *Conn) Query(ctx context.Context, sql string) (Result, error) {
 		}
 		size++
 		if size > maxResponse {
-			return errors.New("the response is too long")
+			return errors.New("the server sent more data than Quorate can read")
 		}
 		result.Columns = columns
 		result.Rows = append(result.Rows, row)

@@ -59,7 +59,7 @@ func (j *job) runCheck(ctx context.Context) {
 			verdict = health.No
 		}
 		j.addSummaryFinding(rulePrimary, verdict,
-			"cannot estimate the data loss, because witness %s has not reached the current primary. "+
+			"cannot estimate the data loss, because witness %s could not query a primary. "+
 				"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Cause: %v",
 			j.client.Node.Name(), j.client.Cluster, cmp.Or(members.primaryErr, errNoPrimary))
 		return

@@ -47,23 +47,24 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 		Database: settings["database"],
 	}
 	if d.login.Database == "" {
-		errs = append(errs, errors.New("database: is required. "+
+		errs = append(errs, errors.New("the setting `database` is required. "+
 			"Set it to the database that contains the quorate schema (see docs/guides/measuring.md)"))
 	}
 	if settings["client_database"] != "" && clientSettings.Address == "" {
-		errs = append(errs, errors.New("client_database: requires `address`. "+
-			"It is the database name to use at that address, for example in a pooler"))
+		errs = append(errs, errors.New("the setting `client_database` requires `address`. "+
+			"Set `address` to the pooler or proxy that serves that database, or remove `client_database`"))
 	}
 	if strings.Contains(d.login.User+d.login.Password+d.login.Database+settings["client_database"], "\x00") {
 		errs = append(errs, errors.New("user, password and database must not contain a zero byte"))
 	}
 	if len(d.tables) > maxTables {
-		errs = append(errs, fmt.Errorf("tables: lists %d tables, but the limit is %d. "+
+		errs = append(errs, fmt.Errorf("the setting `tables` lists %d tables, but the limit is %d. "+
 			"Each table is read in full at every switchover or failover", len(d.tables), maxTables))
 	}
 	for _, name := range d.tables {
 		if !strings.Contains(name, ".") {
-			errs = append(errs, fmt.Errorf("tables: %q must include the schema, such as public.%[1]s", name))
+			errs = append(errs,
+				fmt.Errorf("%q in the setting `tables` must include the schema, such as public.%[1]s", name))
 		}
 	}
 	d.login.TLS, err = clienttls.Parse(settings)

@@ -77,7 +77,8 @@ func (m *markerWriter) Write(
 			return annotateSetupError(err)
 		}
 		if len(result.Rows) != 1 || len(result.Rows[0]) != 6 {
-			return errors.New("the server returned an unexpected query result")
+			return errors.New("the test write returned the wrong number of rows or columns. " +
+				"Check the setup SQL in docs/guides/measuring.md")
 		}
 		row := result.Rows[0]
 		m.lastValue = int64(parseNumber(row[0]))
@@ -103,8 +104,8 @@ func (m *markerWriter) Write(
 		}
 		return nil
 	}
-	return errors.New("another client is updating this witness's row in the test table quorate.marker. " +
-		"Two endpoints may be sharing this database. Use a separate database for each endpoint")
+	return errors.New("two test clients are writing to the same row of quorate.marker. " +
+		"Check that each entry under `endpoints` has its own database")
 }
 
 // parseNumber parses the value of a numeric column. It returns 0 for NULL.
@@ -117,8 +118,8 @@ func parseNumber(text string) uint64 {
 // not been prepared for Quorate. It returns other errors unchanged.
 func annotateSetupError(err error) error {
 	if isMissingObject(err) {
-		return fmt.Errorf("the database is not prepared for Quorate. Run the setup SQL in docs/guides/measuring.md. "+
-			"Cause: %w", err)
+		return fmt.Errorf("the database is not prepared for Quorate (%w). "+
+			"Run the setup SQL in docs/guides/measuring.md", err)
 	}
 	return err
 }

@@ -114,7 +114,7 @@ func (s *sessions) queryValue(ctx context.Context, member, sql string) (string, 
 	}
 	result, err := conn.Query(ctx, sql)
 	if err == nil && (len(result.Rows) != 1 || len(result.Rows[0]) != 1) {
-		err = errors.New("the server returned an unexpected query result")
+		err = errors.New("a query for a single value returned the wrong number of rows or columns")
 	}
 	if err != nil {
 		return "", annotateSetupError(err)

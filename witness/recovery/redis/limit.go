@@ -11,7 +11,7 @@ const (
 	maxLine       = 100_000
 )
 
-var errUnexpectedResponse = errors.New("the server's response is too long or has an unexpected type")
+var errUnexpectedResponse = errors.New("the server sent too much data or an unexpected data type")
 
 // limitedConn keeps a faulty server from filling the memory of a witness. It rejects long lines,
 // strings of 100,000 bytes or more, and arrays, which none of the driver's commands return.

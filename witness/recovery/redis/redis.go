@@ -46,10 +46,11 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 		database: settings["database"],
 	}
 	if _, err := strconv.ParseUint(cmp.Or(credentials.database, "0"), 10, 31); err != nil {
-		errs = append(errs, fmt.Errorf("database: %q is not a database number", credentials.database))
+		errs = append(errs, fmt.Errorf("%q is not a database number. "+
+			"Redis databases are numbered, so set `database` to a number such as 0", credentials.database))
 	}
 	if settings["user"] != "" && credentials.password == "" {
-		errs = append(errs, errors.New("password: is required when user is set"))
+		errs = append(errs, errors.New("the setting `password` is required when `user` is set"))
 	}
 	credentials.tls, err = parseTLS(settings)
 	db := synthetic.Database{
@@ -126,7 +127,7 @@ func (s *session) runCommand(ctx context.Context, command string, args ...any) (
 	}
 	refusal, refused := errors.AsType[redis.Error](err)
 	if !refused {
-		return nil, fmt.Errorf("no response to the %s command: %w", command, cmp.Or(ctx.Err(), err))
+		return nil, fmt.Errorf("no usable response to the %s command: %w", command, cmp.Or(ctx.Err(), err))
 	}
 	switch code, _, _ := strings.Cut(string(refusal), " "); code {
 	case "WRONGPASS", "NOAUTH", "NOPERM":
@@ -177,7 +178,8 @@ func (s *session) Increment(ctx context.Context, name string, synchronous bool) 
 		return n, synthetic.InDoubt, err
 	}
 	if replicas == 0 {
-		return n, synthetic.Unreplicated, errors.New("no replica has acknowledged the test write")
+		return n, synthetic.Unreplicated, errors.New("no replica has acknowledged the test write. " +
+			"Check the replication")
 	}
 	return n, synthetic.Confirmed, nil
 }

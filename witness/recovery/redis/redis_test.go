@@ -21,7 +21,7 @@ func TestSettings(t *testing.T) {
 		{map[string]string{"password": "x", "tls": "require"}, ""},
 		{map[string]string{"password": "x"}, "unencrypted"},
 		{map[string]string{"tls": "prefer"}, "`require` or `off`"},
-		{map[string]string{"user": "probe"}, "password: is required"},
+		{map[string]string{"user": "probe"}, "`password` is required"},
 		{map[string]string{"database": "shop"}, "not a database number"},
 		{map[string]string{"server_name": "db"}, "without ca"},
 	} {

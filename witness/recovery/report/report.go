@@ -141,7 +141,8 @@ func collectFacts(state *witness.State, options Options) (*Report, error) {
 	}
 	if r.Head.Seq != options.Head || r.Head.Hash == "" {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"cannot generate the report, because event %d is not in this witness's audit log. Try again", options.Head)
+			"cannot generate the report, because this witness's audit log does not have event %d. "+
+				"The witness may be lagging behind the others. Try again in a moment", options.Head)
 	}
 	if options.Year != 0 {
 		r.setYearFacts(state)

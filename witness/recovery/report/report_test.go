@@ -207,7 +207,7 @@ func TestWitnessSignsOnlyMatchingReport(t *testing.T) {
 	_, err := r.signers[0].Issue(t.Context(), report.Options{Execution: r.executionID})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
 	must.Contain(t, err.Error(),
-		"w2: this witness cannot sign the report, because its own version of the report differs")
+		"w2: it generated a different report from the same data")
 }
 
 func TestNotTested(t *testing.T) {

@@ -62,16 +62,15 @@ func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]b
 	}
 	if digest != request.SHA256 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"this witness cannot sign the report, because its own version of the report differs. "+
-				"The witnesses may run different Quorate versions")
+			"it generated a different report from the same data. Check that all witnesses run the same Quorate version")
 	}
 	// The report shows the current state, so its audit log head must be current too. Otherwise the
 	// requester could backdate the report.
 	for _, ev := range state.Events(request.Options.Head + 1) {
 		affectsReports := ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-")
 		if affectsReports || state.Now.Sub(ev.At) > time.Minute {
-			return nil, entry.Errorf(entry.CodeConflict, "cannot sign the report, because it is out of date. "+
-				"The audit log has newer entries than event %d. Try again", request.Options.Head)
+			return nil, entry.Errorf(entry.CodeConflict, "the report is out of date, "+
+				"because the audit log has newer entries than event %d, where the report ends", request.Options.Head)
 		}
 	}
 	signature := Signature{Version: sanitizeVersion(n.Version)}

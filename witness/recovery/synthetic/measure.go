@@ -50,7 +50,7 @@ const (
 
 // [Measure] returns these errors if the attempts allow no measurement.
 var (
-	ErrNotSteady    = errors.New("writes are not yet succeeding consistently")
+	ErrNotSteady    = errors.New("too few test writes in a row have succeeded")
 	ErrNoPriorWrite = errors.New("this witness had no successful test write before the primary changed")
 )
 

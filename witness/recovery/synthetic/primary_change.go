@@ -137,9 +137,8 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.No,
-				Text: fmt.Sprintf("RTO and RPO cannot be measured. "+
-					"The synthetic client (Quorate's test client) on %s cannot use %s. "+
-					"Fix the service or the endpoint's settings. Cause: %v",
+				Text: fmt.Sprintf("RTO and RPO cannot be measured, "+
+					"because Quorate's synthetic client on %s cannot use %s. Cause: %v",
 					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, ErrNotSteady)),
 			}
 		}

@@ -69,7 +69,8 @@ func (k *KeyManager) Run(ctx context.Context) error {
 			cancel()
 		}
 		if err != nil && ctx.Err() == nil && !isExpectedError(err) {
-			k.log.Warn("cannot share or rotate the key that encrypts the stored secrets. This will be retried",
+			k.log.Warn("cannot distribute or update the encryption key for stored secrets. "+
+				"This witness retries automatically",
 				"err", err)
 		}
 		if err == nil && cmd == nil {
@@ -211,7 +212,7 @@ func (k *KeyManager) resealCommand(s *witness.State) (entry.Command, error) {
 			}
 			plain, err := k.decryptSetting(s, scope, name, value)
 			if err != nil {
-				k.log.Error("cannot decrypt a stored secret. Apply the configuration with this secret again",
+				k.log.Error("cannot decrypt a stored secret, so it is not re-encrypted with the newest key",
 					"device", scope, "setting", name, "err", err)
 				continue // This secret stays as it is, and does not block the others.
 			}

@@ -138,15 +138,18 @@ func openValue(dataKey *key, device, setting, text string) (string, error) {
 	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, entry.SealedPrefix), ":")
 	raw, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(raw) < nonceSize {
-		return "", fmt.Errorf("the stored value of %s is damaged%s", setting, advice)
+		return "", fmt.Errorf("the stored secret %q is damaged%s", setting, advice)
 	}
 	plain, ok := secretbox.Open(nil, raw[nonceSize:], (*[nonceSize]byte)(raw), dataKey)
 	if !ok {
-		return "", fmt.Errorf("cannot decrypt the stored value of %s%s", setting, advice)
+		return "", fmt.Errorf("the stored secret %q is damaged or was encrypted with another key%s", setting, advice)
 	}
 	var c sealedContent
 	if err := json.Unmarshal(plain, &c); err != nil || c.Device != device || c.Setting != setting {
-		return "", fmt.Errorf("the stored value of %s was encrypted for a different setting%s", setting, advice)
+		return "", fmt.Errorf(
+			"the stored secret %q cannot be used, because it was copied from a different setting or device%s",
+			setting, advice,
+		)
 	}
 	return c.Value, nil
 }

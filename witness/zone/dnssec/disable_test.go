@@ -45,7 +45,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 	z.pollParents(none, one)
 	z.Advance(100 * time.Hour)
 	expectCDS("one server has a DS record", "0")
-	if !strings.Contains(z.logOutput.String(), "the server still has DS records: "+first.ID) {
+	if !strings.Contains(z.logOutput.String(), "the server still has DS records for these key tags: "+first.ID) {
 		t.Errorf("nobody is told why: %s", z.logOutput.String())
 	}
 	z.pollParents(none, none)

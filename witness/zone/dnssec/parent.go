@@ -52,7 +52,11 @@ func (z *KeyManager) PollParents(ctx context.Context, v witness.View, propose fu
 		// All keys of a zone are removed together, so one query is enough.
 		polledForRemoval[k.Zone] = awaitsDSRemoval
 		if err := z.pollParent(ctx, v.State, k, propose); err != nil && ctx.Err() == nil {
-			z.Log.Info("a DNSSEC key is waiting for a DS record change in the parent zone",
+			message := "cannot confirm yet that the parent zone has published the DS record of a DNSSEC key"
+			if k.Stage == zone.KeyEnding || k.Stage == zone.KeyLeaving {
+				message = "cannot confirm yet that the parent zone has removed the DS record of a DNSSEC key"
+			}
+			z.Log.Info(message,
 				"zone", k.Zone, "key", k.ID, "stage", k.Stage, "reason", err)
 		}
 	}

@@ -204,7 +204,9 @@ func (s *server) forgetPromotion() {
 // unblockClients removes the firewall rules, and makes the Unix socket accessible to all users.
 func (s *server) unblockClients(st serverState) error {
 	if err := s.clientFirewall().removeRules(parseListener(st.vars)); err != nil {
-		return fmt.Errorf("clients cannot connect because the agent could not remove its nftables table: %w", err)
+		return fmt.Errorf(
+			"the agent could not remove its nftables rules, which block client connections to a replica: %w", err,
+		)
 	}
 	// An agent that may not change the mode has not restricted it either.
 	if err := setSocketMode(s.Socket, 0o777); !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist) {
@@ -253,8 +255,8 @@ func setSocketMode(path string, mode fs.FileMode) error {
 		return err
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("cannot change the permissions of %s. "+
-			"It must be a socket, not a symbolic link or another kind of file. Cause: %w", path, fs.ErrPermission)
+		return fmt.Errorf("%s must be a socket, not a symbolic link or another kind of file. "+
+			"The agent refuses to change its mode (%w)", path, fs.ErrPermission)
 	}
 	return os.Chmod(fmt.Sprint("/proc/self/fd/", f.Fd()), mode)
 }

@@ -31,7 +31,7 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 		return "", err
 	}
 	if st.isPrimary() {
-		return "", errors.New("the server accepts writes, and must be demoted before it can replicate")
+		return "", errors.New("the local server still accepts writes. The agent must demote it before it can replicate")
 	}
 	s.forgetPromotion()
 	s.blockClientsUnlessPrimary(ctx)
@@ -55,7 +55,7 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 
 	source, err := s.connectPeer(ctx, net.JoinHostPort(holder.Address, strconv.Itoa(int(holder.Port))), st, saved)
 	if err != nil {
-		return "", fmt.Errorf("cannot configure replication. The agent cannot log in to the primary %s as %s: %s",
+		return "", fmt.Errorf("the agent cannot log in to the primary %s as %s: %s",
 			holder.Member, s.Replication.User, stableErrorText(err))
 	}
 	defer source.Close()
@@ -191,11 +191,11 @@ func queryPrimary(ctx context.Context, source peerConn, holder driver.Holder) (s
 	defer cancel()
 	st, err := queryState(ctx, source.DB)
 	if err != nil {
-		return st, fmt.Errorf("cannot configure replication, because the primary %s cannot be queried: %s",
+		return st, fmt.Errorf("the primary %s cannot be queried: %s",
 			holder.Member, stableErrorText(err))
 	}
 	if !st.isPrimary() {
-		return st, fmt.Errorf("cannot configure replication, because the new primary %s does not accept writes yet",
+		return st, fmt.Errorf("the new primary %s does not accept writes yet. The agent will retry",
 			holder.Member)
 	}
 	return st, nil

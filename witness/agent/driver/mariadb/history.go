@@ -47,7 +47,8 @@ func (s *server) binlogFiles(st serverState) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		return nil, errors.New("the binary log index is empty")
+		return nil, errors.New("MariaDB's binary log index file is empty, " +
+			"so the agent cannot detect a reset of the binary log. Check the file that log_bin_index names")
 	}
 	return files, nil
 }
@@ -171,7 +172,7 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 		reason = saved.BinlogGapReason
 	}
 	if reason == "" && err != nil {
-		return statusError("The replicas may lack writes. " +
+		return statusError("The replicas may lack writes, so failover is blocked. " +
 			"The agent cannot check whether the primary's binary log was reset: " + err.Error())
 	}
 	if reason == "" {
@@ -318,8 +319,8 @@ func (s *server) hasDifferentMarkers(ctx context.Context, source *sql.DB) (bool,
 		// either, and blocks failover.
 		return false, nil
 	} else if err != nil {
-		return false, fmt.Errorf("cannot check whether the primary's binary log was reset. "+
-			"Resets are recorded in the primary's mysql.event table. Reading that table failed: %s",
+		return false, fmt.Errorf("reading mysql.event on the primary failed (%s). "+
+			"The agent needs that table to check whether the primary's binary log was reset",
 			stableErrorText(err))
 	}
 	mine, err := readMarkers(ctx, s.db)
@@ -346,7 +347,8 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot check whether %s has been rebuilt: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot query the replica %s to check whether it was restored from a new backup "+
+				"after the gap in the primary's binary log: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

@@ -119,8 +119,8 @@ func (s *server) checkSocketUnused(ctx context.Context) error {
 		return checkSupported(row{"version": version})
 	}
 	if listens {
-		return fmt.Errorf("cannot manage the server at %s. The agent cannot find its process, "+
-			"because the server holds no lock on aria_log_control in %s. "+
+		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. "+
+			"The server holds no lock on aria_log_control in %s, so that is probably the wrong directory. "+
 			"Set `datadir` in agent.yaml to the server's data directory, and leave aria_log_dir_path at its default",
 			s.Socket, s.DataDir)
 	}

@@ -159,8 +159,8 @@ func (s *server) copyEventStates(ctx context.Context, st serverState, source *sq
 	}
 	theirs, err := queryRows(ctx, source, allEventsQuery)
 	if err != nil {
-		return fmt.Errorf("promoting this member may enable scheduled events that are disabled on the primary. "+
-			"The agent cannot read the primary's events: %w", err)
+		return fmt.Errorf("cannot read the primary's scheduled events (%w). "+
+			"Until this works, promoting this member may enable events that are disabled on the primary", err)
 	}
 	for _, event := range theirs {
 		want := "SLAVESIDE_DISABLED"

@@ -133,7 +133,8 @@ func (p *pacemaker) Promote(ctx context.Context, _ driver.Holder) error {
 		return err
 	}
 	if !pollUntil(ctx, func() bool { return p.hasMarker(markerActive) }) {
-		return fmt.Errorf("the ticket %s is granted, but Pacemaker did not start the lease resource on this node. "+
+		return fmt.Errorf("Pacemaker did not start the ocf:quorate:lease resource on this node, "+
+			"although its ticket %s is granted. "+
 			"Check `crm_mon -1 --include=all`", p.Ticket)
 	}
 	return nil

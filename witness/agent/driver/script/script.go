@@ -111,7 +111,8 @@ func (s script) Status(ctx context.Context) (driver.Status, error) {
 	}
 	if !slices.Contains(validStates, status.Sync) {
 		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. "+
-			"The value must be in-sync, catching, stuck, lonely or joined (see docs/guides/custom-services.md)",
+			"The script must print one of these keywords for the state of synchronous replication: in-sync, "+
+			"catching, stuck, lonely, joined (see docs/guides/custom-services.md)",
 			s[0], status.Sync)
 	}
 	if out, err = s.runAction(ctx, "position"); hook.ExitCode(err) == exitUnimplemented {
@@ -147,8 +148,10 @@ func parsePosition(out string) (api.Position, error) {
 		p[word[:i]] = n
 	}
 	if len(p) == 0 || len(p) > 32 {
-		return nil, fmt.Errorf("the script's position action printed %d HISTORY:NUMBER values. "+
-			"It must print 1 to 32, or exit with code 3 if the service has no data", len(p))
+		return nil, fmt.Errorf("the script's position action printed %d positions. "+
+			"It must print at least one and at most 32, each as HISTORY:NUMBER, "+
+			"or exit with code 3 if the service has no data",
+			len(p))
 	}
 	return p, nil
 }

@@ -32,7 +32,7 @@ const anyRunID = ""
 
 var (
 	errClosed    = errors.New("the server closed the connection")
-	errRestarted = errors.New("the server has restarted")
+	errRestarted = errors.New("the server has restarted since the agent last queried it")
 )
 
 // client keeps one connection to a server, and opens it again when it is lost. A connection that

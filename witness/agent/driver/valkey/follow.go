@@ -28,7 +28,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 			return "", err
 		}
 		return "", errors.New(
-			"the server has just been demoted, and will start replicating at the agent's next attempt",
+			"the server had to be demoted first. No action is needed. " +
+				"It will start replicating at the agent's next attempt",
 		)
 	}
 	endpoint := s.endpointOf(holder)
@@ -55,7 +56,7 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 		s.recordUpstream(st.runID(), st.configuredSource(), false)
 		return "", nil
 	case err != nil:
-		return "", fmt.Errorf("the agent cannot query the primary %s at %w", holder.Member, err)
+		return "", fmt.Errorf("the agent cannot query the primary %s: %w", holder.Member, err)
 	case st.isLoading():
 		return "", errors.New("the server is loading its data")
 	case !primary.state.isPrimary():
@@ -102,10 +103,10 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("cannot start replication, because saving a snapshot failed. "+
-				"The snapshot preserves writes that the primary %s may lack. "+
-				"To discard those writes instead, set `discard_diverged_data: true` in agent.yaml. Cause: %w",
-				holder.Member, err)
+			return "", fmt.Errorf("saving a snapshot failed (%w). This server may have writes that the primary %s "+
+				"lacks, and replication would erase them. Fix the snapshot error, "+
+				"or set `discard_diverged_data: true` in agent.yaml to discard those writes",
+				err, holder.Member)
 		}
 		lost += ". The member's previous data is saved in " + file
 	}

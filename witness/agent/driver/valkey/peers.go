@@ -68,7 +68,7 @@ func (s *server) queryPeer(ctx context.Context, local serverState, member api.En
 			candidates = append(candidates, peer{client: newClient(&s.Config, r.dialFunc(local)), route: r})
 		}
 	}
-	failure := errors.New("an unknown address. The member has no address and port in the cluster's configuration")
+	failure := errors.New("its address is unknown. Add its address and port to the cluster's configuration")
 	for i, candidate := range candidates {
 		err := candidate.refreshState(ctx, member)
 		if err == nil {
@@ -280,8 +280,8 @@ func explainHandshake(c command, reply any) error {
 	case isMaxClients(reply):
 		return explainReply(c, reply)
 	case hasCode(reply, "DENIED"):
-		return errors.New("the primary is in protected mode. Set a password, or set protected-mode no. " +
-			"The primary replied with DENIED")
+		return errors.New("the primary is in protected mode and replied with DENIED. " +
+			"On the primary, set a password (requirepass), or set protected-mode no")
 	case isUnknownCommand(reply):
 		return fmt.Errorf("the command %s is renamed or disabled on the primary, but replication needs it", c)
 	case c[0] == "AUTH", hasCode(reply, "NOAUTH"):

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	startAdvice = "Start the server with `--replicaof 127.0.0.1 0` (docs/guides/redis.md)"
+	startAdvice = "Start the server with `--replicaof 127.0.0.1 0`, " +
+		"a dummy address that makes it always start as a replica (docs/guides/redis.md)"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.

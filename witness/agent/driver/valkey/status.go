@@ -106,7 +106,8 @@ func (s *server) demoteRestartedPrimary(ctx context.Context, st serverState) (dr
 	const problem = "the server was restarted as a primary, possibly without its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
-		return driver.Status{}, fmt.Errorf("%s. The server could not be demoted: %s", problem, err.Error())
+		return driver.Status{}, fmt.Errorf("the server could not be demoted (%s). Demotion is needed because %s",
+			err.Error(), problem)
 	}
 	return driver.Status{
 		Role:             driver.RolePrimary,

@@ -64,7 +64,8 @@ func (c *Config) validate() error {
 			"Set it to the command that starts the server, such as [systemctl, start, valkey-server]"))
 	}
 	if c.User != "" && c.PasswordFile == "" {
-		errs = append(errs, fmt.Errorf("password_file: the setting is missing, so the user %s cannot log in", c.User))
+		errs = append(errs,
+			fmt.Errorf("password_file: the setting is missing, so the agent cannot log in as the user %q", c.User))
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {

@@ -80,11 +80,14 @@ func (c *Conn) exchangePreinit(cluster string, withTLS bool) error {
 	case err != nil:
 		return err
 	case reply.Seq != seq:
-		return fmt.Errorf("the witness replied to PREINIT %d with the wrong sequence number %d", seq, reply.Seq)
+		return fmt.Errorf("the handshake reply has the wrong sequence number (expected %d, got %d). "+
+			"Check that the address is the quorum device port of a witness", seq, reply.Seq)
 	case withTLS && reply.TLS == wire.TLSUnsupported:
-		return errors.New("the witness does not offer TLS on its quorum device port, but this client requires TLS")
+		return errors.New("the witness does not offer TLS on its quorum device port, but the proxy requires TLS. " +
+			"Enable TLS for that port on the witness")
 	case !withTLS && reply.TLS == wire.TLSRequired:
-		return errors.New("the witness requires TLS on its quorum device port, but this client has no certificate")
+		return errors.New("the witness requires TLS on its quorum device port, but the proxy has no certificate. " +
+			"Start the proxy with a client certificate instead of --plaintext")
 	}
 	return nil
 }
@@ -97,7 +100,7 @@ func (c *Conn) startTLS(ctx context.Context, config *tls.Config) error {
 	}
 	secure := tls.Client(c.net, config)
 	if err := secure.HandshakeContext(ctx); err != nil {
-		return fmt.Errorf("the TLS handshake with the witness failed: %w", err)
+		return fmt.Errorf("the TLS handshake failed. Check the certificates and the CA on both sides. Cause: %w", err)
 	}
 	// No data is lost with the old reader, because a wire.Reader never reads ahead.
 	c.net = secure
@@ -119,7 +122,8 @@ func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 	switch {
 	case err != nil:
 	case reply.Seq != m.Seq:
-		err = fmt.Errorf("the witness replied to INIT %d with the wrong sequence number %d", m.Seq, reply.Seq)
+		err = fmt.Errorf("the reply to the session request has the wrong sequence number (expected %d, got %d)",
+			m.Seq, reply.Seq)
 	case reply.Code != wire.NoError:
 		err = &RefusedError{Code: reply.Code, During: wire.TypeInit}
 	case reply.MaxRequest < wire.MaxMessage || reply.MaxReply > wire.MaxClientMessage:
@@ -142,7 +146,7 @@ func receiveReply[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	var none T
 	m, err := c.Receive()
 	if err != nil {
-		return none, fmt.Errorf("the witness did not reply to the qnetd message %v: %w", request, err)
+		return none, fmt.Errorf("the witness did not reply during the handshake (qnetd message %v): %w", request, err)
 	}
 	switch m := m.(type) {
 	case T:
@@ -150,7 +154,8 @@ func receiveReply[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	case wire.ServerError:
 		return none, &RefusedError{Code: m.Code, During: request}
 	}
-	return none, fmt.Errorf("the witness replied to %v with the unexpected message %v", request, m.Type())
+	return none, fmt.Errorf("the handshake got an unexpected reply (%v in response to %v). "+
+		"Check that the address is the quorum device port of a witness", m.Type(), request)
 }
 
 // NextSeq returns the next sequence number and advances the counter.
@@ -172,7 +177,7 @@ func (c *Conn) Send(m wire.Message) error {
 	c.buf = raw
 	_ = c.net.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, err := c.net.Write(raw); err != nil {
-		return fmt.Errorf("cannot send the qnetd message %v to the witness: %w", m.Type(), err)
+		return fmt.Errorf("cannot send a request (qnetd message %v): %w", m.Type(), err)
 	}
 	_ = c.net.SetWriteDeadline(time.Time{}) // Clear the deadline, because TLS also writes outside of Send.
 	return nil
@@ -186,7 +191,8 @@ func (c *Conn) Receive() (wire.Message, error) {
 		return nil, err
 	}
 	if !m.Type().FromServer() {
-		return nil, fmt.Errorf("protocol error: the witness sent %v, which only a client may send", m.Type())
+		return nil, fmt.Errorf("protocol error: received a qnetd message (%v) that only a client may send. "+
+			"Check that the address is the quorum device port of a witness", m.Type())
 	}
 	return m, nil
 }

@@ -34,12 +34,12 @@ func TLSConfig(roots *x509.CertPool, cert tls.Certificate, warn func(string)) *t
 // warn and does not fail for that reason.
 func verifyServerCert(chain []*x509.Certificate, roots *x509.CertPool, now time.Time, warn func(string)) error {
 	if len(chain) == 0 {
-		return errors.New("the witness presented no certificate")
+		return errors.New("the server presented no certificate")
 	}
 	leaf := chain[0]
 	if leaf.Subject.CommonName != wire.ServerName && !slices.Contains(leaf.DNSNames, wire.ServerName) {
-		return fmt.Errorf("the certificate of the witness is issued to %q. The certificate of a quorum device server "+
-			"must be issued to %q", leaf.Subject.CommonName, wire.ServerName)
+		return fmt.Errorf("the server certificate is issued to %q, but must be issued to %q",
+			leaf.Subject.CommonName, wire.ServerName)
 	}
 	options := x509.VerifyOptions{
 		// Any key usage is accepted, because corosync's stock certificates specify none.
@@ -59,7 +59,7 @@ func verifyServerCert(chain []*x509.Certificate, roots *x509.CertPool, now time.
 		options.CurrentTime = leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)
 	}
 	if _, err := leaf.Verify(options); err != nil {
-		return fmt.Errorf("the certificate of the witness cannot be verified with the configured CA: %w", err)
+		return fmt.Errorf("the server certificate cannot be verified with the configured CA (%w)", err)
 	}
 	return nil
 }

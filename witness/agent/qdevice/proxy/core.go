@@ -10,6 +10,9 @@ import (
 
 // Config holds the settings of a [Core].
 type Config struct {
+	// Addresses has the address of each witness, for messages. It is optional.
+	Addresses []string
+
 	Cluster   string        // Cluster is the cluster name to which the client certificate is issued.
 	Witnesses int           // Witnesses is the number of witnesses to choose from.
 	Lease     time.Duration // Lease is how long the session lasts without a confirmation from a witness.
@@ -298,6 +301,14 @@ func (c *Core) NextDeadline() time.Duration {
 		}
 	}
 	return max(next, c.now)
+}
+
+// witnessName returns the name of the witness with the given index for use in messages.
+func (c *Core) witnessName(index int) string {
+	if index < len(c.config.Addresses) {
+		return c.config.Addresses[index]
+	}
+	return fmt.Sprint(index)
 }
 
 // addAction appends an action to those that the current call of Step returns.

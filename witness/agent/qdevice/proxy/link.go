@@ -150,16 +150,16 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// up, and may give it to another partition at once. This node must therefore stop using the
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
-		c.endSession(fmt.Sprintf("lost the connection to the witness at index %d of --witness (%s). "+
+		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). "+
 			"The proxy cannot switch to another "+
 			"witness, because the lost witness does not keep the quorum device's vote reserved for a "+
-			"disconnected node", l.witness, reason))
+			"disconnected node", c.witnessName(l.witness), reason))
 		return
 	}
 	// Log each reason only once, because the attempt is repeated every half second.
 	if l.state != linkDraining && peer.lastFailure != reason {
 		peer.lastFailure = reason
-		c.logWarning("no connection to the witness at index %d of --witness: %s", l.witness, reason)
+		c.logWarning("no connection to witness %s: %s", c.witnessName(l.witness), reason)
 	}
 }
 
@@ -209,8 +209,7 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 		return
 	case m.Code != wire.NoError:
 		c.sendLocal(c.toLocalInitReply(m))
-		c.endSession(fmt.Sprintf("the witness at index %d of --witness refused the quorum device session: %v",
-			l.witness, m.Code))
+		c.endSession(fmt.Sprintf("witness %s refused the quorum device session: %v", c.witnessName(l.witness), m.Code))
 		return
 	}
 	// echoSentAt is backdated, so that the first echo request is sent in this step.
@@ -223,11 +222,11 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("the proxy cannot switch to another witness if the witness at index %d of --witness fails. "+
+		c.logWarning("the proxy cannot switch to another witness if witness %s fails. "+
 			"That witness does not keep the quorum device's vote reserved for a disconnected node, so "+
-			"corosync-qdevice would be disconnected", l.witness)
+			"corosync-qdevice would be disconnected", c.witnessName(l.witness))
 	}
-	c.logInfo("established a quorum device session with the witness at index %d of --witness", l.witness)
+	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))
 	if c.established {
 		c.replaySession(l)
 		return

@@ -71,7 +71,8 @@ func findSocketOwner(table io.Reader, local, remote netip.AddrPort) (int, error)
 	if err := lines.Err(); err != nil {
 		return 0, err
 	}
-	return 0, fmt.Errorf("found no socket from %v to %v", local, remote)
+	return 0, fmt.Errorf("the kernel does not list the connection from %v to %v. It may already be closed",
+		local, remote)
 }
 
 // unmapIPv4 converts an IPv4-mapped IPv6 address to plain IPv4, so that addresses can be compared.

@@ -48,8 +48,8 @@ func (p *Proxy) Open() error {
 	}
 	if p.Cluster == "" {
 		problems = append(problems,
-			errors.New("the cluster name is missing. Use a certificate whose common name is the cluster name, "+
-				"or specify --cluster if you use --plaintext"))
+			errors.New("the cluster name is missing. With TLS, it is the common name of the client certificate. "+
+				"With --plaintext, specify --cluster"))
 	}
 	if p.Lease < MinLease || p.Lease > MaxLease {
 		problems = append(problems,

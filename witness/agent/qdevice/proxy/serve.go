@@ -62,8 +62,10 @@ type upstreamConn struct {
 func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &sessionRunner{
-		proxy:             p,
-		core:              New(Config{Cluster: p.Cluster, Witnesses: len(p.Witnesses), Lease: p.Lease}, 0),
+		proxy: p,
+		core: New(Config{
+			Cluster: p.Cluster, Witnesses: len(p.Witnesses), Addresses: p.Witnesses, Lease: p.Lease,
+		}, 0),
 		start:             time.Now(),
 		local:             nc,
 		ctx:               ctx,

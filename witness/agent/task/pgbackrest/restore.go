@@ -171,7 +171,7 @@ func (c *Config) CleanUp(ctx context.Context) error {
 		}
 	}
 	if err := os.RemoveAll(c.scratchPath("")); err != nil {
-		return fmt.Errorf("the restored copy was not removed after the restore test: %w", err)
+		return fmt.Errorf("the restored copy was not removed (%w). Delete %s manually", err, c.scratchPath(""))
 	}
 	return nil
 }
@@ -185,7 +185,8 @@ func (c *Config) scratchPath(name string) string {
 func (c *Config) lookUpUser() (*user.User, error) {
 	u, err := user.Lookup(c.User)
 	if err != nil {
-		return nil, fmt.Errorf("cannot look up the system user in pgbackrest.user: %w", err)
+		return nil, fmt.Errorf("cannot look up the system user %s. Check `pgbackrest.user` in agent.yaml. Cause: %w",
+			c.User, err)
 	}
 	return u, nil
 }

@@ -35,7 +35,8 @@ func (t Tags) WatchdogMargin() (int64, error) {
 	margin, ok := looseValue{value}.parseInt()
 	longEnough := margin == -1 || margin >= minSafetyMargin
 	if !ok || !longEnough || margin > 3600 {
-		return 0, fmt.Errorf("watchdog.safety_margin must be -1 or at least %d", minSafetyMargin)
+		return 0, fmt.Errorf("its safety margin in patroni.yml is too small or invalid. "+
+			"watchdog.safety_margin must be -1 or at least %d", minSafetyMargin)
 	}
 	return margin, nil
 }
