@@ -19,10 +19,11 @@ func (d Duration) Seconds() float64 { return d.Std().Seconds() }
 // String formats d as time.Duration does.
 func (d Duration) String() string { return d.Std().String() }
 
-// MarshalJSON implements json.Marshaler.
+// MarshalJSON encodes d as a number of seconds, which may have a fraction.
 func (d Duration) MarshalJSON() ([]byte, error) { return json.Marshal(d.Seconds()) }
 
-// UnmarshalJSON implements json.Unmarshaler. It rejects a number that a time.Duration cannot hold.
+// UnmarshalJSON decodes a number of seconds. It returns an error for a string such as "5s", and for
+// a number that a time.Duration cannot hold.
 func (d *Duration) UnmarshalJSON(raw []byte) error {
 	var seconds float64
 	if err := json.Unmarshal(raw, &seconds); err != nil {

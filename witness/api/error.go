@@ -62,7 +62,7 @@ func (e *Error) Error() string {
 type ConfigLoss struct {
 	Kind         string `json:"kind"`          // Kind is cluster, zone, pool or external_record.
 	Name         string `json:"name"`          // Name is the name with which the operator confirms the loss.
-	LossType     string `json:"what"`          // What is the thing that is lost: vote, protection or names.
+	LossType     string `json:"what"`          // LossType is vote, protection or names.
 	CurrentState string `json:"current_state"` // CurrentState describes the service that is running now.
 	Text         string `json:"text"`          // Text describes what would happen to the service.
 }

@@ -13,7 +13,8 @@ import (
 // The file must survive a restart of the machine.
 type HighWaterFile string
 
-// Epoch returns the highest recorded epoch of a cluster, or 0 if there is none.
+// Epoch returns the highest recorded epoch of a cluster, or 0 if there is none. It returns an error
+// if the file is unreadable or corrupt. A missing file is not an error.
 func (s HighWaterFile) Epoch(cluster string) (uint64, error) {
 	all, err := s.readEpochs()
 	return all[cluster], err

@@ -14,8 +14,8 @@ import (
 
 // Receipt is an epoch token together with the time at which this machine requested it.
 type Receipt struct {
-	Token       string        `json:"token"`
-	Nonce       string        `json:"nonce"`
+	Token       string        `json:"token"` // The caller sets it from the response of a witness.
+	Nonce       string        `json:"nonce"` // The random value to send with the request.
 	BootID      string        `json:"boot"`  // The ID of the boot in which the token was requested.
 	RequestedAt time.Duration `json:"asked"` // The time since that boot, including suspended time.
 }
@@ -25,7 +25,8 @@ type Receipt struct {
 func BootClock() (boot string, now time.Duration, err error) { return readBootClock() }
 
 // NewReceipt returns a receipt with a new nonce and the current time, but without a token. Call it
-// before sending the request, so that the age of the token is never underestimated.
+// before sending the request, so that the age of the token is never underestimated. It returns an
+// error if [BootClock] fails.
 func NewReceipt() (*Receipt, error) {
 	boot, now, err := readBootClock()
 	if err != nil {

@@ -37,8 +37,8 @@ type Token struct {
 
 // Key is the public key of a witness, as `witnessctl audit keys -o json` prints it.
 type Key struct {
-	Witness string `json:"witness"`
-	ID      string `json:"id"`
+	Witness string `json:"witness"`         // The name of the witness that owns the key.
+	ID      string `json:"id"`              // The ID by which a token names its signing key.
 	Public  string `json:"public"`          // The Ed25519 public key in base64.
 	Until   uint64 `json:"until,omitempty"` // If Until is not 0, the key is retired.
 }
@@ -57,10 +57,10 @@ func ParseKeys(raw []byte) ([]Key, error) {
 
 // Expected holds the values that a token must have. Empty fields are not checked.
 type Expected struct {
-	Cluster  string
-	Primary  string
-	Nonce    string
-	MinEpoch uint64
+	Cluster  string // The name of the cluster.
+	Primary  string // The name of the member that must be the primary.
+	Nonce    string // The nonce of the request. [Receipt.Check] uses that of the receipt instead.
+	MinEpoch uint64 // The lowest acceptable epoch. A lower one gives [ErrStale].
 }
 
 // jwsHeader is the protected header of a token (RFC 7515).
