@@ -95,6 +95,7 @@ nav:
       - dev/architecture.md
       - dev/design.md
       - dev/extending.md
+      - dev/style.md
       - dev/testing.md
       - dev/simulator.md
       - dev/benchmarks.md
