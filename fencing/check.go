@@ -19,7 +19,7 @@ type HostState struct {
 // DeviceState is the part of a [HostState] that one device reported.
 type DeviceState struct {
 	Device    string     `json:"device"`
-	Level     int        `json:"level"`
+	Level     int        `json:"level"` // Level is the fencing level, counted from 1.
 	Reading   Reading    `json:"reading"`
 	Readiness *Readiness `json:"readiness,omitempty"`
 	Error     string     `json:"error,omitempty"` // Error explains why the device did not answer.

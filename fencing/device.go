@@ -245,8 +245,8 @@ type Level []Device
 // Host is a machine to fence. Its levels are tried in order, and the first level that confirms the
 // power-off ends the operation.
 type Host struct {
-	Name   string
-	Levels []Level
+	Name   string  // Name identifies the host in the evidence and in messages.
+	Levels []Level // Levels is limited by [MaxLevels] and [MaxDevices].
 	// BeforeCommand is called for each device after its first response and before its first
 	// command. If it returns an error, the command is not sent. It may be nil.
 	BeforeCommand func() error
@@ -266,6 +266,7 @@ const (
 // operator what has to happen instead. [On] skips it.
 type PassiveDevice interface {
 	Device
+	// Passive only marks the type, and does nothing.
 	Passive()
 }
 

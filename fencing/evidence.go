@@ -9,6 +9,7 @@ import (
 // Outcome is the overall result of an operation. Only Confirmed may allow a failover to proceed.
 type Outcome string
 
+// These are the values of [Result.Outcome].
 const (
 	// Confirmed means that every device of one level was read in the wanted state.
 	Confirmed Outcome = "confirmed"
@@ -68,8 +69,8 @@ type Evidence struct {
 // DeviceEvidence records the commands to one device and its responses.
 type DeviceEvidence struct {
 	Device   string       `json:"device"`
-	Level    int          `json:"level"`
-	Identity string       `json:"identity,omitempty"`
+	Level    int          `json:"level"`              // Level is the fencing level, counted from 1.
+	Identity string       `json:"identity,omitempty"` // Identity is the same as in [Reading].
 	Kind     EvidenceKind `json:"grade"`
 	Steps    []Step       `json:"steps"`
 	Readings []Reading    `json:"readings"` // Readings has the first and the latest readings.

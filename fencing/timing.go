@@ -75,6 +75,7 @@ func (t Timing) withDefaults() Timing {
 // return a shorter Linger.
 type TimingOverrider interface {
 	Device
+	// TimingOverrides returns the times that differ for this device. The other fields are zero.
 	TimingOverrides() Timing
 }
 

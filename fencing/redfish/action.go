@@ -24,7 +24,7 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system, and the fallback in the setting `chassis` failed too: %w",
+			"the BMC does not support %s for this system. The fallback in the setting `chassis` failed too: %w",
 			resetType, chassisErr,
 		)
 	}

@@ -59,8 +59,9 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 // has opened it.
 func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	if sup.isOnTrial() {
-		return errors.New("the last upgrade may still be rolled back. " +
-			"It becomes permanent when the witness is healthy. Try again then")
+		return errors.New("the witness is still testing the version that it last installed. " +
+			"It keeps that version once it is healthy, and otherwise returns to the previous one. " +
+			"Try again when the test has ended")
 	}
 	key, err := os.ReadFile(updateKeyFile)
 	if err != nil {

@@ -21,7 +21,9 @@ var ErrEventGap = errors.New("the witnesses do not have the requested events. " 
 	"The events are too old, or were lost in a restore from backup. " +
 	"Read the current state again, and continue from Client.LastEvent")
 
-// LastEvent returns the sequence number of the newest event.
+// LastEvent returns the sequence number of the newest event. It keeps trying until a witness with a
+// quorum responds. It returns an error if ctx ends, if the witnesses refuse the request, or if
+// their certificates are not trusted.
 func (c *Client) LastEvent(ctx context.Context) (uint64, error) {
 	var page api.EventsBody
 	err := c.callWithRetry(ctx, Request{Method: http.MethodGet, Path: "/v1/events?consistent=1&since=-1"}, 0, &page)

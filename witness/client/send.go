@@ -23,14 +23,16 @@ const maxResponseBytes = 16 << 20
 
 // Request is one HTTP request to the API.
 type Request struct {
-	Method string
+	Method string // An HTTP method, such as GET.
 	Path   string // It starts with /v1/ and may have a query.
 	Body   []byte // It is sent as JSON, unless Header has another Content-Type.
+	// Header may be nil. Its entries replace the headers that the client would set.
 	Header http.Header
 }
 
 // Send sends one request to the witness at a URL, and returns its response whatever the status is.
-// The caller must close the body.
+// The caller must close the body. An error means that no response arrived. Use [CheckResponse] to
+// turn a failure status into an error.
 func (c *Client) Send(ctx context.Context, witness string, r Request) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, r.Method, witness+r.Path, bytes.NewReader(r.Body))
 	if err != nil {

@@ -283,8 +283,8 @@ func (b *peerTable) recordBinding(name, disk string, claimed binding) (raised bo
 	}
 	previous := peer.Seen.Binding
 	if previous.supersedes(claimed) {
-		return false, fmt.Errorf("witness %q is still running on its old machine, which cannot vote. "+
-			"An operator has confirmed its move to another machine with `witnessd confirm-move`. "+
+		return false, fmt.Errorf("witness %q was moved to a new machine, but this connection is with its old one. "+
+			"An operator confirmed the move with `witnessd confirm-move`, so the old machine can no longer vote. "+
 			"Shut the old machine down",
 			name)
 	}

@@ -179,7 +179,7 @@ func (s *lastSeen) checkConsistentWith(record *bootRecord, last uint64) error {
 	// was made.
 	case s.ProcessID != record.processID && s.StartCount >= record.StartCount:
 		return fmt.Errorf(
-			"this witness was started %d times before, but its data directory has recorded only %d starts",
+			"this witness was started %d times before. However, its data directory has recorded only %d starts",
 			s.StartCount, record.StartCount-1,
 		)
 	}

@@ -245,8 +245,8 @@ func (s *Store) replayRevision(logged []loggedEvent) error {
 		case le.Type == Delete && prev == nil:
 			return fmt.Errorf("key %q is deleted, but did not exist", key)
 		case le.Type == Put && (le.KV.CreateRevision != created || le.KV.Version != version):
-			return fmt.Errorf("key %q has create revision %d and version %d, "+
-				"but its history requires create revision %d and version %d",
+			return fmt.Errorf("key %q has create revision %d and version %d. "+
+				"However, its history requires create revision %d and version %d",
 				key, le.KV.CreateRevision, le.KV.Version, created, version)
 		}
 		tx.applyEvent(key, Event{Type: le.Type, KV: le.KV, Prev: prev})

@@ -138,8 +138,10 @@ func (w *stepGraph) allottedTime(s *StepSpec) time.Duration {
 func (w *stepGraph) checkTargetDuration() {
 	total := w.longestPath(w.allottedTime)
 	if objective := time.Duration(w.plan.TargetDuration); objective > 0 && total > objective {
-		w.addError(nil, "the waits and timeouts of plan %q add up to %s, which exceeds its target_duration of %s. "+
-			"Shorten them, or raise `target_duration`", w.plan.Name, total, objective)
+		w.addError(nil, "the waits and timeouts of plan %q add up to %s. "+
+			"The plan therefore exceeds its target_duration of %s. "+
+			"Shorten the waits and timeouts, or raise `target_duration`",
+			w.plan.Name, total, objective)
 	}
 }
 

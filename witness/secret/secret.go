@@ -134,7 +134,8 @@ func (tx Tx) addDataKey(c DataKey) {
 		hasPublicKey := tx.State.KeyUsers.WitnessPublicKey(wrapped.Node) != ""
 		if !hasPublicKey || !isValidKeyText(wrapped.Key) || seen[wrapped.Node] {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"the copy of the new key for witness %s is invalid or duplicated, or that witness has no public key",
+				"the copy of the new key for witness %s was rejected. "+
+					"It is invalid or duplicated, or that witness has no public key",
 				wrapped.Node)
 			return
 		}

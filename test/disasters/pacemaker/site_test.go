@@ -155,7 +155,7 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 	} else {
 		d.wan.FailSite(t, "site1")
 	}
-	during := d.awaitStatus(t, "SBD will have reset it in")
+	during := d.awaitStatus(t, "(SBD) will reset it within")
 	started := d.awaitTakeover(t)
 	after := d.awaitStatus(t, "systemctl start pacemaker")
 	t.Logf("forecast: %s\nstatus during the wait:\n%s\nstatus afterwards:\n%s", site.Summary, during, after)

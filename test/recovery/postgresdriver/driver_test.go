@@ -27,7 +27,7 @@ func TestStandbyThatStandsStill(t *testing.T) {
 	pg1.setParameter("wal_sender_timeout", "1h")
 	receiver := pg2.runSQL("SELECT pid FROM pg_stat_wal_receiver")
 	pg2.runScript("kill -STOP " + receiver)
-	outcome := g.expectCheck("pg2", "standby.receiving", "although pg1 reports it as streaming")
+	outcome := g.expectCheck("pg2", "standby.receiving", "Although pg1 reports it as streaming")
 	t.Logf("replay_lag says %s, we say %s",
 		pg1.runSQL("SELECT replay_lag FROM pg_stat_replication"), outcome.TargetLag.Lag)
 	if outcome.TargetLag.LagBytes == 0 || outcome.TargetLag.Lag == 0 {

@@ -78,8 +78,8 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 			before, ok := state.HashBefore(seq)
 			if !ok {
 				return nil, false, errors.New(
-					"a new archive must continue the hash chain of the audit log, " +
-						"but this witness no longer has the previous hash",
+					"this witness no longer has the previous hash of the audit log. " +
+						"A new archive needs it to continue the hash chain",
 				)
 			}
 			next.header = &Header{

@@ -45,8 +45,9 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 		left, err := selfFencingLeft(v.State, c, n, v.Now)
 		if err == nil {
 			return health.New(c.Name, health.CauseSelfFencing, "",
-				"%s has lost quorum. SBD will have reset it in %s, and Pacemaker then recovers its resources. "+
-					"A confirmed power-off ends the wait earlier",
+				"%s has lost quorum. Its watchdog (SBD) will reset it within %s. "+
+					"Pacemaker waits that long before it recovers the node's resources, "+
+					"unless the node is confirmed to be powered off sooner",
 				member.Name, textutil.FormatAge(max(left, 0))), true
 		}
 		noSBD = err.Error()

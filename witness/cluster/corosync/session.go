@@ -308,7 +308,7 @@ func clearACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 func applyExpiry(tx cluster.Tx, cmd QnetdExpire) {
 	if cmd.Term != tx.Entry.Term { // Another leader may have heard from the witnesses in the meantime.
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the expiry of a qdevice session was discarded, because the Raft leader has changed (term %d, now %d)",
+			"the expiry of a qdevice session was discarded. The Raft leader has changed (term %d, now %d)",
 			cmd.Term, tx.Entry.Term)
 		return
 	}

@@ -25,8 +25,8 @@ func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Fail
 	}
 	for _, member := range k.SynchronousStandbys(v.State, c) {
 		if lost(member) {
-			return fmt.Errorf("the synchronous replica %s would fail too, "+
-				"so promoting another replica could lose an acknowledged write", member)
+			return fmt.Errorf("the synchronous replica %s would fail too. "+
+				"Promoting another replica could lose an acknowledged write", member)
 		}
 	}
 	return nil

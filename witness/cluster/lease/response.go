@@ -241,7 +241,7 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 	for _, grouped := range s.ColocationGroup(c) {
 		if mustJoinPrimaryOf(s, c, grouped) {
 			return fmt.Errorf(
-				"the primary must move, because %s is in the same colocation group and has its primary on %s",
+				"the primary must move. Cluster %s is in the same colocation group and has its primary on %s",
 				grouped.Name, grouped.PrimaryHost,
 			)
 		}
@@ -253,7 +253,7 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 		err := checkEligible(s, grouped, grouped.Spec.MemberOn(c.PrimaryHost).Name)
 		if err != nil && slices.ContainsFunc(c.Spec.Members, canTakeOverGroup) {
 			return fmt.Errorf(
-				"the primary must move, because %s is in the same colocation group and cannot run on %s: %s",
+				"the primary must move. Cluster %s is in the same colocation group and cannot run on %s: %s",
 				grouped.Name, c.PrimaryHost, err,
 			)
 		}

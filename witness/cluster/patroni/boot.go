@@ -12,7 +12,8 @@ var _ cluster.BootChecker = Kind{}
 // standby when it lacks the leader key, but in maintenance mode it does not demote a primary.
 func (Kind) CheckStartsReadOnly(c *cluster.Cluster, _ string) error {
 	if c.Settings.Pause {
-		return fmt.Errorf("%s is paused. If the host started as a second primary, Patroni would not demote it", c.Name)
+		return fmt.Errorf("%s is paused. The host might start as a second primary, "+
+			"and Patroni does not demote a primary while the cluster is paused", c.Name)
 	}
 	return nil
 }

@@ -224,7 +224,8 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 			c.PrimaryHost, c.Name)
 	default:
 		eval.Conclude(options.testedFinding.Rule,
-			"%s appears to be down. Even with `fast_failover: on`, the failover would wait for its lease to expire: %s",
+			"%s appears to be down. The failover waits for the primary's lease to expire, "+
+				"because `fast_failover` is set to `observe`. It would also wait with `fast_failover: on`, because %s",
 			c.PrimaryHost, options.testedFinding.Text)
 	}
 	if c.DryRunEntry == 0 {

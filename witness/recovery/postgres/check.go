@@ -180,8 +180,8 @@ func (j *job) checkReceivingWAL(ctx context.Context, earlier *survey, standby *s
 			standby.Member, earlier.primary.Member, formatLSN(standby.Position))
 	default:
 		position := formatLSN(standby.Position)
-		j.addFinding(ruleReceiving, failVerdict, "%s has been stuck at WAL position %s for %s, "+
-			"although %s reports it as %s. The replica may be frozen or disconnected",
+		j.addFinding(ruleReceiving, failVerdict, "%s has been stuck at WAL position %s for %s. "+
+			"Although %s reports it as %s, the replica may be frozen or disconnected",
 			standby.Member, position, textutil.FormatAge(timeout), earlier.primary.Member, connection.State)
 	}
 	return later
@@ -254,7 +254,7 @@ func (j *job) checkArchiveDelay(ctx context.Context, member, failVerdict string)
 		return
 	}
 	j.addFinding(ruleArchive, failVerdict,
-		"the restore_command of %s takes %s%s, which would delay its promotion by about %s. "+
+		"the restore_command of %s takes %s%s. This would delay its promotion by about %s. "+
 			"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
 		member, qualifier, synthetic.FormatSeconds(took), textutil.FormatAge(archiveRequestsPerPromotion*took))
 }

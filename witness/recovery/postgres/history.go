@@ -63,7 +63,7 @@ func findDivergence(s, primary *server) (at timelineEnd, ok bool) {
 // but is never replayed.
 func checkNotDiverged(s, primary *server) error {
 	if s.System != primary.System {
-		return fmt.Errorf("it belongs to a different PostgreSQL cluster (its system identifier is %s, but %s has %s)",
+		return fmt.Errorf("it belongs to a different PostgreSQL cluster. Its system identifier is %s, but %s has %s",
 			s.System, primary.Member, primary.System)
 	}
 	replayed := *s

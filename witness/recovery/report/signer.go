@@ -69,8 +69,9 @@ func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]b
 	for _, ev := range state.Events(request.Options.Head + 1) {
 		affectsReports := ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-")
 		if affectsReports || state.Now.Sub(ev.At) > time.Minute {
-			return nil, entry.Errorf(entry.CodeConflict, "the report is out of date, "+
-				"because the audit log has newer entries than event %d, where the report ends", request.Options.Head)
+			return nil, entry.Errorf(entry.CodeConflict,
+				"the report is out of date. The audit log has newer entries than event %d, where the report ends",
+				request.Options.Head)
 		}
 	}
 	signature := Signature{Version: sanitizeVersion(n.Version)}

@@ -192,7 +192,9 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			c.includeDrains(latest, &outage)
 			return outage, nil
 		case errors.Is(err, ErrNoPriorWrite):
-			return outage, fmt.Errorf("cannot measure the outage, because %w. "+
+			return outage, fmt.Errorf("cannot measure how long the outage lasted. "+
+				"This does not mean that the service is still down. "+
+				"The outage is timed from the last test write that succeeded before it, but %w. "+
 				"Run `witnessctl cluster history %s` to see the times that the witnesses recorded", err, c.Cluster)
 		case !SleepFastInterval(ctx):
 			cause := lastErr

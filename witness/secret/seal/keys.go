@@ -147,7 +147,7 @@ func openValue(dataKey *key, device, setting, text string) (string, error) {
 	var c sealedContent
 	if err := json.Unmarshal(plain, &c); err != nil || c.Device != device || c.Setting != setting {
 		return "", fmt.Errorf(
-			"the stored secret %q cannot be used, because it was copied from a different setting or device%s",
+			"the stored secret %q cannot be used. It was copied from a different setting or device%s",
 			setting, advice,
 		)
 	}

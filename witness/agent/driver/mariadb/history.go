@@ -347,8 +347,8 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot query the replica %s to check whether it was restored from a new backup "+
-				"after the gap in the primary's binary log: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot query the replica %s. The agent needs to check whether it was restored "+
+				"from a new backup after the gap in the primary's binary log: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

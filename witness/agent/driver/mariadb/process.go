@@ -120,8 +120,10 @@ func (s *server) checkSocketUnused(ctx context.Context) error {
 	}
 	if listens {
 		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. "+
-			"The server holds no lock on aria_log_control in %s, so that is probably the wrong directory. "+
-			"Set `datadir` in agent.yaml to the server's data directory, and leave aria_log_dir_path at its default",
+			"The agent looks for the process that has locked the file aria_log_control in %s. "+
+			"The server holds no lock there, so that is probably the wrong directory. "+
+			"Set `datadir` in agent.yaml to the server's data directory. "+
+			"In MariaDB's own configuration, leave `aria_log_dir_path` at its default",
 			s.Socket, s.DataDir)
 	}
 	return nil
