@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -49,13 +50,17 @@ func checkSubset(t *testing.T, client, server reflect.Type) {
 	case client.Kind() == reflect.Slice:
 		checkSubset(t, client.Elem(), server.Elem())
 	case client.Kind() == reflect.Struct:
+		sent := reflect.VisibleFields(server)
 		for field := range client.Fields() {
-			sent, ok := server.FieldByName(field.Name)
-			if !ok || sent.Tag.Get("json") != field.Tag.Get("json") {
+			i := slices.IndexFunc(sent, func(other reflect.StructField) bool {
+				tag := field.Tag.Get("json")
+				return other.Tag.Get("json") == tag && (tag != "" || other.Name == field.Name)
+			})
+			if i < 0 {
 				t.Errorf("%v has no field that matches %v.%s", server, client, field.Name)
 				continue
 			}
-			checkSubset(t, field.Type, sent.Type)
+			checkSubset(t, field.Type, sent[i].Type)
 		}
 	}
 }

@@ -147,7 +147,7 @@ operations:
     responses:
       "200":
         description: The request has completed, or it was a dry run.
-        content: &request {application/json: {schema: {$ref: "#/components/schemas/RequestBody"}}}
+        content: &request {application/json: {schema: {$ref: "#/components/schemas/RequestStatusBody"}}}
         headers: &taken {Location: {$ref: "#/components/headers/Location"}, Idempotent-Replayed: {$ref: "#/components/headers/Idempotent-Replayed"}}
       "202": {description: "The request is in progress or is waiting for approval. This is not an error. The `effect` field shows what may still happen.", content: *request, headers: *taken}
       "424": {$ref: "#/components/responses/NotKnown"}
@@ -177,7 +177,7 @@ operations:
         $ref: null
         description: "The role check failed, and the `text` field gives the reason. The body is an error only if this witness cannot determine the role."
         content:
-          application/json: {schema: {$ref: "#/components/schemas/RoleAnswer"}}
+          application/json: {schema: {$ref: "#/components/schemas/RoleCheckResponse"}}
           application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
   member-role: *role
   end-task:
@@ -245,32 +245,32 @@ operations:
   validate-config: *config
 
 # Each entry lists the values of an enum and the fields that use it. An open enum may gain values.
-# TestWords compares the values with the constants in a package whose name or type matches a pattern.
+# TestEnumsMatchConstants compares the values with the constants in a package whose name or type matches a pattern.
 words:
   - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
   - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
   - {go: witness/cluster ^Action, of: [Action.kind, PlannedAction.kind], are: [fence-off, fence-on, release, revoke, switchover, self-fenced]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
-  - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Story.kind], are: [failover, switchover, handover]}
-  - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Story.state], are: [running, completed, blocked, failed]}
-  - go: witness/host ^Grade$
+  - {go: witness/cluster ^Transition(Failover|Switchover|Handover), of: [Transition.kind, TransitionDetail.kind], are: [failover, switchover, handover]}
+  - {go: witness/cluster ^Transition(Running|Completed|Blocked|Failed), of: [Transition.state, TransitionDetail.state], are: [running, completed, blocked, failed]}
+  - go: witness/host ^Evidence$
     of: [Action.grade, HostView.grade, HostView.evidence, Release.grade]
     are: [unknown, clean, observed-off, feeds-off, sync-replication, self-fenced, assumed, confirmed-by-operator, unfenced, restored, withdrawn]
-  - {go: fencing ^Grade$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-operator, unknown]}
-  - {go: fencing ^PowerState$, of: [Reading.state, Part.state, FenceTest.state, DeviceTest.state], are: ["on", "off", transition, unknown]}
-  - {go: witness/entry ^Level(Info|Warn|Alert), of: [Event.level], are: [info, warn, alert]}
+  - {go: fencing ^EvidenceKind$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-operator, unknown]}
+  - {go: fencing ^PowerState$, of: [Reading.state, PartReading.state, FenceTest.state, DeviceTest.state], are: ["on", "off", transition, unknown]}
+  - {go: witness/entry ^Severity(Info|Warn|Alert), of: [Event.level], are: [info, warn, alert]}
   - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
-  - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind, SessionBody.kind], open: true, are: [user, service-account, witness]}
-  - {go: witness/access ^By, of: [SessionBody.auth_method], open: true, are: [certificate, token, provider, break-glass]}
+  - {go: witness/access ^Kind(User|ServiceAccount|Witness)$, of: [Caller.kind, SessionBody.kind], open: true, are: [user, service-account, witness]}
+  - {go: witness/access ^Auth, of: [SessionBody.auth_method], open: true, are: [certificate, token, provider, break-glass]}
   - {go: witness/recovery ^Step, of: [StepSpec.kind, ExecutionStep.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill]}
   - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after-failover]}
   - {of: [Execution.state], open: true, are: [pending, running, undoing, completed, stopped, aborted, rolled-back]}
   - {of: [ExecutionStep.state], open: true, are: [pending, running, done, failed, skipped]}
-  - {of: [StartOrder.mode]}
+  - {of: [StartExecutionRequest.mode]}
   - {of: [StatusBody.role], are: [leader, follower, candidate]}
-  - {of: [ClusterView.kind, ClusterSpec.kind, Service.kind], open: true, are: [patroni, corosync, lease]}
-  - {go: witness/host ^Signal(Reach|Session|Renewal|TurnedAway|Deaf), of: [Signal.kind], open: true, are: [reach, session, renewal, rejected, overloaded]}
+  - {of: [ClusterView.kind, ClusterSpec.kind, ServiceSummary.kind], open: true, are: [patroni, corosync, lease]}
+  - {go: witness/host ^Signal(Reach|Session|Renewal|Rejected|Overloaded), of: [Signal.kind], open: true, are: [reach, session, renewal, rejected, overloaded]}
   - go: witness/health ^Cause
     of: [Health.cause]
     open: true
@@ -286,14 +286,14 @@ words:
   - {of: [PlacementRisk.kind, Loss.kind], open: true}
   - {go: witness/api ^Code$, of: [Problem.code]}
   - {of: [BatchError.code], open: true, are: [invalid, not-found, forbidden, refused]}
-  - {go: witness/api ^Effect$, of: [RequestBody.effect, RequestView.effect, Problem.effect]}
-  - {go: witness/health ^Word$, of: [Health.status, Service.status]}
+  - {go: witness/api ^Effect$, of: [RequestStatusBody.effect, RequestView.effect, Problem.effect]}
+  - {go: witness/health ^Status$, of: [Health.status, ServiceSummary.status]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
   - {go: witness/api ^Role(Primary|Replica|Absent), of: [MemberView.role]}
   - {go: witness/manifest ^(Added|Removed|Changed)$, of: [Change.op]}
-  - {go: witness/membership ^Has, of: [Entrant.credential]}
-  - {go: hw ^Ending$, of: [HardwareBody.last_shutdown]}
+  - {go: witness/membership ^Credential, of: [PendingWitness.credential]}
+  - {go: hw ^ShutdownKind$, of: [HardwareBody.last_shutdown]}
   - {go: hw ^SecureBoot$, of: [HardwareBody.secure_boot]}
   - {go: hw ^Trial, of: [Trial.state]}
 
@@ -302,8 +302,8 @@ words:
 units:
   seconds: [age, last_age, primary_for, fenced_for, power_off_seconds, CheckResult.duration, DeviceTest.duration, duration_seconds, outage_seconds, outage_within_seconds, contact_limit, node_timeout,
     device_time_seconds, overhead_seconds,
-    witness_timeout, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, seconds_left, Fetch.after,
-    LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
-    Service.rto, Service.rpo, LastDrill.rto, LastDrill.rpo, Trip.rtt,
-    next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
-  go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]
+    witness_timeout, Clock.offset, Clock.jumped, Trial.limit, SettingsRequest.limit, Watchdog.timeout, seconds_left, ResolverFetch.after,
+    LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, TransitionSummary.seconds,
+    ServiceSummary.rto, ServiceSummary.rpo, LastDrill.rto, LastDrill.rpo, RoundTrip.rtt,
+    next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineTTLCandidate.pause, BaselineTTLAnalysis.observed, BaselineTTLAnalysis.latest, ttl, degraded_ttl, negative_ttl]
+  go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverRequest.timeout, PoolOverrideRequest.for, DNSPrepareRequest.for, TokenRequest.ttl, ds_ttl]

@@ -34,7 +34,7 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/recovery/drill") || strings.HasSuffix(t.PkgPath(), "/recovery/report") {
 		return "Drill" + name
 	}
-	if strings.HasSuffix(t.PkgPath(), "/alert") && slices.Contains([]string{"Policy", "Window"}, name) {
+	if strings.HasSuffix(t.PkgPath(), "/alert") && name == "Policy" {
 		return "Alert" + name
 	}
 	return name

@@ -28,7 +28,7 @@ func main() {
 		r.Header.Set("Authorization", "Bearer "+os.Args[2])
 		return nil
 	})))
-	off := func(host string) *api.RequestBody {
+	off := func(host string) *api.RequestStatusBody {
 		res := must(c.FenceWithResponse(ctx, &api.FenceParams{IdempotencyKey: &host}, api.FenceRequest{Op: api.FenceRequestOpOff, Host: host, Reason: "a test", Timeout: new("5m")}))
 		return cmp.Or(res.JSON202, res.JSON200)
 	}

@@ -48,7 +48,7 @@ func main() {
 		fmt.Println("event:", must(ev, err).Data.Kind)
 	}
 
-	back := must(c.Cancel(ctx, &api.ReasonOrder{Reason: "a mistake"}, api.CancelParams{ID: off(guarded)})).(*api.CancelOKHeaders).Response
+	back := must(c.Cancel(ctx, &api.ReasonRequest{Reason: "a mistake"}, api.CancelParams{ID: off(guarded)})).(*api.CancelOKHeaders).Response
 	fmt.Println("taken back:", back.Request.Status.Value, back.Effect.Value)
 	fmt.Println("error:", must(c.GetCluster(ctx, api.GetClusterParams{Cluster: "none"})).(*api.GetClusterNotFound).Code)
 }
