@@ -36,24 +36,28 @@ var mutations = []mutation{
 	}},
 	{"identity-misnamed-member", "leases", "(misnamed)", []edit{
 		{"cluster/address.go", ") OtherHostAt(", `return ""`},
-		{"cluster/address.go", ") CheckNotMoved(", "return nil"},
+		{"cluster/address.go", ") CheckAddressUnchanged(", "return nil"},
 	}},
 	{"recheck-confirmation", "leases", "split-brain", []edit{
-		{"cluster/request_recheck.go", ") confirmationChange(", `return ""`},
+		{"cluster/request_recheck.go", ") confirmationChange(", "return message.None"},
 		{"cluster/request_recheck.go", ") voidConfirmations(", "return"},
-		{"cluster/request.go", ") refuseContradicted(", "if tx.Entry.Index == r.ID { return false }"},
+		{"cluster/request.go", ") refuseContradicted(", "if tx.Entry.Index == request.ID { return false }"},
 	}},
 	{"recheck-plan", "leases", "needless power-off", []edit{
-		{"recovery/recheck.go", ") unexpectedPrimary(", `return ""`},
+		{"recovery/recheck.go", ") unexpectedPrimary(", "return message.None"},
 	}},
 	{"recheck-permission", "leases", "no permission", []edit{
-		{"access/recheck.go", ") Recheck(", "return nil"},
+		{"access/recheck.go", ") Reauthorize(", "return nil"},
 	}},
 	{"effect-shared-host", "leases", "is the primary of", []edit{
-		{"cluster/affected.go", ") AffectedNames(", `if host != "" { name, host = s.Placed[host].Cluster, "" }`},
+		{
+			"cluster/affected.go",
+			") AffectedClusterNames(",
+			`if host != "" { name, host = s.Placements[host].Cluster, "" }`,
+		},
 	}},
 	{"effect-concurrent-plans", "leases", "broken rule", []edit{
-		{"recovery/world.go", ") movingTo(", `return ""`},
+		{"recovery/projection.go", ") movingTo(", `return ""`},
 	}},
 	{"contradiction-running-host", "leases", "split-brain", []edit{
 		{"cluster/running.go", ") CheckFencedHosts(", "return nil"},
@@ -145,8 +149,9 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// TestMutationsApply is cheap, and fails as soon as a function that a mutation needs is renamed.
-func TestMutationsApply(t *testing.T) { mutatedSources(t) }
+// TestMutationsApply fails as soon as a function, field or parameter that a mutation needs is
+// renamed.
+func TestMutationsApply(t *testing.T) { buildMutated(t) }
 
 func TestSimulatorFindsRevertedFixes(t *testing.T) {
 	if !*runMutations {
