@@ -150,11 +150,14 @@ func (h *commandMutator) decodeAndMutate(raw []byte, keep int) entry.Command {
 	v := reflect.New(reflect.TypeOf(cmd)).Elem()
 	v.Set(reflect.ValueOf(cmd))
 	h.mutateValue("", v)
-	switch v.Interface().(type) {
 	// An unknown feature level stops a witness on purpose, so the level is capped.
-	case entry.FeatureLevelCmd, entry.Bootstrap, witness.Restore:
-		level := v.FieldByName("Level")
-		level.SetInt(min(level.Int(), entry.MaxFeatureLevel))
+	switch c := v.Addr().Interface().(type) {
+	case *entry.FeatureLevelCmd:
+		c.Level = min(c.Level, entry.MaxFeatureLevel)
+	case *entry.Bootstrap:
+		c.Level = min(c.Level, entry.MaxFeatureLevel)
+	case *witness.Restore:
+		c.FeatureLevel = min(c.FeatureLevel, entry.MaxFeatureLevel)
 	}
 	return v.Interface().(entry.Command)
 }

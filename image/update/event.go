@@ -6,8 +6,8 @@ import (
 	"encoding/hex"
 )
 
-// These are the values of [Event.Step]: the outcomes of an update. witness.MachineVersion uses the
-// same values.
+// These are the values of [Event.Step]: the outcomes of an update. membership.ApplianceUpdate uses
+// the same values.
 const (
 	StepInstalled  = "installed" // The version boots now, on trial: it can still be rolled back.
 	StepConfirmed  = "kept"      // The witness is healthy with the version.

@@ -165,7 +165,8 @@ func RPCMethods() []string {
 // ends. Handle panics if the method is not listed in hosted.
 func (n *Node) Handle(method string, fn Handler) {
 	if !slices.Contains(hosted, method) {
-		panic("unregistered internal call " + method + ": add it to raft.hosted and to the table of calls in docs/dev")
+		panic("unregistered internal call " + method + ": add it to consensus.hosted and to the table of calls " +
+			"in docs/dev")
 	}
 	n.handlers.Store(method, fn)
 }

@@ -146,8 +146,7 @@ func (p *components) serve(ctx context.Context) error {
 	nodeCtx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopNode()
 	nodeDone := make(chan error, 1)
-	// This goroutine must not recover from a panic, because it replays the log at startup.
-	go func() { nodeDone <- p.node.Run(nodeCtx) }()
+	go func() { nodeDone <- p.node.Run(nodeCtx) }() // Must not recover from a panic: it replays the log at startup.
 
 	workersCtx, stopWorkers := context.WithCancelCause(ctx)
 	defer stopWorkers(nil)

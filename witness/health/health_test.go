@@ -37,7 +37,7 @@ func TestHealthPageHasEveryCause(t *testing.T) {
 		return
 	}
 	if !*updateHealth {
-		t.Fatal("docs/reference/health.md differs from HealthCauses: go test ./witness/health -run TestHealthPage " +
+		t.Fatal("docs/reference/health.md differs from Causes: go test ./witness/health -run TestHealthPage " +
 			"-update-health")
 	}
 	if err := os.WriteFile(page, []byte(want), 0o644); err != nil {

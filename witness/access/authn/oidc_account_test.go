@@ -144,7 +144,7 @@ func TestOneAccountIsOnePerson(t *testing.T) {
 		t.Helper()
 		for _, pair := range [][2]entry.Actor{{a, b}, {b, a}} {
 			if same, _ := r.node.State().MayBeSameUser(pair[0], pair[1]); same != want {
-				t.Errorf("%s: MayBeOnePerson(%+v, %+v) = %v", what, pair[0], pair[1], same)
+				t.Errorf("%s: MayBeSameUser(%+v, %+v) = %v", what, pair[0], pair[1], same)
 			}
 		}
 	}

@@ -220,7 +220,7 @@ func TestCrashBeforeTheNextSegment(t *testing.T) {
 	dir, last := crashAtRotation(t, c)
 	w := must.Get(wal.Open(filepath.Join(copyLog(t, dir), logDirName), wal.WithLogger(hclog.NewNullLogger())))(t)
 	if err := w.StoreLog(mustEncodeRecord(t, c(last+1), last)); !errors.Is(err, wal.ErrSealed) {
-		t.Errorf("raft-wal writes to a full segment (%v): checkTail may not be needed any more", err)
+		t.Errorf("raft-wal writes to a full segment (%v): checkAndRepairTail may not be needed any more", err)
 	}
 	must.NoError(t, w.Close())
 	s := mustOpen(t, dir)

@@ -17,7 +17,7 @@ import (
 func TestStallIsNoTimeout(t *testing.T) {
 	const limit = time.Second
 	waits := map[string]func(){
-		"whileAwake": func() {
+		"withAwakeTimeout": func() {
 			ctx, cancel := withAwakeTimeout(t.Context(), limit)
 			defer cancel()
 			<-ctx.Done()
