@@ -22,7 +22,6 @@
 # A part is one Go package with the peers of one Debian release. Parts spend most of their time
 # waiting for a program, a device or the expiry of a lease. By default, the number of parallel parts
 # is therefore one more than the number of CPU cores. The longest parts start first.
-# that ends. So AT_A_TIME of them run side by side, one more than there are processors, the longest first.
 set -eu
 cd "$(dirname "$0")/.."
 go=${GO:-go}

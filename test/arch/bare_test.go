@@ -11,7 +11,7 @@ import (
 // nonBareCall matches the calls with which a test runs another program or needs root. A bare
 // machine offers neither.
 var nonBareCall = regexp.MustCompile(
-	`exec\.LookPath\(|exec\.Command(Context)?\((\w[\w.()]*, )?"([^"]+)"|os\.Gete?uid\(\) [!=]= 0|syscall\.Mount\(`,
+	`exec\.LookPath\(|exec\.Command(Context)?\(\s*(\w[\w.()]*,\s+)?"([^"]+)"|os\.Gete?uid\(\) [!=]= 0|syscall\.Mount\(`,
 )
 
 // TestBareMachine checks that `make test` passes for an ordinary user on a machine that has only Go
@@ -19,7 +19,7 @@ var nonBareCall = regexp.MustCompile(
 // integration test, and test/install.sh installs the program.
 func TestBareMachine(t *testing.T) {
 	for _, file := range goFiles(t) {
-		if !strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, filepath.Join("test", "house")) {
+		if !strings.HasSuffix(file, "_test.go") {
 			continue
 		}
 		raw, err := os.ReadFile(filepath.Join("..", "..", file))

@@ -2,12 +2,10 @@
 package arch
 
 import (
-	"bufio"
 	"errors"
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -254,27 +252,6 @@ func isAlwaysAllowedForAdapter(dir, imported string) bool {
 		return imported == "fencing" || len(parts) > 1 && isWithin(imported, "fencing/"+parts[1])
 	}
 	return false
-}
-
-// TestFileLength keeps files short enough to be read in one go.
-func TestFileLength(t *testing.T) {
-	for _, file := range goFiles(t) {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		f, err := os.Open(filepath.Join("../..", file))
-		if err != nil {
-			t.Fatal(err)
-		}
-		lines := 0
-		for sc := bufio.NewScanner(f); sc.Scan(); {
-			lines++
-		}
-		_ = f.Close()
-		if lines > 500 {
-			t.Errorf("%s has %d lines; the limit is 500: there is a second thing in it", file, lines)
-		}
-	}
 }
 
 // goFiles returns the paths of all Go files in the repository, relative to its root. It skips

@@ -15,7 +15,7 @@ import (
 var zoneReaders = []string{
 	"witness/alert/spec.go",              // The leader routes and grades alerts.
 	"witness/recovery/drill/schedule.go", // The leader schedules drills.
-	"witness/recovery/gates.go",          // The leader checks freezes.
+	"witness/recovery/rules.go",          // The leader checks freezes.
 	"witness/host/drivers/drivers.go",    // The API checks a configuration before it is proposed.
 }
 

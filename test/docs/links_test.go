@@ -89,8 +89,8 @@ var pathReferences = []struct {
 		"docs/",
 		regexp.MustCompile(`(?:^|[^\w/.-])(?:\.\./)*docs/([\w./-]+\.(?:md|svg|png|json))\b(?:#([\w-]+))?`),
 	},
-	{"docs", "lab.Page", regexp.MustCompile(`lab\.Page(?:Block|Commands)\([\w.]+, "([^"]+)"(),`)},
-	{"examples", "lab.Example", regexp.MustCompile(`lab\.Example\([\w.]+, "([^"]+)"()\)`)},
+	{"docs", "lab.Doc", regexp.MustCompile(`lab\.Doc(?:CodeBlock|Commands)\(\s*[\w.]+,\s+"([^"]+)"(),`)},
+	{"examples", "lab.ReadExample", regexp.MustCompile(`lab\.ReadExample\(\s*[\w.]+,\s+"([^"]+)"()[,)]`)},
 }
 
 // sourceFile matches the names of text files that can refer to the documentation.
@@ -123,10 +123,10 @@ func TestNamedPathsExist(t *testing.T) {
 	for source, want := range map[string]string{
 		"See docs/a.md#top, or https://example.org/docs/b.md.": "",
 
-		"See docs/b.md.":                     "docs/b.md does not exist",
-		`"../../docs/a.md#end"`:              "no anchor #end",
-		`lab.PageBlock(t, "b.md", "#", "c")`: "docs/b.md does not exist",
-		`lab.Example(t, "a/b.sql")`:          "examples/a/b.sql does not exist",
+		"See docs/b.md.":                        "docs/b.md does not exist",
+		`"../../docs/a.md#end"`:                 "no anchor #end",
+		`lab.DocCodeBlock(t, "b.md", "#", "c")`: "docs/b.md does not exist",
+		`lab.ReadExample(t, "a/b.sql")`:         "examples/a/b.sql does not exist",
 	} {
 		expectProblem(t, source, findMissingPaths(t, repositoryOf("docs/a.md", "# Top", "a/b.go", source)), want)
 	}

@@ -77,8 +77,12 @@ func BuildNextRelease(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
 	source := filepath.Join(ModuleRoot(t), "witness", "entry", "level.go")
-	raised := WriteFile(t, dir, "level.go",
-		strings.Replace(ReadFile(t, source), "const Level = ", "const Level = 1 + ", 1))
+	const declaration = "const MaxFeatureLevel = "
+	before, after, found := strings.Cut(ReadFile(t, source), declaration)
+	if !found {
+		t.Fatalf("%s does not contain %q; update BuildNextRelease", source, declaration)
+	}
+	raised := WriteFile(t, dir, "level.go", before+declaration+"1 + "+after)
 	overlay := WriteFile(t, dir, "overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, source, raised))
 	program := filepath.Join(dir, "witnessd")
 	runShell(t, `go build -buildvcs=false -overlay "$1" -ldflags "-X main.version=next" -o "$2" ./cmd/witnessd`,

@@ -21,7 +21,7 @@ const (
 	proxyIP   = "10.0.5.30"
 )
 
-// isFull is set by `make integration RUN=stacks`.
+// isFull is set by `make integration RUN=patronistack`.
 var isFull = lab.IsFullRun()
 
 // stack is a two-member Patroni cluster that runs on etcd, and three witnesses that do not know the

@@ -140,8 +140,8 @@ func (b *browser) findKeyboardProblems() (found []string) {
 		mustEval[[]string](b, "unvisited.map(e => 'Tab does not lead to ' + e.outerHTML.slice(0, 200))")...)
 }
 
-// saveDocsScreenshot writes docs/images/page-NAME.png if the flag -update is set. The image shows
-// the page from its top, down to the height of the viewport at most.
+// saveDocsScreenshot writes page-NAME.png in docs/images if the flag -update is set. The image
+// shows the page from its top, down to the height of the viewport at most.
 func (b *browser) saveDocsScreenshot(name string, v viewport) {
 	b.t.Helper()
 	if !*updateScreenshots {
