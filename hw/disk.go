@@ -22,8 +22,10 @@ type Disk struct {
 	WearPercent int  `json:"worn,omitempty" doc:"upper estimate of the used life of the disk, in percent, or 0 if not reported"`
 	SpareLow    bool `json:"spare_low,omitempty" doc:"true if the disk has used most of its spare blocks"`
 
-	WrittenPerDay    int64   `json:"per_day,omitempty" doc:"average bytes written per day since the witness started, or 0 if not yet known"`
-	MinLifetimeYears float64 `json:"years,omitempty" doc:"estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage"`
+	WrittenPerDay int64 `json:"per_day,omitempty" doc:"average bytes written per day since the witness started, or 0 if not yet known"`
+	// MinLifetimeYears is the estimated minimum lifetime in years at the current write rate, capped
+	// at 100. It is reported only for flash storage.
+	MinLifetimeYears float64 `json:"years,omitempty"`
 }
 
 // sectorSize is the unit of the kernel's block statistics in bytes, regardless of the disk's own

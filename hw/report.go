@@ -10,19 +10,21 @@ import (
 
 // Report describes the hardware of a machine and its problems.
 type Report struct {
-	Board             Board             `json:"board"`
-	HasActiveWatchdog bool              `json:"protected" doc:"true if a watchdog reboots the machine when it hangs"`
-	Watchdogs         []Watchdog        `json:"watchdogs"`
-	LastShutdown      ShutdownKind      `json:"last_shutdown,omitempty" enum:"orderly,killed,watchdog,abrupt" doc:"how the previous witness process stopped"`
-	Restarts          int               `json:"restarts,omitempty" doc:"number of consecutive appliance reboots caused by an unhealthy witness"`
-	Temperatures      []Temperature     `json:"temperatures"`
-	Power             Power             `json:"power"`
-	Disk              *Disk             `json:"disk,omitempty" doc:"disk that holds the data directory. Absent if the directory is in memory"`
-	Clock             Clock             `json:"clock"`
-	LEDs              []string          `json:"leds"`
-	Button            string            `json:"button,omitempty" doc:"input devices of the hardware buttons"`
-	SecureBoot        SecureBoot        `json:"secure_boot,omitempty" enum:"on,off,setup" doc:"UEFI Secure Boot state. The value setup means that the firmware is waiting for keys to be enrolled"`
-	Problems          []HardwareProblem `json:"problems" doc:"hardware problems, with severe problems first"`
+	Board             Board         `json:"board"`
+	HasActiveWatchdog bool          `json:"protected" doc:"true if a watchdog reboots the machine when it hangs"`
+	Watchdogs         []Watchdog    `json:"watchdogs"`
+	LastShutdown      ShutdownKind  `json:"last_shutdown,omitempty" enum:"orderly,killed,watchdog,abrupt" doc:"how the previous witness process stopped"`
+	Restarts          int           `json:"restarts,omitempty" doc:"number of consecutive appliance reboots caused by an unhealthy witness"`
+	Temperatures      []Temperature `json:"temperatures"`
+	Power             Power         `json:"power"`
+	Disk              *Disk         `json:"disk,omitempty" doc:"disk that holds the data directory. Absent if the directory is in memory"`
+	Clock             Clock         `json:"clock"`
+	LEDs              []string      `json:"leds"`
+	Button            string        `json:"button,omitempty" doc:"input devices of the hardware buttons"`
+	// SecureBoot is the UEFI Secure Boot state. The value setup means that the firmware is waiting
+	// for keys to be enrolled.
+	SecureBoot SecureBoot        `json:"secure_boot,omitempty" enum:"on,off,setup"`
+	Problems   []HardwareProblem `json:"problems" doc:"hardware problems, with severe problems first"`
 }
 
 // HardwareProblem is a problem with the machine that an operator should know about.

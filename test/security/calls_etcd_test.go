@@ -74,7 +74,8 @@ func (r *callsRig) etcdProbes() callProbes {
 		}
 	}
 	for _, name := range methods {
-		method := must.Get(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name)))(r.t).(protoreflect.MethodDescriptor)
+		descriptor := must.Get(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name)))(r.t)
+		method := descriptor.(protoreflect.MethodDescriptor)
 		inputs := etcdInputs[string(method.Name())]
 		if inputs == nil {
 			inputs = map[string]string{"": `{}`}

@@ -11,12 +11,16 @@ import (
 // the web UI may offer.
 type SessionBody struct {
 	api.Meta
-	AccessControlDisabled bool                           `json:"access_control_disabled" doc:"access control is disabled, so any client has all permissions"`
-	Name                  string                         `json:"name" doc:"the name of the principal; empty if the browser is not signed in"`
-	Kind                  string                         `json:"kind,omitempty"`
-	AuthMethod            string                         `json:"auth_method,omitempty"`
-	Until                 time.Time                      `json:"until,omitzero" doc:"when the session expires"`
-	CSRF                  string                         `json:"csrf" doc:"the value of the Quorate-CSRF header, which a browser must send with every method except GET"`
-	AuthMethods           api.AuthMethods                `json:"auth_methods"`
-	Permissions           map[access.Permission][]string `json:"permissions" doc:"for each permission that the user has, the clusters to which it applies, or * for all"`
+	AccessControlDisabled bool      `json:"access_control_disabled" doc:"access control is disabled, so any client has all permissions"`
+	Name                  string    `json:"name" doc:"the name of the principal; empty if the browser is not signed in"`
+	Kind                  string    `json:"kind,omitempty"`
+	AuthMethod            string    `json:"auth_method,omitempty"`
+	Until                 time.Time `json:"until,omitzero" doc:"when the session expires"`
+	// CSRF is the value of the Quorate-CSRF header, which a browser must send with every method
+	// except GET.
+	CSRF        string          `json:"csrf"`
+	AuthMethods api.AuthMethods `json:"auth_methods"`
+	// Permissions lists, for each permission that the user has, the clusters to which it applies,
+	// or * for all.
+	Permissions map[access.Permission][]string `json:"permissions"`
 }

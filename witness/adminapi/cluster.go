@@ -68,23 +68,27 @@ type TransitionBody struct {
 
 // ClusterView is the API representation of a cluster.
 type ClusterView struct {
-	Name           string                `json:"name"`
-	Kind           string                `json:"kind"`
-	Health         health.Health         `json:"health" doc:"the health status of the cluster"`
-	Text           string                `json:"text" doc:"the same as health.reason"`
-	Epoch          uint64                `json:"epoch" doc:"increases with every promotion; use it as a fencing token"`
-	Primary        string                `json:"primary,omitempty" doc:"the member that is the primary"`
-	PrimaryHost    string                `json:"primary_host,omitempty"`
-	PrimaryFor     float64               `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, by the clock of the Raft log"`
-	LastPrimary    string                `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
-	Zone           string                `json:"zone,omitempty"`
-	Members        []api.MemberView      `json:"members"`
-	PendingFence   *api.PendingFence     `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
-	LastRelease    *api.Release          `json:"release,omitempty" doc:"how the last epoch ended"`
-	Transition     *api.Transition       `json:"run,omitempty" doc:"the failover or switchover in progress"`
-	PreparedChange *api.DNSPreparation   `json:"prepared,omitempty" doc:"present while the cluster's DNS names have a low TTL because a switchover was announced"`
-	Mode           api.ReplicationMode   `json:"mode,omitempty" enum:"sync,alone" doc:"for a lease cluster: the replication mode that the last primary reported; absent if asynchronous"`
-	Maintenance    *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
-	Failsafe       *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"for a lease cluster: whether the primary would keep running if all witnesses failed"`
-	Policy         cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
+	Name         string            `json:"name"`
+	Kind         string            `json:"kind"`
+	Health       health.Health     `json:"health" doc:"the health status of the cluster"`
+	Text         string            `json:"text" doc:"the same as health.reason"`
+	Epoch        uint64            `json:"epoch" doc:"increases with every promotion; use it as a fencing token"`
+	Primary      string            `json:"primary,omitempty" doc:"the member that is the primary"`
+	PrimaryHost  string            `json:"primary_host,omitempty"`
+	PrimaryFor   float64           `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, by the clock of the Raft log"`
+	LastPrimary  string            `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
+	Zone         string            `json:"zone,omitempty"`
+	Members      []api.MemberView  `json:"members"`
+	PendingFence *api.PendingFence `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
+	LastRelease  *api.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
+	Transition   *api.Transition   `json:"run,omitempty" doc:"the failover or switchover in progress"`
+	// PreparedChange is present while the cluster's DNS names have a low TTL because a switchover
+	// was announced.
+	PreparedChange *api.DNSPreparation `json:"prepared,omitempty"`
+	// Mode is, for a lease cluster, the replication mode that the last primary reported. It is
+	// absent if asynchronous.
+	Mode        api.ReplicationMode   `json:"mode,omitempty" enum:"sync,alone"`
+	Maintenance *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
+	Failsafe    *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"for a lease cluster: whether the primary would keep running if all witnesses failed"`
+	Policy      cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
 }

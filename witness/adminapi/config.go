@@ -31,5 +31,7 @@ type ConfigCheckResponse struct {
 	Changes []manifest.Change `json:"changes" doc:"the differences from the current configuration"`
 	Losses  []host.Loss       `json:"losses" doc:"what running services would lose through this change; each name must be confirmed"`
 
-	Warnings api.ConfigErrors `json:"warnings" doc:"for a valid configuration: single points of failure for fencing, and DNS records whose target does not exist"`
+	// Warnings lists, for a valid configuration, single points of failure for fencing, and DNS
+	// records whose target does not exist.
+	Warnings api.ConfigErrors `json:"warnings"`
 }

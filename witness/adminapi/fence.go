@@ -7,26 +7,34 @@ import (
 
 // HostView is the API representation of a host.
 type HostView struct {
-	Name           string           `json:"name"`
-	Site           string           `json:"site,omitempty"`
-	Addresses      []string         `json:"addresses"`
-	Cluster        string           `json:"cluster,omitempty"`
-	Member         string           `json:"member,omitempty"`
-	Fenced         bool             `json:"fenced" doc:"a fence device or an operator has confirmed that the host is off, and it has not been seen running since"`
+	Name      string   `json:"name"`
+	Site      string   `json:"site,omitempty"`
+	Addresses []string `json:"addresses"`
+	Cluster   string   `json:"cluster,omitempty"`
+	Member    string   `json:"member,omitempty"`
+	// Fenced is true if a fence device or an operator has confirmed that the host is off, and it
+	// has not been seen running since.
+	Fenced         bool             `json:"fenced"`
 	FencedEvidence host.Evidence    `json:"grade,omitempty" doc:"the kind of evidence that the host is off"`
 	FencedFor      float64          `json:"fenced_for,omitempty" doc:"seconds since the host was confirmed off, by the clock of the Raft log"`
 	Devices        []api.DeviceView `json:"devices"`
 	Signals        []api.Signal     `json:"signals" doc:"the latest observations of the host by each witness"`
 
-	Fenceable       string            `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness reports that it could power the host off now"`
-	Fencers         []string          `json:"fencers" doc:"the witnesses that could power the host off"`
-	Paths           []api.FencePath   `json:"paths" doc:"each witness's latest check of each fence device"`
-	Trust           []api.DeviceTrust `json:"trust" doc:"whether each fence device's power readings have matched the state of the host; a device that was never compared is not listed"`
+	Fenceable string          `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness reports that it could power the host off now"`
+	Fencers   []string        `json:"fencers" doc:"the witnesses that could power the host off"`
+	Paths     []api.FencePath `json:"paths" doc:"each witness's latest check of each fence device"`
+	// Trust reports whether each fence device's power readings have matched the state of the host;
+	// a device that was never compared is not listed.
+	Trust           []api.DeviceTrust `json:"trust"`
 	PowerOffSeconds float64           `json:"power_off_seconds,omitempty" doc:"the typical time in seconds until a power-off of this host is confirmed"`
-	Warnings        []string          `json:"warnings" doc:"single points of failure for fencing this host, and warnings from this witness's latest device check"`
-	PendingAction   *api.Action       `json:"pending,omitempty" doc:"the power action in progress"`
+	// Warnings lists single points of failure for fencing this host, and warnings from this
+	// witness's latest device check.
+	Warnings      []string    `json:"warnings"`
+	PendingAction *api.Action `json:"pending,omitempty" doc:"the power action in progress"`
 
-	Evidence    host.Evidence    `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
+	// Evidence says why Pacemaker may treat the host as fenced now. It is absent if there is no
+	// such evidence, or if the host may have rejoined its cluster since.
+	Evidence    host.Evidence    `json:"evidence,omitempty"`
 	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
 }
 

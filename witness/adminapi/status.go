@@ -11,26 +11,30 @@ import (
 // StatusBody summarizes the status of the witness cluster.
 type StatusBody struct {
 	api.Meta
-	Health         health.Health      `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
-	WitnessHealth  health.Health      `json:"witness_health" doc:"the health status of the witness cluster"`
-	StatusCounts   map[string]int     `json:"status_counts" doc:"the number of clusters in each health status"`
-	Forecasts      []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes of all"`
-	Site           string             `json:"site,omitempty"`
-	Version        string             `json:"version"`
-	Role           string             `json:"role" doc:"the Raft role of this witness"`
-	Leader         string             `json:"leader,omitempty"`
-	Term           uint64             `json:"term"`
-	ClusterID      string             `json:"cluster_id" doc:"the ID of the witness cluster"`
-	Digest         string             `json:"digest" doc:"a hash of the state; it is the same on all witnesses that have the same index"`
-	FeatureLevel   int                `json:"level" doc:"the active feature level, which the oldest witness version determined when the level was last raised"`
-	ConfigVersion  uint64             `json:"config_version"`
-	LastEvent      uint64             `json:"last_event" doc:"the sequence number of the newest event"`
-	HeadHash       string             `json:"head,omitempty" doc:"the hash of the newest event, which also covers all earlier events"`
-	Machine        string             `json:"machine,omitempty" doc:"a one-line summary of this witness's hardware; GET /v1/hardware has the details"`
-	Witnesses      []WitnessInfo      `json:"witnesses"`
-	Conditions     []api.Condition    `json:"conditions" doc:"current problems from GET /v1/conditions: up to 100 about clusters, hosts and DNS names, and up to 100 others"`
-	Quotas         []connlimit.Usage  `json:"quotas,omitempty" doc:"the quota usage of this witness"`
-	PendingActions []*api.Action      `json:"pending" doc:"the actions that have not finished yet"`
+	Health        health.Health  `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
+	WitnessHealth health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
+	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status"`
+	// Forecasts lists the three failure scenarios of the ten least protected clusters that are
+	// running; GET /v1/clusters has the outcomes of all.
+	Forecasts     []ClusterScenarios `json:"forecasts"`
+	Site          string             `json:"site,omitempty"`
+	Version       string             `json:"version"`
+	Role          string             `json:"role" doc:"the Raft role of this witness"`
+	Leader        string             `json:"leader,omitempty"`
+	Term          uint64             `json:"term"`
+	ClusterID     string             `json:"cluster_id" doc:"the ID of the witness cluster"`
+	Digest        string             `json:"digest" doc:"a hash of the state; it is the same on all witnesses that have the same index"`
+	FeatureLevel  int                `json:"level" doc:"the active feature level, which the oldest witness version determined when the level was last raised"`
+	ConfigVersion uint64             `json:"config_version"`
+	LastEvent     uint64             `json:"last_event" doc:"the sequence number of the newest event"`
+	HeadHash      string             `json:"head,omitempty" doc:"the hash of the newest event, which also covers all earlier events"`
+	Machine       string             `json:"machine,omitempty" doc:"a one-line summary of this witness's hardware; GET /v1/hardware has the details"`
+	Witnesses     []WitnessInfo      `json:"witnesses"`
+	// Conditions lists current problems from GET /v1/conditions: up to 100 about clusters, hosts
+	// and DNS names, and up to 100 others.
+	Conditions     []api.Condition   `json:"conditions"`
+	Quotas         []connlimit.Usage `json:"quotas,omitempty" doc:"the quota usage of this witness"`
+	PendingActions []*api.Action     `json:"pending" doc:"the actions that have not finished yet"`
 
 	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
 }
@@ -46,12 +50,14 @@ type TopologyBody struct {
 // Overview contains the data for the start page of the web UI, limited to what the caller may see.
 type Overview struct {
 	api.Meta
-	Health        health.Health   `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
-	WitnessHealth health.Health   `json:"witness_health" doc:"the health status of the witness cluster"`
-	StatusCounts  map[string]int  `json:"status_counts" doc:"the number of clusters in each health status, regardless of the filters q and status"`
-	Leader        string          `json:"leader,omitempty"`
-	Witnesses     []WitnessInfo   `json:"witnesses"`
-	RoundTrips    []api.RoundTrip `json:"round_trips" doc:"the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission"`
+	Health        health.Health  `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
+	WitnessHealth health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
+	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status, regardless of the filters q and status"`
+	Leader        string         `json:"leader,omitempty"`
+	Witnesses     []WitnessInfo  `json:"witnesses"`
+	// RoundTrips holds the measured round-trip time between each pair of reachable witnesses. It
+	// requires unrestricted read permission.
+	RoundTrips []api.RoundTrip `json:"round_trips"`
 
 	Conditions       []api.Condition       `json:"conditions" doc:"the 20 most severe problems from GET /v1/conditions, most severe first"`
 	ConditionsTotal  int                   `json:"conditions_total"`
@@ -76,7 +82,9 @@ type ServiceSummary struct {
 	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic in each failure scenario"`
 	RTO       float64                 `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
 	RPO       *float64                `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
-	LastDrill *api.LastDrill          `json:"drill,omitempty" doc:"the last drill that ran; a drill that passed without measuring anything does not replace one with measurements"`
+	// LastDrill is the last drill that ran; a drill that passed without measuring anything does not
+	// replace one with measurements.
+	LastDrill *api.LastDrill `json:"drill,omitempty"`
 }
 
 // ClusterScenarios is the forecast of one cluster for the three failure scenarios.

@@ -35,15 +35,19 @@ type WitnessesBody struct {
 	Witnesses []WitnessInfo                `json:"witnesses"`
 	Verdict   *membership.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
 
-	PendingWitnesses []api.PendingWitness `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
+	// PendingWitnesses lists witnesses that may join but have not joined yet. It requires
+	// unrestricted read permission.
+	PendingWitnesses []api.PendingWitness `json:"pending_witnesses,omitempty"`
 }
 
 // PlacementCheckBody reports how well the witnesses are placed: their quorum, round-trip times and
 // risks.
 type PlacementCheckBody struct {
 	api.Meta
-	Quorum     membership.QuorumStatus       `json:"quorum"`
-	RoundTrips map[string]map[string]float64 `json:"round_trips" doc:"the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness"`
+	Quorum membership.QuorumStatus `json:"quorum"`
+	// RoundTrips holds the shortest round-trip times of the last half minute, in seconds, by source
+	// and then by destination witness.
+	RoundTrips map[string]map[string]float64 `json:"round_trips"`
 	Risks      []membership.PlacementRisk    `json:"risks"`
 }
 

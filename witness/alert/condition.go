@@ -126,7 +126,9 @@ type Condition struct {
 	IfIgnored string       `json:"if_ignored,omitempty" doc:"what happens if no action is taken"`
 	NextSteps []api.Remedy `json:"next_steps,omitempty" doc:"steps that resolve the condition; empty if no action is needed"`
 
-	Causes       []string `json:"causes,omitempty" doc:"identifiers of other problems that could cause this problem, the most direct last; this problem is grouped into the alert of the first active cause"`
+	// Causes lists identifiers of other problems that could cause this problem, the most direct
+	// last; this problem is grouped into the alert of the first active cause.
+	Causes       []string `json:"causes,omitempty"`
 	SuppressedBy string   `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 
 	// [Tracker.Annotate] sets the following fields. It also sets IfIgnored and SuppressedBy where

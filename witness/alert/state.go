@@ -22,17 +22,21 @@ type Alert struct {
 	Version uint64 `json:"version" doc:"Raft log index of the last update or acknowledgment"`
 	Assessment
 
-	RaisedAt         int64      `json:"raised" doc:"Unix milliseconds"`
-	ResolvedAt       int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
-	LastNotifiedAt   entry.Time `json:"at" doc:"time of the last notification, on the monotonic clock of the Raft log"`
-	PhaseStartedAt   entry.Time `json:"begun" doc:"time at which the alert was last raised, worsened, escalated or resolved, on the monotonic clock of the Raft log"`
+	RaisedAt       int64      `json:"raised" doc:"Unix milliseconds"`
+	ResolvedAt     int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
+	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification, on the monotonic clock of the Raft log"`
+	// PhaseStartedAt is the time at which the alert was last raised, worsened, escalated or
+	// resolved, on the monotonic clock of the Raft log.
+	PhaseStartedAt   entry.Time `json:"begun"`
 	AwaitingAckSince entry.Time `json:"waits" doc:"time since which the alert has been waiting for acknowledgment, on the monotonic clock of the Raft log"`
 
-	Notification     int        `json:"notification" doc:"sequence number of the latest notification"`
-	NotificationType string     `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
-	Stages           []Stage    `json:"stages" doc:"severity history, with one entry for when the alert was raised and one for each time it worsened or escalated"`
-	Ack              *Ack       `json:"acknowledged,omitempty"`
-	Deliveries       []Delivery `json:"deliveries,omitempty"`
+	Notification     int    `json:"notification" doc:"sequence number of the latest notification"`
+	NotificationType string `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
+	// Stages is the severity history, with one entry for when the alert was raised and one for each
+	// time it worsened or escalated.
+	Stages     []Stage    `json:"stages"`
+	Ack        *Ack       `json:"acknowledged,omitempty"`
+	Deliveries []Delivery `json:"deliveries,omitempty"`
 }
 
 // Assessment is the part of an alert that describes the problem, as the Raft leader last saw it.

@@ -6,11 +6,15 @@ import "time"
 // access control is enforced.
 type AccessBody struct {
 	Meta
-	Now                   time.Time       `json:"now" doc:"the time of the last Raft log entry"`
-	AccessControlDisabled bool            `json:"access_control_disabled" doc:"no principal is configured, so any client on an unencrypted port has all permissions"`
+	Now time.Time `json:"now" doc:"the time of the last Raft log entry"`
+	// AccessControlDisabled is true if no principal is configured, so any client on an unencrypted
+	// port has all permissions.
+	AccessControlDisabled bool            `json:"access_control_disabled"`
 	Principals            []PrincipalView `json:"principals"`
-	UnenforcedClusters    []string        `json:"unenforced_clusters" doc:"clusters whose clients need no credentials on unencrypted ports, because they were running before access control was enabled"`
-	BreakGlassCodes       int             `json:"break_glass_codes" doc:"the number of unused break-glass codes"`
+	// UnenforcedClusters lists clusters whose clients need no credentials on unencrypted ports,
+	// because they were running before access control was enabled.
+	UnenforcedClusters []string `json:"unenforced_clusters"`
+	BreakGlassCodes    int      `json:"break_glass_codes" doc:"the number of unused break-glass codes"`
 }
 
 // PrincipalView describes a user or a service account. It contains no secrets and no hashes of

@@ -25,9 +25,12 @@ type Alert struct {
 	// RaisedAt is when the alert was raised.
 	RaisedAt time.Time `json:"raised,omitzero"`
 	// ResolvedAt is when the alert was resolved. It is zero while the alert is open.
-	ResolvedAt       time.Time    `json:"resolved,omitzero"`
-	Notification     int          `json:"notification" doc:"the number of the latest notification; it increases with each change that receivers are notified of"`
-	NotificationType string       `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"the type of the latest notification"`
+	ResolvedAt time.Time `json:"resolved,omitzero"`
+	// Notification is the number of the latest notification; it increases with each change that
+	// receivers are notified of.
+	Notification int `json:"notification"`
+	// NotificationType is the type of the latest notification.
+	NotificationType string       `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved"`
 	Stages           []AlertStage `json:"stages" doc:"one entry for when the alert was raised, and one for each time it worsened or was escalated"`
 	// Ack is nil if the alert was never acknowledged. See [Alert.IsAcknowledged].
 	Ack *AlertAck `json:"acknowledged,omitempty"`
@@ -50,10 +53,12 @@ type Condition struct {
 	AffectsTiers []string `json:"affects_tiers,omitempty" doc:"the tiers of the affected clusters"`
 	Severe       bool     `json:"severe,omitempty" doc:"a service is down, or would be down after the next failure"`
 	// Text describes the problem for operators.
-	Text         string   `json:"text"`
-	IfIgnored    string   `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
-	NextSteps    []Remedy `json:"next_steps,omitempty" doc:"the steps that fix the problem; absent if no action is needed"`
-	Causes       []string `json:"causes,omitempty" doc:"subjects that could be the cause, the most direct one last; the condition joins the alert of the first one that also has a problem"`
+	Text      string   `json:"text"`
+	IfIgnored string   `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
+	NextSteps []Remedy `json:"next_steps,omitempty" doc:"the steps that fix the problem; absent if no action is needed"`
+	// Causes lists subjects that could be the cause, the most direct one last; the condition joins
+	// the alert of the first one that also has a problem.
+	Causes       []string `json:"causes,omitempty"`
 	SuppressedBy string   `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 	Severity     string   `json:"severity,omitempty" enum:"info,warning,critical"`
 	Alert        uint64   `json:"alert,omitempty" doc:"the ID of the open alert that includes this condition"`
@@ -97,9 +102,11 @@ type CheckStatus struct {
 	// Name is the name of the check in the configuration.
 	Name string `json:"name"`
 	// Driver is the type of the check.
-	Driver  string        `json:"driver"`
-	Cluster string        `json:"cluster,omitempty"`
-	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"failing: the check fails from most witnesses. path: it fails from some witnesses and passes from another"`
+	Driver  string `json:"driver"`
+	Cluster string `json:"cluster,omitempty"`
+	// Verdict is the overall result. failing: the check fails from most witnesses. path: it fails
+	// from some witnesses and passes from another.
+	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown"`
 	Results []CheckResult `json:"results" doc:"the recent results of the reachable witnesses"`
 }
 

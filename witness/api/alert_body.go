@@ -23,7 +23,9 @@ type AcknowledgeRequest struct {
 // ChecksBody lists the health checks that the caller may see.
 type ChecksBody struct {
 	Meta
-	Witnesses []string      `json:"witnesses" doc:"the witnesses whose results count; if a check has no result from one of them, that witness is unreachable or has not run the check yet"`
+	// Witnesses lists the witnesses whose results count; if a check has no result from one of them,
+	// that witness is unreachable or has not run the check yet.
+	Witnesses []string      `json:"witnesses"`
 	Checks    []CheckStatus `json:"checks"`
 }
 

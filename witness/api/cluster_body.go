@@ -140,7 +140,8 @@ type MaintenanceResponse struct {
 // RequestView is a [Request] in a list, together with its effect so far.
 type RequestView struct {
 	*Request
-	Effect Effect `json:"effect" enum:"none,pending,started,done,unknown" doc:"what the request has changed so far; see effect in the response to POST /v1/fences"`
+	// Effect is what the request has changed so far; see effect in the response to POST /v1/fences.
+	Effect Effect `json:"effect" enum:"none,pending,started,done,unknown"`
 }
 
 // RequestsBody lists the power and switchover requests that are still stored.
@@ -152,8 +153,10 @@ type RequestsBody struct {
 
 // PrimaryLease describes the lease that the primary must renew to keep its role.
 type PrimaryLease struct {
-	TTL         int64    `json:"ttl" doc:"the time to live of the lease, in seconds"`
-	SecondsLeft *float64 `json:"seconds_left,omitempty" doc:"seconds until the lease expires unless it is renewed; 0 if it has expired or was revoked. Only the Raft leader reports it for a valid lease"`
+	TTL int64 `json:"ttl" doc:"the time to live of the lease, in seconds"`
+	// SecondsLeft is the number of seconds until the lease expires unless it is renewed; 0 if it
+	// has expired or was revoked. Only the Raft leader reports it for a valid lease.
+	SecondsLeft *float64 `json:"seconds_left,omitempty"`
 }
 
 // FencePathView is the status of one fence device that can power a host off.
@@ -163,9 +166,12 @@ type FencePathView struct {
 	// Driver is the type of the fence device.
 	Driver string `json:"driver"`
 	// Level is the fencing level of the device. Levels are tried in ascending order.
-	Level  int    `json:"level,omitempty"`
-	Tested bool   `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
-	Status string `json:"status" enum:"tested,untested,wrong,unreachable,passive,none" doc:"passive: a manual procedure or a watchdog, which no witness can switch. wrong: the device reported off while the host was running. none: the host has no fence device"`
+	Level  int  `json:"level,omitempty"`
+	Tested bool `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
+	// Status is the state of the fence path. passive: a manual procedure or a watchdog, which no
+	// witness can switch. wrong: the device reported off while the host was running. none: the host
+	// has no fence device.
+	Status string `json:"status" enum:"tested,untested,wrong,unreachable,passive,none"`
 	// Text describes the status for operators.
 	Text string `json:"text"`
 }
@@ -190,18 +196,24 @@ type LagBody struct {
 
 // SwitchoverRequest asks the primary of a cluster to hand its role gracefully to a replica.
 type SwitchoverRequest struct {
-	To             string   `json:"to,omitempty" maxLength:"63" doc:"the member to promote; by default, the replica with the least lag"`
-	By             string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
-	Reason         string   `json:"reason" doc:"recorded in the audit log"`
-	IdempotencyKey string   `json:"key,omitempty" maxLength:"500" doc:"an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the latest 500 requests"`
+	To     string `json:"to,omitempty" maxLength:"63" doc:"the member to promote; by default, the replica with the least lag"`
+	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason string `json:"reason" doc:"recorded in the audit log"`
+	// IdempotencyKey is an idempotency key like the Idempotency-Key header, but shared by all
+	// clients of the cluster and stored only for the latest 500 requests.
+	IdempotencyKey string   `json:"key,omitempty" maxLength:"500"`
 	Override       []string `json:"override,omitempty" doc:"the IDs of the rules to override"`
 	Wait           string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 60s; the maximum is 5m"`
-	Timeout        string   `json:"timeout,omitempty" doc:"cancel the request if it has not started within this time; the default is 30s and the maximum is 24h"`
+	// Timeout cancels the request if it has not started within this time; the default is 30s and
+	// the maximum is 24h.
+	Timeout string `json:"timeout,omitempty"`
 }
 
 // ApprovalRequest approves or denies a request that needs the consent of a second user.
 type ApprovalRequest struct {
-	By     string `json:"by,omitempty" doc:"the user who approves or denies, who must not be the author of the request; an authenticated principal is recorded under its own name"`
+	// By is the user who approves or denies, who must not be the author of the request; an
+	// authenticated principal is recorded under its own name.
+	By     string `json:"by,omitempty"`
 	Reason string `json:"reason" doc:"recorded in the audit log"`
 	Wait   string `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
 }

@@ -22,7 +22,10 @@ type PoolsBody struct {
 
 // PoolOverrideRequest sets or clears an operator's override of the health checks of a DNS pool.
 type PoolOverrideRequest struct {
-	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear" doc:"up and down override the health of a target, and primary selects it. prepare lowers the TTL before a change. hold freezes the DNS responses until release. clear removes an override"`
+	// State is the override to apply. The values up and down override the health of a target, and
+	// primary selects it. prepare lowers the TTL before a change. hold freezes the DNS responses
+	// until release. clear removes an override.
+	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear"`
 	Target   string `json:"target,omitempty" maxLength:"63" doc:"a target of the pool; omit it for prepare, hold and release, and to clear all overrides"`
 	Duration string `json:"for,omitempty" doc:"how long the override lasts, such as 30m; by default, until it is cleared"`
 	By       string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
@@ -105,11 +108,15 @@ type DNSPropagationsBody struct {
 
 // ZoneKey describes a DNSSEC key of a zone. It does not contain the private key.
 type ZoneKey struct {
-	Zone        string  `json:"zone"`
-	ID          string  `json:"id" doc:"the key tag"`
-	Signs       string  `json:"signs" enum:"everything,keys,records" doc:"keys: a key signing key (KSK). records: a zone signing key (ZSK). everything: a combined signing key"`
-	DS          string  `json:"ds,omitempty" doc:"the DS record for the parent zone; absent for a zone signing key"`
-	Stage       string  `json:"stage" enum:"incoming,ready,active,leaving,ending,idle" doc:"ending: DNSSEC is disabled once the parent zone has no DS record. idle: the zone is no longer configured"`
+	Zone string `json:"zone"`
+	ID   string `json:"id" doc:"the key tag"`
+	// Signs is what the key signs. keys: a key signing key (KSK). records: a zone signing key
+	// (ZSK). everything: a combined signing key.
+	Signs string `json:"signs" enum:"everything,keys,records"`
+	DS    string `json:"ds,omitempty" doc:"the DS record for the parent zone; absent for a zone signing key"`
+	// Stage is the stage of the key in its life cycle. ending: DNSSEC is disabled once the parent
+	// zone has no DS record. idle: the zone is no longer configured.
+	Stage       string  `json:"stage" enum:"incoming,ready,active,leaving,ending,idle"`
 	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the key can move to the next stage"`
 }
 
@@ -122,9 +129,14 @@ type ZoneKeysBody struct {
 // ZoneKeyRequest generates a DNSSEC key, confirms that the parent zone has published its DS record,
 // or disables DNSSEC for the zone.
 type ZoneKeyRequest struct {
-	ZSK         bool   `json:"zsk,omitempty" doc:"generate a zone signing key"`
-	DSPublished bool   `json:"ds_published,omitempty" doc:"confirms that the parent zone has the DS record of the newest key. Without ds_published or disable, a new key is generated"`
-	Disable     string `json:"disable,omitempty" enum:"start,ds-withdrawn,cancel" doc:"start begins disabling DNSSEC for the zone. ds-withdrawn confirms that the parent zone has no DS record. cancel keeps the zone signed"`
-	DSTTL       string `json:"ds_ttl,omitempty" doc:"how long resolvers may cache the old DS record; default 24h"`
-	By          string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	ZSK bool `json:"zsk,omitempty" doc:"generate a zone signing key"`
+	// DSPublished confirms that the parent zone has the DS record of the newest key. Without
+	// ds_published or disable, a new key is generated.
+	DSPublished bool `json:"ds_published,omitempty"`
+	// Disable controls the disabling of DNSSEC. The value start begins disabling DNSSEC for the
+	// zone. ds-withdrawn confirms that the parent zone has no DS record. cancel keeps the zone
+	// signed.
+	Disable string `json:"disable,omitempty" enum:"start,ds-withdrawn,cancel"`
+	DSTTL   string `json:"ds_ttl,omitempty" doc:"how long resolvers may cache the old DS record; default 24h"`
+	By      string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 }

@@ -4,24 +4,38 @@ package api
 // reach the witnesses keeps running while every standby promises not to take over. The report is
 // empty for a client that does not take part.
 type FailsafeReport struct {
-	Port uint16 `json:"port,omitempty" doc:"the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode"`
+	// Port is the UDP port on which the member's agent accepts failsafe requests. It is absent if
+	// the member does not use failsafe mode.
+	Port uint16 `json:"port,omitempty"`
 
 	Generation uint64 `json:"generation,omitempty" doc:"for the primary: the generation in the last response that it received"`
 	Reached    bool   `json:"reached,omitempty" doc:"for the primary: every standby has recently responded to a failsafe request"`
 	Error      string `json:"error,omitempty" maxLength:"500" doc:"for the primary: which standby does not respond"`
-	Active     bool   `json:"active,omitempty" doc:"for the primary: its lease renewal is overdue, and it keeps running because the standbys have promised not to take over"`
+	// Active is true if the primary's lease renewal is overdue, and it keeps running because the
+	// standbys have promised not to take over.
+	Active bool `json:"active,omitempty"`
 
-	Stopped   uint64   `json:"stopped,omitempty" doc:"for a standby: the generation in which it stopped promising not to take over, as the witnesses instructed"`
-	Remaining Duration `json:"remaining,omitempty" minimum:"0" maximum:"86400" doc:"for a standby that has stopped promising: seconds until its last promise expires, including the primary's self-fencing time"`
+	// Stopped is, for a standby, the generation in which it stopped promising not to take over, as
+	// the witnesses instructed.
+	Stopped uint64 `json:"stopped,omitempty"`
+	// Remaining is, for a standby that has stopped promising, the number of seconds until its last
+	// promise expires, including the primary's self-fencing time.
+	Remaining Duration `json:"remaining,omitempty" minimum:"0" maximum:"86400"`
 }
 
 // FailsafeResponse tells a member how to take part in failsafe mode. Each response replaces the
 // previous one.
 type FailsafeResponse struct {
-	Generation uint64         `json:"generation" doc:"changes with the epoch and with the members of the cluster"`
-	Peers      []FailsafePeer `json:"peers,omitempty" doc:"for the primary: it may keep running without the witnesses only while all of these standbys promise not to take over"`
-	Key        string         `json:"key,omitempty" doc:"for a standby: the secret that authenticates the primary's failsafe requests. If it is absent, do not promise anything"`
-	Stop       bool           `json:"stop,omitempty" doc:"for a standby: the primary's lease has expired. Stop promising not to take over, and report that in stopped"`
+	Generation uint64 `json:"generation" doc:"changes with the epoch and with the members of the cluster"`
+	// Peers is sent to the primary, which may keep running without the witnesses only while all of
+	// these standbys promise not to take over.
+	Peers []FailsafePeer `json:"peers,omitempty"`
+	// Key is, for a standby, the secret that authenticates the primary's failsafe requests. If it
+	// is absent, do not promise anything.
+	Key string `json:"key,omitempty"`
+	// Stop tells a standby that the primary's lease has expired. Stop promising not to take over,
+	// and report that in stopped.
+	Stop bool `json:"stop,omitempty"`
 
 	Standby string `json:"-"` // Standby is the member for which the witness derives Key. It is not sent.
 }

@@ -6,17 +6,27 @@ import "time"
 type FenceRequest struct {
 	Op string `json:"op" enum:"off,on,reboot"`
 	// Host is the name of the host in the configuration.
-	Host           string   `json:"host" maxLength:"63"`
-	By             string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name, and a service account can name the user for whom it acts"`
-	Reason         string   `json:"reason" doc:"recorded in the audit log"`
-	Requester      string   `json:"requester,omitempty" maxLength:"200" doc:"the host, address or member on whose behalf a service account sends the request; the request is refused if that node is not in the partition that has the vote"`
-	IdempotencyKey string   `json:"key,omitempty" maxLength:"500" doc:"an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the latest 500 requests"`
+	Host string `json:"host" maxLength:"63"`
+	// By is the author of the request; an authenticated principal is recorded under its own name,
+	// and a service account can name the user for whom it acts.
+	By     string `json:"by,omitempty"`
+	Reason string `json:"reason" doc:"recorded in the audit log"`
+	// Requester is the host, address or member on whose behalf a service account sends the request;
+	// the request is refused if that node is not in the partition that has the vote.
+	Requester string `json:"requester,omitempty" maxLength:"200"`
+	// IdempotencyKey is an idempotency key like the Idempotency-Key header, but shared by all
+	// clients of the cluster and stored only for the latest 500 requests.
+	IdempotencyKey string   `json:"key,omitempty" maxLength:"500"`
 	Override       []string `json:"override,omitempty" maxItems:"20" doc:"the IDs of the rules to override"`
 	Wait           string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
-	Timeout        string   `json:"timeout,omitempty" doc:"cancel the request if it has not started within this time; the default is 30s and the maximum is 24h"`
-	DryRun         bool     `json:"dry_run,omitempty" doc:"show the result of each rule without changing anything"`
+	// Timeout cancels the request if it has not started within this time; the default is 30s and
+	// the maximum is 24h.
+	Timeout string `json:"timeout,omitempty"`
+	DryRun  bool   `json:"dry_run,omitempty" doc:"show the result of each rule without changing anything"`
 
-	Failover *FailoverTarget `json:"failover,omitempty" doc:"for op off: refuse the request unless the host runs this primary, runs no other primary, and a replica can be promoted"`
+	// Failover applies to op off. The witness refuses the request unless the host runs this
+	// primary, runs no other primary, and a replica can be promoted.
+	Failover *FailoverTarget `json:"failover,omitempty"`
 }
 
 // FailoverTarget is the primary that a power-off is meant to replace.
@@ -113,7 +123,12 @@ const (
 
 // RequestOutcome reports what a request has changed so far, and until when it may still start.
 type RequestOutcome struct {
-	Effect   Effect    `json:"effect,omitempty" enum:"none,pending,started,done,unknown" doc:"none: nothing was changed, and nothing will be. pending: no command was sent to a device yet, and the request can be canceled. started: the result is not known yet. done: the request succeeded. unknown: something may have changed, or may still change until the deadline. Absent if the request was not evaluated"`
+	// Effect is what the request has changed so far. none: nothing was changed, and nothing will
+	// be. pending: no command was sent to a device yet, and the request can be canceled. started:
+	// the result is not known yet. done: the request succeeded. unknown: something may have
+	// changed, or may still change until the deadline. It is absent if the request was not
+	// evaluated.
+	Effect   Effect    `json:"effect,omitempty" enum:"none,pending,started,done,unknown"`
 	Deadline time.Time `json:"deadline,omitzero" doc:"the request will not start after this time; absent if it can no longer start"`
 }
 

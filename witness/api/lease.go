@@ -3,15 +3,24 @@ package api
 // LeaseRequest is the body of the calls that acquire, renew and release a lease. Only the member
 // that holds the lease of a cluster may run as its primary.
 type LeaseRequest struct {
-	Member  string       `json:"member" minLength:"1" maxLength:"63" doc:"the name of the member in the configuration"`
-	Session string       `json:"session" minLength:"8" maxLength:"128" doc:"a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required to release the lease"`
+	Member string `json:"member" minLength:"1" maxLength:"63" doc:"the name of the member in the configuration"`
+	// Session is a random string that identifies one run of the client. Keep it secret and store it
+	// on disk, because it is required to release the lease.
+	Session string       `json:"session" minLength:"8" maxLength:"128"`
 	Report  MemberReport `json:"report"`
 
 	// The remaining fields are optional. They let the witnesses distinguish a clone of a machine
 	// from the original.
-	MachineID string   `json:"machine,omitempty" maxLength:"64" doc:"identifies the caller's machine across reboots. A session accepts calls only from the machine that started it"`
-	BootID    string   `json:"boot,omitempty" maxLength:"64" doc:"identifies the current boot of that machine. After a reboot, the client can only release the session, and only after it has expired"`
-	Uptime    Duration `json:"uptime,omitempty" minimum:"0" doc:"seconds since that boot when the call is sent. A call that was sent before the latest call of its session is refused"`
+
+	// MachineID identifies the caller's machine across reboots. A session accepts calls only from
+	// the machine that started it.
+	MachineID string `json:"machine,omitempty" maxLength:"64"`
+	// BootID identifies the current boot of that machine. After a reboot, the client can only
+	// release the session, and only after it has expired.
+	BootID string `json:"boot,omitempty" maxLength:"64"`
+	// Uptime is the number of seconds since that boot when the call is sent. A call that was sent
+	// before the latest call of its session is refused.
+	Uptime    Duration `json:"uptime,omitempty" minimum:"0"`
 	Addresses []string `json:"addresses,omitempty" maxItems:"32" doc:"the IP addresses of the caller's network interfaces"`
 }
 
@@ -25,7 +34,9 @@ func (c LeaseRequest) MemberName() string { return c.Member }
 // host. The call may be repeated.
 type ReleaseRequest struct {
 	LeaseRequest
-	Epoch      uint64 `json:"epoch,omitempty" doc:"the epoch to release. If it is omitted, leave must be true, and the session releases any epoch that it holds"`
+	// Epoch is the epoch to release. If it is omitted, leave must be true, and the session releases
+	// any epoch that it holds.
+	Epoch      uint64 `json:"epoch,omitempty"`
 	Unused     bool   `json:"unused,omitempty" doc:"the service accepted no write in this epoch, so the replicas have missed nothing"`
 	EndSession bool   `json:"leave,omitempty" doc:"also end the session"`
 }
@@ -37,39 +48,73 @@ type MemberReport struct {
 	Primary bool   `json:"primary,omitempty" doc:"the service accepts writes. DNS returns the lease holder only after it has reported this"`
 	Reason  string `json:"reason,omitempty" maxLength:"500" doc:"why the member is not ready"`
 
-	Unchecked string   `json:"unchecked,omitempty" maxLength:"500" doc:"why the primary's health cannot be checked although it is running. This never causes a failover"`
-	Failure   string   `json:"failure,omitempty" maxLength:"500" doc:"in a release: the failure that made the primary step down. Absent if the release was planned"`
-	Warnings  []string `json:"warnings,omitempty" maxItems:"8" doc:"questionable settings, up to 500 bytes each. They are shown, and affect no decision"`
+	// Unchecked says why the primary's health cannot be checked although it is running. This never
+	// causes a failover.
+	Unchecked string `json:"unchecked,omitempty" maxLength:"500"`
+	// Failure is, in a release, the failure that made the primary step down. It is absent if the
+	// release was planned.
+	Failure  string   `json:"failure,omitempty" maxLength:"500"`
+	Warnings []string `json:"warnings,omitempty" maxItems:"8" doc:"questionable settings, up to 500 bytes each. They are shown, and affect no decision"`
 
-	WritesBlocked string `json:"writes_blocked,omitempty" maxLength:"500" doc:"why the primary accepts no writes, if a failover would not fix the cause. This affects only the health status"`
+	// WritesBlocked says why the primary accepts no writes, if a failover would not fix the cause.
+	// This affects only the health status.
+	WritesBlocked string `json:"writes_blocked,omitempty" maxLength:"500"`
 
-	Unreachable []string `json:"unreachable,omitempty" maxItems:"8" doc:"the members whose service the primary cannot connect to. A switchover to them is refused, but a failover is allowed"`
+	// Unreachable lists the members whose service the primary cannot connect to. A switchover to
+	// them is refused, but a failover is allowed.
+	Unreachable []string `json:"unreachable,omitempty" maxItems:"8"`
 
 	Maintenance bool `json:"maintenance,omitempty" doc:"the member knows that the cluster is in maintenance mode"`
 
-	MayBePrimary bool `json:"may_be_primary,omitempty" doc:"the member has no lease, and its service accepts writes or has not been checked. No other member gets the first lease meanwhile"`
+	// MayBePrimary is true if the member has no lease, and its service accepts writes or has not
+	// been checked. No other member gets the first lease meanwhile.
+	MayBePrimary bool `json:"may_be_primary,omitempty"`
 
-	Position   Position `json:"position,omitempty" maxProperties:"32" doc:"the data that the member has received, whether applied or not, as a number for each replication history. Omit it for a service without data"`
-	Follows    uint64   `json:"follows,omitempty" doc:"the epoch of the primary from which this member currently replicates without having diverged"`
-	After      uint64   `json:"after,omitempty" doc:"the epoch that the member knew to have ended before it read its position"`
-	LostWrites string   `json:"lost_writes,omitempty" maxLength:"500" doc:"describes the writes of this former primary that the new primary lacks; it is recorded as an event"`
+	// Position is the data that the member has received, whether applied or not, as a number for
+	// each replication history. Omit it for a service without data.
+	Position Position `json:"position,omitempty" maxProperties:"32"`
+	Follows  uint64   `json:"follows,omitempty" doc:"the epoch of the primary from which this member currently replicates without having diverged"`
+	After    uint64   `json:"after,omitempty" doc:"the epoch that the member knew to have ended before it read its position"`
+	// LostWrites describes the writes of this former primary that the new primary lacks; it is
+	// recorded as an event.
+	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
 
-	LinkError    string `json:"link_error,omitempty" maxLength:"500" doc:"why a replica is not connected to the primary"`
-	ApplyLag     int64  `json:"apply_lag,omitempty" minimum:"0" maximum:"31536000" doc:"seconds for which received changes have been waiting to be applied. Round it down coarsely, and omit short delays, because any value prevents a switchover to this member"`
-	NoFailover   string `json:"no_failover,omitempty" maxLength:"500" doc:"why this member must not be promoted without an operator's override"`
-	Unreplicated string `json:"unreplicated,omitempty" maxLength:"500" doc:"why the primary may have writes that its replicas lack, regardless of their positions. No other member is promoted meanwhile"`
+	LinkError string `json:"link_error,omitempty" maxLength:"500" doc:"why a replica is not connected to the primary"`
+	// ApplyLag is the number of seconds for which received changes have been waiting to be applied.
+	// Round it down coarsely, and omit short delays, because any value prevents a switchover to
+	// this member.
+	ApplyLag   int64  `json:"apply_lag,omitempty" minimum:"0" maximum:"31536000"`
+	NoFailover string `json:"no_failover,omitempty" maxLength:"500" doc:"why this member must not be promoted without an operator's override"`
+	// Unreplicated says why the primary may have writes that its replicas lack, regardless of their
+	// positions. No other member is promoted meanwhile.
+	Unreplicated string `json:"unreplicated,omitempty" maxLength:"500"`
 
-	HasAllWrites bool `json:"has_all_writes,omitempty" doc:"a restarted primary has on disk every write that it has replicated, although its position is only a lower bound. It may be promoted again if its position includes the current positions of its replicas"`
+	// HasAllWrites is true if a restarted primary has on disk every write that it has replicated,
+	// although its position is only a lower bound. It may be promoted again if its position
+	// includes the current positions of its replicas.
+	HasAllWrites bool `json:"has_all_writes,omitempty"`
 
 	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"used by witness-agent. A client that omits it does not take part in failsafe mode"`
 
-	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode. sync: every acknowledged write is also on another member. alone: the primary no longer waits for replicas, and no other member may be promoted. Report alone and wait for the response before you stop waiting for replicas. Absent: asynchronous"`
-	Seq  uint64          `json:"seq,omitempty" doc:"must increase within a session whenever mode changes, and may increase at any time. A report with a lower value is ignored as outdated"`
+	// Mode is the primary's replication mode. sync: every acknowledged write is also on another
+	// member. alone: the primary no longer waits for replicas, and no other member may be promoted.
+	// Report alone and wait for the response before you stop waiting for replicas. Absent:
+	// asynchronous.
+	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone"`
+	// Seq must increase within a session whenever mode changes, and may increase at any time. A
+	// report with a lower value is ignored as outdated.
+	Seq uint64 `json:"seq,omitempty"`
 
-	SelfFencing        SelfFencingMethod `json:"self_fencing,omitempty" enum:"watchdog,software" doc:"what stops the service if the client hangs. watchdog: a hardware watchdog. software: a process, a kernel timer or softdog"`
-	SelfFencingTimeout int64             `json:"self_fencing_timeout,omitempty" minimum:"0" maximum:"3600" doc:"seconds after the lease expires by which self-fencing is guaranteed to have stopped the service"`
+	// SelfFencing is what stops the service if the client hangs. watchdog: a hardware watchdog.
+	// software: a process, a kernel timer or softdog.
+	SelfFencing SelfFencingMethod `json:"self_fencing,omitempty" enum:"watchdog,software"`
+	// SelfFencingTimeout is the number of seconds after the lease expires by which self-fencing is
+	// guaranteed to have stopped the service.
+	SelfFencingTimeout int64 `json:"self_fencing_timeout,omitempty" minimum:"0" maximum:"3600"`
 
-	StartsReadOnly bool `json:"starts_read_only,omitempty" doc:"after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on"`
+	// StartsReadOnly is true if, after a boot, the service accepts no writes until it acquires the
+	// lease. It is required for automatic power-on.
+	StartsReadOnly bool `json:"starts_read_only,omitempty"`
 }
 
 // MaxAddresses is the maximum number of entries in [LeaseRequest.Addresses].
@@ -112,23 +157,30 @@ const (
 // lease, and what it must do next.
 type LeaseResponse struct {
 	// Lease is the name of the lease cluster.
-	Lease      string      `json:"lease"`
-	Epoch      uint64      `json:"epoch" doc:"the epoch of the current lease holder, or the last epoch if there is none"`
-	HoldsLease bool        `json:"holds" doc:"this session holds the lease. The lease lasts for ttl, counted from just before the call was sent"`
-	TTL        int64       `json:"ttl" doc:"seconds for which the session is valid; 0 if it has ended"`
-	Action     LeaseAction `json:"action" enum:"serve,release,follow,acquire,wait" doc:"what the client must do. serve: run as the primary. release: stop accepting writes, then release the lease. follow: replicate from the lease holder. acquire: the lease is free, so try to acquire it. wait: change nothing"`
+	Lease      string `json:"lease"`
+	Epoch      uint64 `json:"epoch" doc:"the epoch of the current lease holder, or the last epoch if there is none"`
+	HoldsLease bool   `json:"holds" doc:"this session holds the lease. The lease lasts for ttl, counted from just before the call was sent"`
+	TTL        int64  `json:"ttl" doc:"seconds for which the session is valid; 0 if it has ended"`
+	// Action is what the client must do. serve: run as the primary. release: stop accepting writes,
+	// then release the lease. follow: replicate from the lease holder. acquire: the lease is free,
+	// so try to acquire it. wait: change nothing.
+	Action LeaseAction `json:"action" enum:"serve,release,follow,acquire,wait"`
 	// Reason explains Action for operators.
-	Reason     string  `json:"reason"`
-	NextCallIn float64 `json:"next_call_in" doc:"seconds between sending this call and sending the next. It is at most a third of ttl, and shorter for a standby and while the lease holder may change"`
+	Reason string `json:"reason"`
+	// NextCallIn is the number of seconds between sending this call and sending the next. It is at
+	// most a third of ttl, and shorter for a standby and while the lease holder may change.
+	NextCallIn float64 `json:"next_call_in"`
 
 	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"only for members that take part in failsafe mode"`
 
 	// Holder is the member that holds the lease, or "" if there is none.
-	Holder    string          `json:"holder,omitempty"`
-	Addresses []string        `json:"addresses,omitempty" doc:"the addresses of the lease holder's host"`
-	Port      uint16          `json:"port,omitempty" doc:"the port of the lease holder's service, if one is configured"`
-	Base      Position        `json:"base,omitempty" doc:"the lease holder's position when it acquired the lease. Writes of a former primary beyond this position are lost"`
-	Mode      ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the replication mode that the witnesses have recorded"`
+	Holder    string   `json:"holder,omitempty"`
+	Addresses []string `json:"addresses,omitempty" doc:"the addresses of the lease holder's host"`
+	Port      uint16   `json:"port,omitempty" doc:"the port of the lease holder's service, if one is configured"`
+	// Base is the lease holder's position when it acquired the lease. Writes of a former primary
+	// beyond this position are lost.
+	Base Position        `json:"base,omitempty"`
+	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the replication mode that the witnesses have recorded"`
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 

@@ -124,9 +124,11 @@ type DrillTrend struct {
 	Metric   string         `json:"metric" doc:"the measurement that count, median, worst and sparkline refer to"`
 	Count    int            `json:"count" doc:"the number of drills that have this measurement"`
 	// Median and Worst are the median and the largest value of Metric.
-	Median    Duration `json:"median"`
-	Worst     Duration `json:"worst"`
-	Sparkline string   `json:"sparkline" doc:"the last 24 results, scaled from 0 to the worst; x means did not pass, ? means not measured, and . means did not run"`
+	Median Duration `json:"median"`
+	Worst  Duration `json:"worst"`
+	// Sparkline shows the last 24 results, scaled from 0 to the worst; x means did not pass, ?
+	// means not measured, and . means did not run.
+	Sparkline string `json:"sparkline"`
 }
 
 // DrillSummary is the trend of one configured drill.

@@ -20,13 +20,17 @@ type PlansBody struct {
 
 // StartExecutionRequest starts an execution of a recovery plan, or a dry run of it.
 type StartExecutionRequest struct {
-	To       string   `json:"to,omitempty" maxLength:"63" doc:"the site or member to move the clusters to; by default, the best replica of each cluster"`
-	Mode     string   `json:"mode,omitempty" enum:"planned,failover" doc:"failover powers off the primaries that are not at the target, and loses any writes that have not reached a replica"`
+	To string `json:"to,omitempty" maxLength:"63" doc:"the site or member to move the clusters to; by default, the best replica of each cluster"`
+	// Mode is planned or failover. A failover powers off the primaries that are not at the target,
+	// and loses any writes that have not reached a replica.
+	Mode     string   `json:"mode,omitempty" enum:"planned,failover"`
 	By       string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason   string   `json:"reason,omitempty" doc:"recorded in the audit log; required except for a dry run"`
 	Override []string `json:"override,omitempty" maxItems:"19" doc:"the IDs of the rules to override"`
 	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps, and check the preconditions and endpoints, without changing anything"`
-	Hash     string   `json:"hash,omitempty" maxLength:"64" doc:"the hash from a dry run; the execution is refused if the plan, the primaries or the targets have changed since"`
+	// Hash is the hash from a dry run; the execution is refused if the plan, the primaries or the
+	// targets have changed since.
+	Hash string `json:"hash,omitempty" maxLength:"64"`
 }
 
 // DrillView is the status of a configured drill, which is a scheduled or manual test of recovery.
@@ -82,12 +86,18 @@ type CommitResponse struct {
 // ExecutionBody contains one execution of a recovery plan and its progress.
 type ExecutionBody struct {
 	Meta
-	Execution         *Execution        `json:"execution" doc:"for a dry run, the execution has no ID, is pending, and contains the results of its initial checks"`
-	Waiting           map[string]string `json:"waiting,omitempty" doc:"what each waiting step is waiting for, by step ID"`
-	CanApprove        []string          `json:"can_approve,omitempty" doc:"when reading an execution: the approval steps that the caller can approve now"`
-	Queued            bool              `json:"queued,omitempty" doc:"for an abort without a Raft leader: this witness resumes client traffic on its own, and commits the abort when there is a leader again"`
-	Forecasts         []PlanForecast    `json:"forecasts,omitempty" doc:"for a dry run: the expected effect on each cluster"`
-	PreviousDurations []Duration        `json:"previous_durations,omitempty" doc:"for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent waiting for operators"`
+	// Execution is the execution of the plan. For a dry run, the execution has no ID, is pending,
+	// and contains the results of its initial checks.
+	Execution  *Execution        `json:"execution"`
+	Waiting    map[string]string `json:"waiting,omitempty" doc:"what each waiting step is waiting for, by step ID"`
+	CanApprove []string          `json:"can_approve,omitempty" doc:"when reading an execution: the approval steps that the caller can approve now"`
+	// Queued is true for an abort without a Raft leader. This witness resumes client traffic on its
+	// own, and commits the abort when there is a leader again.
+	Queued    bool           `json:"queued,omitempty"`
+	Forecasts []PlanForecast `json:"forecasts,omitempty" doc:"for a dry run: the expected effect on each cluster"`
+	// PreviousDurations lists, for a dry run, the durations of the plan's last three executions in
+	// seconds, newest first, without the time spent waiting for operators.
+	PreviousDurations []Duration `json:"previous_durations,omitempty"`
 }
 
 // ExecutionsBody lists the executions that are still stored.
@@ -99,14 +109,18 @@ type ExecutionsBody struct {
 
 // StepApprovalRequest approves or denies an approval step of an execution.
 type StepApprovalRequest struct {
-	Step   string `json:"step,omitempty" maxLength:"200" doc:"the ID of the approval step; required only if several are waiting"`
-	By     string `json:"by,omitempty" doc:"the user who approves or denies, who must not be the user who started the execution; an authenticated principal is recorded under its own name"`
+	Step string `json:"step,omitempty" maxLength:"200" doc:"the ID of the approval step; required only if several are waiting"`
+	// By is the user who approves or denies, who must not be the user who started the execution; an
+	// authenticated principal is recorded under its own name.
+	By     string `json:"by,omitempty"`
 	Reason string `json:"reason" doc:"a comment for the audit log"`
 }
 
 // AbortRequest ends an execution early.
 type AbortRequest struct {
-	Rollback bool   `json:"rollback,omitempty" doc:"also move the clusters back, and power on the hosts that fence steps have powered off; this requires the same permissions as starting the execution"`
+	// Rollback also moves the clusters back, and powers on the hosts that fence steps have powered
+	// off; this requires the same permissions as starting the execution.
+	Rollback bool   `json:"rollback,omitempty"`
 	By       string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason   string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
@@ -119,7 +133,9 @@ type PauseRequest struct {
 
 // ReportNoteRequest adds a note to a report, for information that only an operator can supply.
 type ReportNoteRequest struct {
-	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted" doc:"done records the result of an action item. accepted records that the author accepts the result of the report"`
+	// Kind is the kind of note. The value done records the result of an action item. accepted
+	// records that the author accepts the result of the report.
+	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted"`
 	Text   string `json:"text" maxLength:"500"`
 	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"the owner of an action item"`
 	Due    string `json:"due,omitempty" maxLength:"10" doc:"the due date of an action item, such as 2027-03-31"`

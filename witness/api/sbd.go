@@ -18,8 +18,9 @@ type SBDBody struct {
 // SBDStatus is the report of the fence agent fence_witness about diskless SBD (Pacemaker's
 // watchdog-based self-fencing) on its node. The timeouts are encoded in seconds.
 type SBDStatus struct {
-	Problem           string   `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if SBD is armed"`
-	WatchdogTimeout   Duration `json:"watchdog,omitempty" minimum:"0" maximum:"4294967" doc:"the timeout of the watchdog that sbd has open, as the kernel reports it"`
+	Problem string `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if SBD is armed"`
+	// WatchdogTimeout is the timeout of the watchdog that sbd has open, as the kernel reports it.
+	WatchdogTimeout   Duration `json:"watchdog,omitempty" minimum:"0" maximum:"4294967"`
 	SyncTimeout       Duration `json:"sync,omitempty" minimum:"0" maximum:"4294967" doc:"quorum.device.sync_timeout of corosync"`
 	MembershipTimeout Duration `json:"membership,omitempty" minimum:"0" maximum:"4294967" doc:"totem.token plus totem.consensus of corosync"`
 }

@@ -4,9 +4,11 @@ import "time"
 
 // RoundTrip is the round-trip time between two witnesses.
 type RoundTrip struct {
-	From string  `json:"from"`
-	To   string  `json:"to"`
-	RTT  float64 `json:"rtt" doc:"the shortest round-trip time of the last half minute in either direction, in seconds, rounded to two significant digits and to 0.1 ms"`
+	From string `json:"from"`
+	To   string `json:"to"`
+	// RTT is the shortest round-trip time of the last half minute in either direction, in seconds,
+	// rounded to two significant digits and to 0.1 ms.
+	RTT float64 `json:"rtt"`
 }
 
 // LastDrill is the result of the latest drill. If the drill moved several clusters, it has the
@@ -15,9 +17,11 @@ type LastDrill struct {
 	Name      string    `json:"name"`
 	Execution uint64    `json:"execution,omitempty" doc:"the ID of the drill's execution, while that is still stored"`
 	Time      time.Time `json:"time" doc:"when the drill started"`
-	Result    string    `json:"result" enum:"passed,not-measured,failed,aborted" doc:"passed means that the RTO and RPO that applied at the time were measured and met"`
-	RTO       *float64  `json:"rto,omitempty" doc:"seconds for which a client could not write; absent if not measured"`
-	RPO       *float64  `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if not measured"`
+	// Result is the result of the drill. The value passed means that the RTO and RPO that applied
+	// at the time were measured and met.
+	Result string   `json:"result" enum:"passed,not-measured,failed,aborted"`
+	RTO    *float64 `json:"rto,omitempty" doc:"seconds for which a client could not write; absent if not measured"`
+	RPO    *float64 `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if not measured"`
 }
 
 // OpenAlert is the summary of an unresolved [Alert].

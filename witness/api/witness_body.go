@@ -35,9 +35,13 @@ type UpdateBody struct {
 // SettingsRequest changes the settings of a witness appliance. The change must be confirmed with a
 // [ConfirmSettingsRequest].
 type SettingsRequest struct {
-	Settings       map[string]string `json:"settings" maxProperties:"20" doc:"the settings to change; omitted settings keep their values, and an empty string restores the default"`
-	ConfirmTimeout float64           `json:"limit,omitempty" minimum:"30" maximum:"1800" doc:"seconds within which the change must be confirmed; the default is 180"`
-	Force          bool              `json:"force,omitempty" doc:"apply the change even if the witness cluster would lose quorum without this witness"`
+	// Settings holds the settings to change; omitted settings keep their values, and an empty
+	// string restores the default.
+	Settings map[string]string `json:"settings" maxProperties:"20"`
+	// ConfirmTimeout is the number of seconds within which the change must be confirmed; the
+	// default is 180.
+	ConfirmTimeout float64 `json:"limit,omitempty" minimum:"30" maximum:"1800"`
+	Force          bool    `json:"force,omitempty" doc:"apply the change even if the witness cluster would lose quorum without this witness"`
 	// DryRun checks the request without changing anything.
 	DryRun bool `json:"dry_run,omitempty"`
 }
@@ -98,10 +102,14 @@ type InviteResponse struct {
 
 // CertRequest asks the witnesses' certificate authority to issue a client certificate.
 type CertRequest struct {
-	Kind string  `json:"kind,omitempty" enum:"principal,qdevice" default:"principal" doc:"qdevice issues a certificate for the nodes of a corosync cluster, which are not principals"`
-	Name string  `json:"name" minLength:"1" maxLength:"63" doc:"the name of the principal, or the cluster_name in corosync.conf"`
-	TTL  float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster"`
-	CSR  string  `json:"request" maxLength:"10000" doc:"a PKCS#10 certificate signing request, in PEM format"`
+	// Kind is the kind of certificate. The value qdevice issues a certificate for the nodes of a
+	// corosync cluster, which are not principals.
+	Kind string `json:"kind,omitempty" enum:"principal,qdevice" default:"principal"`
+	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the principal, or the cluster_name in corosync.conf"`
+	// TTL is the number of seconds for which the certificate is valid; the default is one year, or
+	// ten years for a corosync cluster.
+	TTL float64 `json:"ttl,omitempty" minimum:"1"`
+	CSR string  `json:"request" maxLength:"10000" doc:"a PKCS#10 certificate signing request, in PEM format"`
 	// By is the author of the request, for the audit log.
 	By string `json:"by,omitempty" maxLength:"200"`
 }

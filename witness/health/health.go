@@ -12,7 +12,8 @@ import (
 // witness.View determine it. The status output, lists, metrics, DNS and exit codes all repeat that
 // status.
 type Health struct {
-	Status    Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status, which says how well the cluster is protected now"`
+	// Status is the health status, which says how well the cluster is protected now.
+	Status    Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down"`
 	Cause     string           `json:"cause" doc:"the stable ID of the cause; witnessctl explain describes it"`
 	Cluster   string           `json:"cluster,omitempty" doc:"the name of the cluster; absent for the health of the witnesses"`
 	Reason    string           `json:"reason" doc:"a short explanation of the status"`

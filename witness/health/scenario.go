@@ -23,7 +23,9 @@ func (o Outcome) IsAutomatic() bool {
 // ScenarioOutcomes holds the outcome of each failure scenario. It is cheap enough to compute for
 // every cluster. Package forecast adds the expected time and data loss.
 type ScenarioOutcomes struct {
-	Host       Outcome `json:"host" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host fails. untested and assumed are automatic too, but rely on an untested fence device or on an assumption"`
+	// Host is the outcome if the primary's host fails. untested and assumed are automatic too, but
+	// rely on an untested fence device or on an assumption.
+	Host       Outcome `json:"host" enum:"automatic,untested,assumed,unknown,manual"`
 	HostAndBMC Outcome `json:"host_and_bmc" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host and its BMC fail together"`
 	Site       Outcome `json:"site" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's site fails"`
 }

@@ -307,3 +307,254 @@ units:
     ServiceSummary.rto, ServiceSummary.rpo, LastDrill.rto, LastDrill.rpo, RoundTrip.rtt,
     next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineTTLCandidate.pause, BaselineTTLAnalysis.observed, BaselineTTLAnalysis.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverRequest.timeout, PoolOverrideRequest.for, DNSPrepareRequest.for, TokenRequest.ttl, ds_ttl]
+
+# These are the descriptions of body fields that are too long for a `doc` struct tag. A key is package.Struct.Field, with
+# the Go struct that declares the field. A description also applies wherever that struct is embedded.
+descriptions:
+  adminapi.ClusterView.Mode: >-
+    for a lease cluster: the replication mode that the last primary reported; absent if asynchronous
+  adminapi.ClusterView.PreparedChange: >-
+    present while the cluster's DNS names have a low TTL because a switchover was announced
+  adminapi.ConfigCheckResponse.Warnings: >-
+    for a valid configuration: single points of failure for fencing, and DNS records whose target does not exist
+  adminapi.HostView.Evidence: >-
+    why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have
+    rejoined its cluster since
+  adminapi.HostView.Fenced: >-
+    a fence device or an operator has confirmed that the host is off, and it has not been seen running since
+  adminapi.HostView.Trust: >-
+    whether each fence device's power readings have matched the state of the host; a device that was never compared is
+    not listed
+  adminapi.HostView.Warnings: >-
+    single points of failure for fencing this host, and warnings from this witness's latest device check
+  adminapi.Overview.RoundTrips: >-
+    the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission
+  adminapi.PlacementCheckBody.RoundTrips: >-
+    the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness
+  adminapi.ServiceSummary.LastDrill: >-
+    the last drill that ran; a drill that passed without measuring anything does not replace one with measurements
+  adminapi.SessionBody.CSRF: >-
+    the value of the Quorate-CSRF header, which a browser must send with every method except GET
+  adminapi.SessionBody.Permissions: >-
+    for each permission that the user has, the clusters to which it applies, or * for all
+  adminapi.StatusBody.Conditions: >-
+    current problems from GET /v1/conditions: up to 100 about clusters, hosts and DNS names, and up to 100 others
+  adminapi.StatusBody.Forecasts: >-
+    the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes
+    of all
+  adminapi.WitnessesBody.PendingWitnesses: >-
+    witnesses that may join but have not joined yet; requires unrestricted read permission
+  api.AbortRequest.Rollback: >-
+    also move the clusters back, and power on the hosts that fence steps have powered off; this requires the same
+    permissions as starting the execution
+  api.AccessBody.AccessControlDisabled: >-
+    no principal is configured, so any client on an unencrypted port has all permissions
+  api.AccessBody.UnenforcedClusters: >-
+    clusters whose clients need no credentials on unencrypted ports, because they were running before access control was
+    enabled
+  api.Alert.Notification: >-
+    the number of the latest notification; it increases with each change that receivers are notified of
+  api.Alert.NotificationType: >-
+    the type of the latest notification
+  api.ApprovalRequest.By: >-
+    the user who approves or denies, who must not be the author of the request; an authenticated principal is recorded
+    under its own name
+  api.CertRequest.Kind: >-
+    qdevice issues a certificate for the nodes of a corosync cluster, which are not principals
+  api.CertRequest.TTL: >-
+    seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster
+  api.CheckStatus.Verdict: >-
+    failing: the check fails from most witnesses. path: it fails from some witnesses and passes from another
+  api.ChecksBody.Witnesses: >-
+    the witnesses whose results count; if a check has no result from one of them, that witness is unreachable or has not
+    run the check yet
+  api.Condition.Causes: >-
+    subjects that could be the cause, the most direct one last; the condition joins the alert of the first one that also
+    has a problem
+  api.DrillTrend.Sparkline: >-
+    the last 24 results, scaled from 0 to the worst; x means did not pass, ? means not measured, and . means did not run
+  api.ExecutionBody.Execution: >-
+    for a dry run, the execution has no ID, is pending, and contains the results of its initial checks
+  api.ExecutionBody.PreviousDurations: >-
+    for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent
+    waiting for operators
+  api.ExecutionBody.Queued: >-
+    for an abort without a Raft leader: this witness resumes client traffic on its own, and commits the abort when there
+    is a leader again
+  api.FailsafeReport.Active: >-
+    for the primary: its lease renewal is overdue, and it keeps running because the standbys have promised not to take
+    over
+  api.FailsafeReport.Port: >-
+    the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
+  api.FailsafeReport.Remaining: >-
+    for a standby that has stopped promising: seconds until its last promise expires, including the primary's
+    self-fencing time
+  api.FailsafeReport.Stopped: >-
+    for a standby: the generation in which it stopped promising not to take over, as the witnesses instructed
+  api.FailsafeResponse.Key: >-
+    for a standby: the secret that authenticates the primary's failsafe requests. If it is absent, do not promise
+    anything
+  api.FailsafeResponse.Peers: >-
+    for the primary: it may keep running without the witnesses only while all of these standbys promise not to take over
+  api.FailsafeResponse.Stop: >-
+    for a standby: the primary's lease has expired. Stop promising not to take over, and report that in stopped
+  api.FencePathView.Status: >-
+    passive: a manual procedure or a watchdog, which no witness can switch. wrong: the device reported off while the
+    host was running. none: the host has no fence device
+  api.FenceRequest.By: >-
+    the author of the request; an authenticated principal is recorded under its own name, and a service account can name
+    the user for whom it acts
+  api.FenceRequest.Failover: >-
+    for op off: refuse the request unless the host runs this primary, runs no other primary, and a replica can be
+    promoted
+  api.FenceRequest.IdempotencyKey: >-
+    an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the
+    latest 500 requests
+  api.FenceRequest.Requester: >-
+    the host, address or member on whose behalf a service account sends the request; the request is refused if that node
+    is not in the partition that has the vote
+  api.FenceRequest.Timeout: >-
+    cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
+  api.LastDrill.Result: >-
+    passed means that the RTO and RPO that applied at the time were measured and met
+  api.LeaseRequest.BootID: >-
+    identifies the current boot of that machine. After a reboot, the client can only release the session, and only after
+    it has expired
+  api.LeaseRequest.MachineID: >-
+    identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
+  api.LeaseRequest.Session: >-
+    a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required
+    to release the lease
+  api.LeaseRequest.Uptime: >-
+    seconds since that boot when the call is sent. A call that was sent before the latest call of its session is refused
+  api.LeaseResponse.Action: >-
+    what the client must do. serve: run as the primary. release: stop accepting writes, then release the lease. follow:
+    replicate from the lease holder. acquire: the lease is free, so try to acquire it. wait: change nothing
+  api.LeaseResponse.Base: >-
+    the lease holder's position when it acquired the lease. Writes of a former primary beyond this position are lost
+  api.LeaseResponse.NextCallIn: >-
+    seconds between sending this call and sending the next. It is at most a third of ttl, and shorter for a standby and
+    while the lease holder may change
+  api.MemberReport.ApplyLag: >-
+    seconds for which received changes have been waiting to be applied. Round it down coarsely, and omit short delays,
+    because any value prevents a switchover to this member
+  api.MemberReport.Failure: >-
+    in a release: the failure that made the primary step down. Absent if the release was planned
+  api.MemberReport.HasAllWrites: >-
+    a restarted primary has on disk every write that it has replicated, although its position is only a lower bound. It
+    may be promoted again if its position includes the current positions of its replicas
+  api.MemberReport.LostWrites: >-
+    describes the writes of this former primary that the new primary lacks; it is recorded as an event
+  api.MemberReport.MayBePrimary: >-
+    the member has no lease, and its service accepts writes or has not been checked. No other member gets the first
+    lease meanwhile
+  api.MemberReport.Mode: >-
+    the primary's replication mode. sync: every acknowledged write is also on another member. alone: the primary no
+    longer waits for replicas, and no other member may be promoted. Report alone and wait for the response before you
+    stop waiting for replicas. Absent: asynchronous
+  api.MemberReport.Position: >-
+    the data that the member has received, whether applied or not, as a number for each replication history. Omit it for
+    a service without data
+  api.MemberReport.SelfFencing: >-
+    what stops the service if the client hangs. watchdog: a hardware watchdog. software: a process, a kernel timer or
+    softdog
+  api.MemberReport.SelfFencingTimeout: >-
+    seconds after the lease expires by which self-fencing is guaranteed to have stopped the service
+  api.MemberReport.Seq: >-
+    must increase within a session whenever mode changes, and may increase at any time. A report with a lower value is
+    ignored as outdated
+  api.MemberReport.StartsReadOnly: >-
+    after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on
+  api.MemberReport.Unchecked: >-
+    why the primary's health cannot be checked although it is running. This never causes a failover
+  api.MemberReport.Unreachable: >-
+    the members whose service the primary cannot connect to. A switchover to them is refused, but a failover is allowed
+  api.MemberReport.Unreplicated: >-
+    why the primary may have writes that its replicas lack, regardless of their positions. No other member is promoted
+    meanwhile
+  api.MemberReport.WritesBlocked: >-
+    why the primary accepts no writes, if a failover would not fix the cause. This affects only the health status
+  api.PoolOverrideRequest.State: >-
+    up and down override the health of a target, and primary selects it. prepare lowers the TTL before a change. hold
+    freezes the DNS responses until release. clear removes an override
+  api.PrimaryLease.SecondsLeft: >-
+    seconds until the lease expires unless it is renewed; 0 if it has expired or was revoked. Only the Raft leader
+    reports it for a valid lease
+  api.ReleaseRequest.Epoch: >-
+    the epoch to release. If it is omitted, leave must be true, and the session releases any epoch that it holds
+  api.ReportNoteRequest.Kind: >-
+    done records the result of an action item. accepted records that the author accepts the result of the report
+  api.RequestOutcome.Effect: >-
+    none: nothing was changed, and nothing will be. pending: no command was sent to a device yet, and the request can be
+    canceled. started: the result is not known yet. done: the request succeeded. unknown: something may have changed, or
+    may still change until the deadline. Absent if the request was not evaluated
+  api.RequestView.Effect: >-
+    what the request has changed so far; see effect in the response to POST /v1/fences
+  api.RoundTrip.RTT: >-
+    the shortest round-trip time of the last half minute in either direction, in seconds, rounded to two significant
+    digits and to 0.1 ms
+  api.SBDStatus.WatchdogTimeout: >-
+    the timeout of the watchdog that sbd has open, as the kernel reports it
+  api.SettingsRequest.ConfirmTimeout: >-
+    seconds within which the change must be confirmed; the default is 180
+  api.SettingsRequest.Settings: >-
+    the settings to change; omitted settings keep their values, and an empty string restores the default
+  api.StartExecutionRequest.Hash: >-
+    the hash from a dry run; the execution is refused if the plan, the primaries or the targets have changed since
+  api.StartExecutionRequest.Mode: >-
+    failover powers off the primaries that are not at the target, and loses any writes that have not reached a replica
+  api.StepApprovalRequest.By: >-
+    the user who approves or denies, who must not be the user who started the execution; an authenticated principal is
+    recorded under its own name
+  api.SwitchoverRequest.IdempotencyKey: >-
+    an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the
+    latest 500 requests
+  api.SwitchoverRequest.Timeout: >-
+    cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
+  api.ZoneKey.Signs: >-
+    keys: a key signing key (KSK). records: a zone signing key (ZSK). everything: a combined signing key
+  api.ZoneKey.Stage: >-
+    ending: DNSSEC is disabled once the parent zone has no DS record. idle: the zone is no longer configured
+  api.ZoneKeyRequest.DSPublished: >-
+    confirms that the parent zone has the DS record of the newest key. Without ds_published or disable, a new key is
+    generated
+  api.ZoneKeyRequest.Disable: >-
+    start begins disabling DNSSEC for the zone. ds-withdrawn confirms that the parent zone has no DS record. cancel
+    keeps the zone signed
+  baseline.Report.UnreachableWitnesses: >-
+    witnesses that did not respond; the TTL analysis lacks the periods in which they were the Raft leader
+  forecast.Forecast.FailedMember: >-
+    the member that is assumed to fail. For a corosync cluster, the node whose failure has the greatest impact
+  forecast.Forecast.MeasuredFailovers: >-
+    the number of past failovers on which the estimate is based; absent if it is based on the settings
+  forecast.Forecast.Outcome: >-
+    failover: a replica is promoted automatically. down: no replica is promoted automatically. in-progress: a failover
+    or switchover is running. already-down: the cluster is down and needs an operator
+  forecast.Scenario.ID: >-
+    host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence
+    devices and witnesses there
+  forecast.Scenario.MeasuredFailovers: >-
+    the number of past failovers on which the estimate is based; absent if it is based on the settings
+  forecast.Scenario.Outcome: >-
+    whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover
+  health.Health.Status: >-
+    the health status, which says how well the cluster is protected now
+  health.ScenarioOutcomes.Host: >-
+    the outcome if the primary's host fails. untested and assumed are automatic too, but rely on an untested fence
+    device or on an assumption
+  hw.Disk.MinLifetimeYears: >-
+    estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
+  hw.Report.SecureBoot: >-
+    UEFI Secure Boot state. The value setup means that the firmware is waiting for keys to be enrolled
+  timeline.TransitionDetail.Events: >-
+    the retained events of the cluster and its hosts during this time, oldest first. An event has the same index as the
+    phase that it belongs to
+  timeline.TransitionDetail.Rules: >-
+    the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last
+    10 failovers and switchovers of a cluster
+  topology.SinglePoint.Clusters: >-
+    up to 20 affected clusters. For service, this includes dependent clusters. Empty for decisions, which affects all
+    clusters
+  topology.SinglePoint.Stops: >-
+    what its failure stops. decisions: the witnesses lose quorum. service: a cluster loses all its members. fencing: a
+    host cannot be fenced

@@ -40,6 +40,9 @@ type annotations struct {
 	}
 	// Units maps each unit to the fields and parameters that have it.
 	Units map[string][]string
+	// Descriptions has the descriptions of body fields that are too long for a struct tag. A key
+	// names the declaring struct and the field, such as api.FenceRequest.Requester.
+	Descriptions map[string]string
 
 	requestSchemas map[string]bool // requestSchemas has the names of the schemas that request bodies use.
 }

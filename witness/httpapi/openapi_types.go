@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"maps"
 	"path"
 	"reflect"
 	"slices"
@@ -41,7 +42,8 @@ func schemaName(t reflect.Type, hint string) string {
 }
 
 // completeSchemas adds what the framework cannot derive from the registered Go types: the schema of
-// the fencing evidence, the values of enums, and the units of times and durations.
+// the fencing evidence, long descriptions, the values of enums, and the units of times and
+// durations.
 func (n *annotations) completeSchemas(schemas object, known huma.Registry) {
 	more := huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer)
 	more.Schema(reflect.TypeFor[fencing.Evidence](), true, "")
@@ -52,6 +54,7 @@ func (n *annotations) completeSchemas(schemas object, known huma.Registry) {
 		}
 	}
 	mergePatch(schemas, toJSONObject(more))
+	unusedDescriptions := maps.Clone(n.Descriptions)
 	for name := range schemas {
 		id := "#/components/schemas/" + name
 		fields := objectAt(schemas, name, "properties")
@@ -62,6 +65,11 @@ func (n *annotations) completeSchemas(schemas object, known huma.Registry) {
 		for _, f := range reflect.VisibleFields(typ) {
 			key, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if s, ok := fields[key].(object); ok {
+				goName := qualifiedFieldName(typ, f)
+				if description, ok := n.Descriptions[goName]; ok {
+					s["description"] = description
+					delete(unusedDescriptions, goName)
+				}
 				n.annotateField(s, name, key, f.Type)
 				// A response omits such a field if it is empty, so it is never null.
 				if options != "" && !n.requestSchemas[name] {
@@ -69,6 +77,10 @@ func (n *annotations) completeSchemas(schemas object, known huma.Registry) {
 				}
 			}
 		}
+	}
+	if len(unusedDescriptions) > 0 {
+		names := slices.Sorted(maps.Keys(unusedDescriptions))
+		panic(fmt.Sprintf("description.yaml describes the unknown fields %v", names))
 	}
 	for _, w := range n.Words {
 		for _, name := range w.Of {
@@ -82,6 +94,18 @@ func (n *annotations) completeSchemas(schemas object, known huma.Registry) {
 			}
 		}
 	}
+}
+
+// qualifiedFieldName returns the name of a visible field of the struct t as package.Struct.Field.
+// For a promoted field, Struct is the embedded struct that declares the field.
+func qualifiedFieldName(t reflect.Type, field reflect.StructField) string {
+	if len(field.Index) > 1 {
+		t = t.FieldByIndex(field.Index[:len(field.Index)-1]).Type
+	}
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.String() + "." + field.Name
 }
 
 // annotateField adds the unit to the schema s of a field. The unit follows from the Go type for

@@ -75,7 +75,9 @@ func (tx Tx) Restore(lost []string, node, public string) {
 }
 
 // Save returns the unexported state for a snapshot. The caller stores the exported fields itself.
-func (s *Roster) Save() (keys []NodeKey, _ []FormerAddress, removed []RemovedWitness, _ *CA, _ []*Invitation, _ []*Certificate) {
+func (s *Roster) Save() (
+	keys []NodeKey, _ []FormerAddress, removed []RemovedWitness, _ *CA, _ []*Invitation, _ []*Certificate,
+) {
 	for name, public := range s.nodeKeys.All() {
 		keys = append(keys, NodeKey{name, public})
 	}

@@ -16,11 +16,15 @@ import (
 // SinglePoint is a single point of failure: a component whose failure alone stops decisions, a
 // service or fencing.
 type SinglePoint struct {
-	Kind     string   `json:"kind" doc:"site, host, feed, uplink, hypervisor or device"`
-	Name     string   `json:"name"`
-	Stops    string   `json:"stops" doc:"what its failure stops. decisions: the witnesses lose quorum. service: a cluster loses all its members. fencing: a host cannot be fenced"`
-	Text     string   `json:"text" doc:"the impact of the failure, and how to avoid it"`
-	Clusters []string `json:"clusters" doc:"up to 20 affected clusters. For service, this includes dependent clusters. Empty for decisions, which affects all clusters"`
+	Kind string `json:"kind" doc:"site, host, feed, uplink, hypervisor or device"`
+	Name string `json:"name"`
+	// Stops is what the failure of the single point stops. decisions: the witnesses lose quorum.
+	// service: a cluster loses all its members. fencing: a host cannot be fenced.
+	Stops string `json:"stops"`
+	Text  string `json:"text" doc:"the impact of the failure, and how to avoid it"`
+	// Clusters lists up to 20 affected clusters. For service, this includes dependent clusters. It
+	// is empty for decisions, which affects all clusters.
+	Clusters []string `json:"clusters"`
 }
 
 // These are the values of [SinglePoint.Stops], the most severe first.

@@ -84,7 +84,8 @@ func TestParseConnections(t *testing.T) {
 0      0      10.0.0.1:40002 10.0.0.2:3306
 0      0      10.0.0.1:22 10.0.0.6:40003
 `, []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:3306")})
-	if want := "10.0.0.5:40000 to 10.0.0.1:3306 (haproxy); [::ffff:10.0.0.6]:40001 to [::ffff:10.0.0.1]:3306"; strings.Join(got, "; ") != want {
+	want := "10.0.0.5:40000 to 10.0.0.1:3306 (haproxy); [::ffff:10.0.0.6]:40001 to [::ffff:10.0.0.1]:3306"
+	if strings.Join(got, "; ") != want {
 		t.Errorf("%q, want %s", got, want)
 	}
 }

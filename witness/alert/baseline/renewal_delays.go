@@ -114,8 +114,10 @@ func AnalyzeTTLs(
 // Report holds the baselines of one witness, and the TTL analyses that combine the data of all
 // witnesses.
 type Report struct {
-	Series               []SeriesSummary `json:"series" doc:"baselines as measured by the responding witness, abnormal series first"`
-	Omitted              int             `json:"omitted,omitempty" doc:"number of series that were omitted; request a series by name to see it"`
-	TTLAnalyses          []TTLAnalysis   `json:"timeouts" doc:"TTL analysis for each cluster that uses a lease"`
-	UnreachableWitnesses []string        `json:"unreachable_witnesses,omitempty" doc:"witnesses that did not respond; the TTL analysis lacks the periods in which they were the Raft leader"`
+	Series      []SeriesSummary `json:"series" doc:"baselines as measured by the responding witness, abnormal series first"`
+	Omitted     int             `json:"omitted,omitempty" doc:"number of series that were omitted; request a series by name to see it"`
+	TTLAnalyses []TTLAnalysis   `json:"timeouts" doc:"TTL analysis for each cluster that uses a lease"`
+	// UnreachableWitnesses lists witnesses that did not respond; the TTL analysis lacks the periods
+	// in which they were the Raft leader.
+	UnreachableWitnesses []string `json:"unreachable_witnesses,omitempty"`
 }

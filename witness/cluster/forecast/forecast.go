@@ -25,13 +25,20 @@ import (
 
 // Forecast describes what would happen if the primary's host lost power and nothing else failed.
 type Forecast struct {
-	Summary           string   `json:"summary"`
-	Outcome           string   `json:"outcome" enum:"failover,down,in-progress,already-down,unknown" doc:"failover: a replica is promoted automatically. down: no replica is promoted automatically. in-progress: a failover or switchover is running. already-down: the cluster is down and needs an operator"`
-	FailedMember      string   `json:"failed_member,omitempty" doc:"the member that is assumed to fail. For a corosync cluster, the node whose failure has the greatest impact"`
-	Successor         string   `json:"successor,omitempty" doc:"the member that would be promoted; absent if there are several candidates"`
-	Candidates        []string `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Seconds           float64  `json:"seconds,omitempty" doc:"the estimated time until the new primary accepts writes; not an upper limit"`
-	MeasuredFailovers int      `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
+	Summary string `json:"summary"`
+	// Outcome is the predicted outcome. failover: a replica is promoted automatically. down: no
+	// replica is promoted automatically. in-progress: a failover or switchover is running.
+	// already-down: the cluster is down and needs an operator.
+	Outcome string `json:"outcome" enum:"failover,down,in-progress,already-down,unknown"`
+	// FailedMember is the member that is assumed to fail. For a corosync cluster, the node whose
+	// failure has the greatest impact.
+	FailedMember string   `json:"failed_member,omitempty"`
+	Successor    string   `json:"successor,omitempty" doc:"the member that would be promoted; absent if there are several candidates"`
+	Candidates   []string `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
+	Seconds      float64  `json:"seconds,omitempty" doc:"the estimated time until the new primary accepts writes; not an upper limit"`
+	// MeasuredFailovers is the number of past failovers on which the estimate is based. It is
+	// absent if it is based on the settings.
+	MeasuredFailovers int      `json:"measured,omitempty"`
 	Loss              *float64 `json:"loss,omitempty" doc:"the expected data loss in seconds of writes; 0 with synchronous replication; absent if unknown"`
 	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
 

@@ -86,7 +86,8 @@ func TestSummaries(t *testing.T) {
 	}
 	for want, l := range map[string]*memlog.Log{
 		"pg2 would take over in about 30 s. About 2.0 kB of WAL would be lost. " +
-			"Host h1 would be fenced when the 30 s lease has expired. The time is estimated from the settings.": newDemo(t, slow),
+			"Host h1 would be fenced when the 30 s lease has expired. " +
+			"The time is estimated from the settings.": newDemo(t, slow),
 
 		"about 7 s. About 2.0 kB of WAL would be lost. Host h1 would be fenced as soon as its failure is detected. " +
 			"The time is estimated": newDemo(t, enableFastFailover, deviceTested),
@@ -101,7 +102,8 @@ func TestSummaries(t *testing.T) {
 		"pg2 or pg3 would take over in about 30 s. The last writes might be lost": newDemo(t, nil,
 			putReplica(3, 5000, "")),
 		"No synchronously replicated write would be lost. " +
-			"The failover would not wait for fencing, because pg1 cannot commit without its synchronous standby": newDemo(t, nil, putReplica(3, 5000, ""),
+			"The failover would not wait for fencing, " +
+			"because pg1 cannot commit without its synchronous standby": newDemo(t, nil, putReplica(3, 5000, ""),
 			config(`{"synchronous_mode":true}`), memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0)),
 		// A busy primary has reported after its replica.
 		"pg2 would take over in about 30 s. About 2.0 kB": newDemo(t, nil,

@@ -14,20 +14,26 @@ import (
 
 // Scenario is the forecast for one kind of failure.
 type Scenario struct {
-	ID                string        `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
-	Outcome           string        `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover"`
-	Summary           string        `json:"summary"`
-	Site              string        `json:"site,omitempty" doc:"the site that is assumed to fail"`
-	Evidence          host.Evidence `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
-	Assumption        bool          `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
-	Untested          bool          `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
-	Candidates        []string      `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Seconds           float64       `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
-	MeasuredFailovers int           `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
-	Loss              *float64      `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
-	Lag               *int64        `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
-	LossText          string        `json:"loss_text,omitempty" doc:"the expected data loss in words"`
-	NextSteps         []api.Remedy  `json:"next_steps" doc:"how to improve this scenario"`
+	// ID identifies the scenario. host: the primary's host fails. host-and-bmc: its BMC fails with
+	// it. site: its site fails, with all hosts, fence devices and witnesses there.
+	ID string `json:"id" enum:"host,host-and-bmc,site"`
+	// Outcome says whether the failover needs an operator; unknown if sites are not configured, or
+	// during a failover or switchover.
+	Outcome    string        `json:"outcome" enum:"automatic,manual,unknown"`
+	Summary    string        `json:"summary"`
+	Site       string        `json:"site,omitempty" doc:"the site that is assumed to fail"`
+	Evidence   host.Evidence `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
+	Assumption bool          `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
+	Untested   bool          `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
+	Candidates []string      `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
+	Seconds    float64       `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
+	// MeasuredFailovers is the number of past failovers on which the estimate is based. It is
+	// absent if it is based on the settings.
+	MeasuredFailovers int          `json:"measured,omitempty"`
+	Loss              *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
+	Lag               *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
+	LossText          string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
+	NextSteps         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
 }
 
 // These are the values of [Scenario.Outcome], in addition to [Unknown].

@@ -10,8 +10,12 @@ import (
 // events that happened during it.
 type TransitionDetail struct {
 	*api.Transition
-	Rules  []api.Finding `json:"rules" doc:"the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last 10 failovers and switchovers of a cluster"`
-	Events []*api.Event  `json:"events" doc:"the retained events of the cluster and its hosts during this time, oldest first. An event has the same index as the phase that it belongs to"`
+	// Rules lists the rules that were evaluated for the last decision. It is empty if the witnesses
+	// made no decision. It is kept only for the last 10 failovers and switchovers of a cluster.
+	Rules []api.Finding `json:"rules"`
+	// Events lists the retained events of the cluster and its hosts during this time, oldest first.
+	// An event has the same index as the phase that it belongs to.
+	Events []*api.Event `json:"events"`
 }
 
 // NewTransitionDetail returns a failover or switchover of the named cluster with the findings of

@@ -84,7 +84,9 @@ type Result struct {
 	Reason      message.Message `json:"reason,omitzero"`
 	ScheduledAt int64           `json:"planned,omitempty" doc:"scheduled time in Unix milliseconds; absent for a manual run"`
 	Wall        int64           `json:"wall" doc:"time at which the drill started or was abandoned, in Unix milliseconds"`
-	Repeats     int             `json:"repeats,omitempty" doc:"number of earlier dry runs in the same month that had the same result and are not stored separately"`
+	// Repeats is the number of earlier dry runs in the same month that had the same result and are
+	// not stored separately.
+	Repeats int `json:"repeats,omitempty"`
 	recovery.Metrics
 }
 

@@ -26,7 +26,8 @@ func TestStatus(t *testing.T) {
 	for cases, want := range map[string]string{
 		"monitor) exit 7": "{stopped nothing   }",
 		"monitor) exit 8": "{primary nothing   }",
-		"monitor) echo source=10.0.0.1; echo unfit=its disk;; position) echo a:b:1; echo c:2": "{replica a:b:1,c:2 its disk 10.0.0.1 }",
+		"monitor) echo source=10.0.0.1; echo unfit=its disk;; " +
+			"position) echo a:b:1; echo c:2": "{replica a:b:1,c:2 its disk 10.0.0.1 }",
 		"monitor) echo sync=stuck; exit 8":                "{primary nothing   stuck}",
 		"monitor) tail --pid $PPID -f /dev/null & exit 0": "{replica nothing   }",
 		"monitor) echo sync=yes; exit 8":                  `printed the invalid value sync="yes"`,
