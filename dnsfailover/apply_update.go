@@ -17,6 +17,8 @@ import (
 func ApplyUpdate(zone string, declared, written []RRset, changes []dns.RR) (next []RRset, summary string, err error) {
 	applier := updateApplier{apex: fqdn(zone), declared: declared}
 	for _, rs := range written {
+		// rrs holds the parsed records of a set. They are changed here, and Values is rebuilt from
+		// them at the end.
 		rs.rrs = slices.Clone(rs.rrs)
 		applier.sets = append(applier.sets, rs)
 	}

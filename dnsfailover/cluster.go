@@ -208,6 +208,9 @@ func (b *clusterBuilder) roleSets(role string, current, last []Target, policy Ro
 	// RFC 2782 suggests 0 for a single server, but HAProxy treats a server with weight 0 as
 	// drained.
 	weight := 1
+	// With the policy "fixed", the SRV record points to the role's own name, which then has the
+	// configured fallback addresses. WhenStale applies after a long time without quorum contact,
+	// and WhenEmpty if the role has no target.
 	fixed := fmt.Sprintf("0 %d %d %s", weight, port, owner)
 	if policy.WhenStale == PolicyFixed {
 		srv.Fallback = []string{fixed}

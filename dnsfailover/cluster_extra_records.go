@@ -8,6 +8,8 @@ import (
 )
 
 // CheckCluster returns all errors in the extra records (Target.Records) of a cluster's members.
+// These are the records in `dns_records`, such as MX or SRV, which are published under the name of
+// each role that the member has.
 func CheckCluster(c ClusterView) []error {
 	zone := Zone{Name: fqdn(c.Zone)}
 	b := clusterBuilder{view: &c, zone: &zone, origin: fqdn(c.Name + "." + zone.Name)}
@@ -44,6 +46,8 @@ func (b *clusterBuilder) addExtraRecords(sets []RRset, role string, current, las
 	if len(byMember) == 0 {
 		return sets
 	}
+	// The A and AAAA sets of the role are included, so that a CNAME at the role's own name is
+	// detected as a conflict.
 	keys, err := dropConflictingCNAMEs(sortedSetKeys(append(all, addressKeys(owner))...))
 	if err != nil && role == rolePrimary {
 		b.errs = append(b.errs, prefixErrorLines("cluster "+b.view.Name, err))

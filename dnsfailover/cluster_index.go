@@ -75,13 +75,16 @@ func findPrefix[S nameText](table nameTable, prefix S) int {
 	return -1
 }
 
-// findNode returns the node of a name that lies in zone z, or nil if the name does not exist. A
-// name of a cluster is compiled and cached on first use. The function is generic so that the fast
-// path can pass bytes without allocating a string.
+// findNode returns the node of a name that lies in zone z, or nil if the name does not exist.
+// z.nodes holds the names outside clusters. A name of a cluster is compiled and cached on first
+// use. The function is generic so that the fast path, which answers common UDP queries without
+// allocating, can pass bytes instead of a string.
 func findNode[S nameText](z *zoneIndex, name S) *node {
 	if len(name) == len(z.apex) {
 		return z.apexNode
 	}
+	// label is the label directly below the apex, which may name a cluster. prefix is everything
+	// before it.
 	prefix, label := splitAtApex(name, z.apex)
 	if len(prefix) == 0 { // The name of a cluster itself may have static records.
 		if n := z.nodes[string(name)]; n != nil {
@@ -212,6 +215,9 @@ func (z *zoneIndex) changedClusters(old *zoneIndex) (pairs [][2]*clusterIndex) {
 }
 
 // findZone returns the zone with the longest apex at or above name, or nil if there is none.
+// ix.sizes lists the lengths that the apex names have, longest first, so only the suffixes of those
+// lengths are tried. If only one zone has a length, its apex is compared directly, which is faster
+// than a map lookup.
 func findZone[S nameText](ix *index, name S) *zoneIndex {
 	for _, s := range ix.sizes {
 		switch at := len(name) - s.size; {

@@ -39,7 +39,9 @@ func compile(v *View, old *index) (*index, error) {
 	return ix, errors.Join(errs...)
 }
 
-// addApexSize records the length of z's apex in ix.sizes, which is sorted longest first.
+// addApexSize records the length of z's apex in ix.sizes, which is sorted longest first. findZone
+// uses the list to try only those suffixes of a name that can be an apex, and needs no map lookup
+// for a length that only one zone has.
 func (ix *index) addApexSize(z *zoneIndex) {
 	longestFirst := func(s apexSize, size int) int { return size - s.size }
 	at, found := slices.BinarySearchFunc(ix.sizes, len(z.apex), longestFirst)
@@ -78,6 +80,8 @@ func compileZone(spec *Zone, old *zoneIndex) (*zoneIndex, error) {
 	} else if err := z.compileBase(old); err != nil {
 		return nil, err
 	}
+	// nsecOwners are the base names that have an NSEC record. If they are unchanged too, each
+	// cluster is followed by the same name in the NSEC chain.
 	sameSuccessors := sameSummaries && (z.sharesBase(old) || slices.Equal(old.nsecOwners, z.nsecOwners))
 	z.attachClusters(old, sameSuccessors)
 	if err := z.applySerial(); err != nil {
@@ -122,6 +126,8 @@ func (z *zoneIndex) compileBase(old *zoneIndex) error {
 		errs = append(errs, z.addSet(&z.spec.Records[i]))
 	}
 	for _, c := range z.spec.clusters {
+		// The zone keeps the shortest time that any cluster may be answered without quorum contact.
+		// 0 means that none is set yet.
 		z.maxStale = min(cmp.Or(z.maxStale, c.maxStale), c.maxStale)
 		if c.parseErr != nil {
 			errs = append(errs, c.parseErr)
@@ -160,6 +166,7 @@ func (z *zoneIndex) attachClusters(old *zoneIndex, sameSuccessors bool) {
 			b.table.Store(previous.table.Load())
 			b.cachedSigs.Store(previous.cachedSigs.Load())
 		case z.signed:
+			// The old names are kept, so that the signatures of unchanged records can be reused.
 			b.previous = cmp.Or(previous.table.Load(), previous.previous)
 		}
 		z.clusterIndexes[i] = b

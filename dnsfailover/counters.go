@@ -8,9 +8,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// readerCounters counts the fast path answers of one UDP reader. Counting costs at most two
-// additions to memory that only this reader increments, instead of a lookup of Prometheus labels.
-// The sums are moved into the metrics on each scrape.
+// readerCounters counts the fast path answers of one UDP reader. The fast path answers common
+// queries from prebuilt bytes. Counting costs at most two additions to memory that only this reader
+// increments, instead of a lookup of Prometheus labels. The sums are moved into the metrics on each
+// scrape.
 type readerCounters struct {
 	// answers is indexed by type, and then by 0 for NOERROR or 1 for NXDOMAIN.
 	answers [len(countedTypes) + 1][2]atomic.Uint64
@@ -38,8 +39,9 @@ var counterSlot = func() (t [260]uint8) {
 	return t
 }()
 
-// countReply counts one fast path reply to a query of type typ. A dropped reply counts only as
-// limited, and a truncated reply also counts as NOERROR.
+// countReply counts one fast path reply to a query of type typ. r.limited is the decision of the
+// response rate limit: to send the reply, to send it empty and truncated, or to drop it. A dropped
+// reply counts only as limited, and a truncated reply also counts as NOERROR.
 func (t *readerCounters) countReply(typ uint16, r fastReply) {
 	switch r.limited {
 	case verdictDrop:

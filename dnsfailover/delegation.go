@@ -76,6 +76,7 @@ func (r *resolution) addReferral(z *zoneIndex, cut *node) {
 		}
 	}
 	r.addAdditional(ns.rrs)
+	// With needsGlue, a reply that has no space for the additional records is marked as truncated.
 	r.out.needsGlue = len(r.out.additional) > 0
 }
 

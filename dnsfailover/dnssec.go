@@ -306,10 +306,10 @@ func (zs *zoneSigner) signWith(k *loadedKey, rrs []dns.RR) (*dns.RRSIG, error) {
 	return sig, sig.Sign(k.signer, rrs)
 }
 
-// signSet signs everything that can be answered from s: its records, its fallback and its
-// per-client variants. It reuses signatures from before, which is the previous version of the set
-// under the same signer, or nil. After an error, s is marked as broken and is answered with
-// SERVFAIL.
+// signSet signs everything that can be answered from s: its records, its fallback (the records for
+// the policy "fixed") and its variants (the records that particular clients get instead). It reuses
+// signatures from before, which is the previous version of the set under the same signer, or nil.
+// After an error, s is marked as broken and is answered with SERVFAIL.
 func (zs *zoneSigner) signSet(s, before *recordSet) (err error) {
 	if before == nil {
 		before = &recordSet{answerRules: &noRules}

@@ -209,6 +209,7 @@ func (s *Server) answerFast(
 		isNegative = true
 		r.nxdomain = true
 		limitSubject = zone.hash // All missing names of a zone share one rate limit.
+		// A delegation or a DNAME applies to the name, which is left to the slow path.
 	case n.isRedirected:
 		return r, false
 	case n.usesPrebuiltReply(q.qtype, wantsSignatures):

@@ -52,8 +52,10 @@ func (z *zoneIndex) transferRecords() iter.Seq[dns.RR] {
 	}
 }
 
-// appendTransferred appends the records and signatures that a secondary gets for s. A broken set
-// contributes nothing, and an empty set with the fixed policy contributes its fallback.
+// appendTransferred appends the records and signatures that a secondary gets for s. A broken set,
+// which has a value that could not be parsed or signed, contributes nothing. An empty set with the
+// fixed policy contributes its configured fallback records, because the witnesses answer with those
+// too.
 func (s *recordSet) appendTransferred(out []dns.RR) []dns.RR {
 	switch {
 	case s.broken:
@@ -71,8 +73,10 @@ func (z *zoneIndex) soaRecord() *dns.SOA { return z.apexNode.findSet(dns.TypeSOA
 func areIdentical(a, b []dns.RR) bool { return reflect.DeepEqual(a, b) }
 
 // diffZones returns the records that differ between two versions of a zone, except for the SOA
-// record. It compares only the parts that the versions do not share. The result ok is false if the
-// difference is too large for the history.
+// record. It compares only the parts that the versions do not share: the names outside clusters if
+// they were recompiled, and the clusters that have changed. The versions have different signers if
+// the keys or the signing period differ, and then all signatures change. The result ok is false if
+// the difference is too large for the history.
 func diffZones(from, to *zoneIndex) (removed, added []dns.RR, ok bool) {
 	if from.signer != to.signer && len(to.clusterIndexes) > maxResignedClusters {
 		return nil, nil, false

@@ -168,6 +168,8 @@ func apexSets(z *Zone) []*RRset {
 	for _, n := range z.NS {
 		name := fqdn(n.Name)
 		ns.Values = append(ns.Values, name)
+		// A name server outside the zone needs no address records here. A name below a cluster's
+		// name belongs to that cluster.
 		if !isWithin(name, apex) || z.enclosingCluster(name) != nil {
 			continue
 		}
@@ -208,6 +210,7 @@ func (z *zoneIndex) addSet(rs *RRset) error {
 		s.maxStale = DefaultMaxStale
 	}
 	var err, fallbackErr error
+	// rs.rrs is set if the values have already been parsed and validated.
 	if s.rrs = rs.rrs; s.rrs == nil {
 		s.rrs, err = parseValues(z.apex, name, rs.Type, rs.TTL, rs.Values)
 	}

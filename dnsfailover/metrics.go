@@ -79,7 +79,9 @@ func newMetrics(
 	return m, t, nil
 }
 
-// countResult counts one packet of the slow path as either answered or dropped.
+// countResult counts one packet of the slow path as either answered or dropped. The slow path
+// handles all queries that are not answered from prebuilt bytes, and those are counted by
+// counterCollector.
 func (m *metrics) countResult(r queryResult, via transport) {
 	if r.dropped != "" {
 		m.dropped.WithLabelValues(r.dropped, string(via)).Inc()

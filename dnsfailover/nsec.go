@@ -85,6 +85,7 @@ func copyRecords(rrs []dns.RR) []dns.RR {
 }
 
 // servedTypes returns the types for which a witness with quorum contact has records at this name.
+// That includes an empty set that is answered with its fixed fallback records.
 func (n *node) servedTypes() []uint16 {
 	var out []uint16
 	for _, s := range n.sets {
@@ -99,7 +100,8 @@ func (n *node) servedTypes() []uint16 {
 }
 
 // countUpTo returns how many NSEC owners outside clusters, and how many first names of clusters,
-// are at or before name in canonical order.
+// are at or before name in canonical order. The first name of a cluster (firstOwner) is its first
+// name that has records.
 func (z *zoneIndex) countUpTo(name string) (owners, clusters int) {
 	return sort.Search(len(z.nsecOwners), func(i int) bool { return compareNames(z.nsecOwners[i], name) > 0 }),
 		sort.Search(len(z.spec.clusters), func(i int) bool {

@@ -101,6 +101,8 @@ func (r responder) respond(ix *index, age time.Duration, query []byte, via trans
 	} else {
 		a = r.fillAnswer(reply, replyOPT, ix, age)
 	}
+	// The policy "drop" makes a witness without quorum contact stay silent over UDP, so that the
+	// resolver asks the next server.
 	if a.dropOverUDP && via == transportUDP {
 		return nil, queryResult{dropped: "no-quorum"}
 	}

@@ -83,6 +83,8 @@ func checkAlias(zone *Zone, rs *RRset) error {
 // takes precedence. The result is nil if the zone is invalid.
 func CompatibleRecords(spec ZoneSpec, declared, written []RRset) []RRset {
 	spec.Records, spec.Keys = nil, nil
+	// Only the zone's own settings are needed here. The Raft log index that is passed to buildZone
+	// affects only the serial, so any value will do.
 	zone, _ := buildZone(1, &spec)
 	if zone == nil {
 		return nil

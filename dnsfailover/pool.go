@@ -198,6 +198,10 @@ func addressType(addr netip.Addr) uint16 {
 // buildSet builds the pool's set for one name and type. If the pool has no current targets, the
 // WhenEmpty policy selects the targets or the fallback. The routing policy adds the per-client
 // variants.
+//
+// The set is marked as managed, so a witness that has had no quorum contact for MaxStale answers it
+// according to WhenStale. Pools reuse the fields Epoch and Cluster for their Raft log index and
+// their name.
 func (b *poolBuilder) buildSet(key setKey) RRset {
 	policy := &b.view.Policy
 	rs := RRset{

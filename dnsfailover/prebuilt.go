@@ -7,9 +7,12 @@ import (
 	"github.com/miekg/dns"
 )
 
-// prebuiltReply is the encoded part of a reply that follows the question, ready for the fast path
-// to copy. Its names are compressed against the question, which is always at the same offset, so
-// the reply keeps the letter case of the query.
+// prebuiltReply is the encoded part of a reply that follows the question. Its names are compressed
+// against the question, which is always at the same offset, so the reply keeps the letter case of
+// the query.
+//
+// The server has two ways to answer. The fast path (answerFast) copies a prebuilt reply into a UDP
+// packet. The slow path parses, resolves and encodes each query, and supports all queries.
 type prebuiltReply struct {
 	body []byte
 	// These count the answer, authority and additional records.
@@ -17,8 +20,9 @@ type prebuiltReply struct {
 	aliasTracker *changeTracker // aliasTracker tracks a recent change of the alias target, or is nil.
 }
 
-// prebuiltEntry is a node's cached reply for one type and DNSSEC OK bit. Entries are built on
-// demand, so that publishing a view costs nothing for names that are never queried.
+// prebuiltEntry is a node's cached reply for one type and DNSSEC OK bit. A node holds the records
+// of one name, and an index holds the nodes of one version of the DNS data. Entries are built on
+// demand, so that publishing a new version costs nothing for names that are never queried.
 type prebuiltEntry struct {
 	typ      uint16
 	dnssecOK bool
@@ -78,6 +82,8 @@ func (ix *index) prebuiltFor(name string, n *node, typ uint16, dnssecOK bool) *p
 // fit into a UDP packet.
 func (ix *index) buildReply(name string, typ uint16, dnssecOK bool) *prebuiltReply {
 	q := dns.Question{Name: name, Qtype: typ, Qclass: dns.ClassINET}
+	// The second argument is the time since the last quorum contact. With 0, no policy for stale
+	// data applies.
 	a := resolve(ix, 0, q, dnssecOK)
 	isPlainSuccess := a.rcode == dns.RcodeSuccess && a.ede == nil && a.authoritative
 	if a.perClient || !isPlainSuccess {
@@ -89,6 +95,8 @@ func (ix *index) buildReply(name string, typ uint16, dnssecOK bool) *prebuiltRep
 		return nil
 	}
 	return &prebuiltReply{
+		// The body starts after the header, the encoded name (one byte longer than its text), and
+		// the four bytes of type and class.
 		body: slices.Clone(out[headerSize+len(name)+1+4:]),
 		an:   uint16(len(a.answer)), ns: uint16(len(a.authority)), ar: uint16(len(a.additional)),
 	}

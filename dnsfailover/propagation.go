@@ -128,8 +128,12 @@ func (s *Server) trackChanges(old, next *index) {
 }
 
 // changedNodes yields the old and the new node of each managed name that exists in both indexes and
-// may have changed. Comparing a cluster requires compiling its names, so the cluster is skipped
-// unless allowCompile returns true.
+// may have changed. An index is one version of the DNS data, and a node holds the records of one
+// name. A node is managed if its field strictest is set.
+//
+// The names of pools are in the zone's base (all names outside clusters), which is skipped if both
+// indexes share it. The names of a cluster are compiled into nodes only on demand, and comparing
+// them forces that work. A changed cluster is therefore skipped unless allowCompile returns true.
 func (ix *index) changedNodes(old *index, allowCompile func() bool) iter.Seq2[*node, *node] {
 	return func(yield func(before, n *node) bool) {
 		for apex, z := range ix.zones {
@@ -207,8 +211,10 @@ func sameAnswers(a, b *node) (ttl uint32, same bool) {
 	return ttl, same
 }
 
-// recordSlowFetch records a query of the slow path in the tracker of the queried name, or else of
-// its alias target, if either has changed recently. The receiver may be nil.
+// recordSlowFetch records a query in the tracker of the queried name, or else of its alias target,
+// if either has changed recently. It is for the slow path, which handles the queries that are not
+// answered from prebuilt replies. The fast path records its queries itself. The receiver may be
+// nil.
 func (ix *index) recordSlowFetch(query []byte, client netip.Addr) {
 	var q fastQuery
 	if ix == nil || len(query) < headerSize+5 || !q.parseName(query) {

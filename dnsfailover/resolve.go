@@ -83,7 +83,9 @@ func resolveFor(ix *index, age time.Duration, q dns.Question, dnssecOK bool, cli
 	return r.out
 }
 
-// resolution holds the inputs of one query, and accumulates its answer in out.
+// resolution holds the inputs of one query, and accumulates its answer in out. The index ix is one
+// version of the DNS data, compiled for lookups. It has one node for each existing name, and each
+// node has one record set for each type.
 type resolution struct {
 	ix       *index
 	age      time.Duration
@@ -177,10 +179,14 @@ func (n *node) setForANY() *recordSet {
 // if n lacks the type. If ok is false, the answer must be SERVFAIL. Any extended error is stored in
 // r.out.
 //
-// A witness without quorum contact may have missed a failover. After maxStale, a managed set is
-// therefore answered according to its whenStale policy, so that clients are not sent to a former
-// primary. The absence of a type follows the policy of the node's strictest set. An empty set
-// follows its whenEmpty policy.
+// A witness without quorum contact may have missed a failover. After maxStale, a managed set (one
+// that follows a cluster or a pool) is therefore answered according to its whenStale policy, so
+// that clients are not sent to a former primary. The absence of a type follows the policy of
+// n.strictest, the node's managed set with the shortest maxStale.
+//
+// An empty set follows its whenEmpty policy. A broken set, which has a value that could not be
+// parsed or signed, always fails. If the set has variants, the records depend on the client's
+// address.
 func (r *resolution) selectRecords(n *node, set *recordSet) (rrs, sigs []dns.RR, ok bool) {
 	governing := n.strictest
 	if set != nil {

@@ -55,7 +55,8 @@ type Config struct {
 	PortableUDP bool
 }
 
-// Server answers DNS queries from the newest view of its Source.
+// Server answers DNS queries from the newest view of its Source. A view is an immutable snapshot of
+// the DNS data, and the server compiles each view into an index for lookups.
 type Server struct {
 	cfg            Config
 	responder      responder
@@ -312,9 +313,11 @@ func (s *Server) viewAge() time.Duration {
 	return time.Since(p.at)
 }
 
-// answerSlow answers one packet on the slow path, which supports all queries. It verifies any TSIG
-// signature, signs the reply accordingly, and updates the metrics. A nil reply means that nothing
-// is sent. The index is loaded once, so that the answer comes from a single view.
+// answerSlow answers one packet on the slow path. Unlike the fast path, which copies prebuilt
+// replies to common UDP queries, it parses and resolves each query and supports all of them. It
+// verifies any TSIG signature, signs the reply accordingly, and updates the metrics. A nil reply
+// means that nothing is sent. The index is loaded once, so that the answer comes from a single
+// view.
 func (s *Server) answerSlow(query []byte, via transport, client netip.Addr, now batchTime) ([]byte, queryResult) {
 	var ix *index
 	if p := s.current.Load(); p != nil {

@@ -37,8 +37,13 @@ func (t cachingSigner) Sign(random io.Reader, digest []byte, opts crypto.SignerO
 	return sig, nil
 }
 
-// buildSigned builds the nodes of all names in the cluster for a zone transfer or export, and signs
-// them if the zone is signed. It caches only the raw signatures, and not the nodes.
+// buildSigned builds a node (the record sets of one name) for each name in the cluster, for a zone
+// transfer or export, and signs the nodes if the zone is signed. A set that cannot be signed is
+// marked as broken.
+//
+// It caches only the raw signatures, and not the nodes. Replaying them is safe because a
+// clusterIndex is replaced when its cluster changes, so each call signs the same records in the
+// same order.
 func (b *clusterIndex) buildSigned(z *zoneIndex) []*node {
 	nodes := b.buildUnsigned(z, "")
 	if !z.signed {

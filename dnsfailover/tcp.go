@@ -33,6 +33,8 @@ func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) er
 				}
 				continue
 			}
+			// At the connection limit, admitting this connection evicts an older one. The callback
+			// runs if this connection is evicted in turn, and it must not block.
 			admitted := s.connLimiter.Admit(conn.RemoteAddr(), func() {
 				s.metrics.refused.Inc()
 				// Closing a TLS connection can block while it sends an alert.

@@ -134,6 +134,8 @@ func (s *Server) serveTransfer(
 	case s.cfg.Source.QuorumContactAge() > staleThreshold:
 		return refuse(dns.RcodeServerFailure) // A secondary must not spread data that may be outdated.
 	}
+	// Move the connection into the limiter's pool of authenticated connections, so that a flood of
+	// ordinary connections cannot evict it during the transfer.
 	s.connLimiter.Identify(client.String(), "")
 	count(dns.RcodeSuccess)
 	return s.streamZone(req, z, current.histories[z.apex], sig, write)

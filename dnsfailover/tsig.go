@@ -70,6 +70,8 @@ type tsigSession struct {
 // message is unsigned or malformed. Otherwise the caller must check errCode, which reports an
 // unknown key, a wrong time or a wrong signature.
 func (ring keyring) verifyTSIG(msg []byte) *tsigSession {
+	// Bytes 10 and 11 of the header count the additional records, and a TSIG signature is one of
+	// those.
 	if len(msg) < headerSize || msg[10] == 0 && msg[11] == 0 {
 		return nil
 	}

@@ -46,7 +46,11 @@ func (w *udpWorker) beginBatch() {
 }
 
 // answerDatagram writes the reply to msg into out, which must hold ednsSize bytes. It returns the
-// size of the reply, or 0 if none is to be sent. It tries the fast path of prebuilt answers first.
+// size of the reply, or 0 if none is to be sent.
+//
+// It first tries the fast path, which copies a prebuilt answer. Those answers ignore the policies
+// for stale data, so they require recent quorum contact. All other queries take the slow path,
+// which parses and resolves each one.
 //
 // A packet that causes a panic is dropped and logged, because a DNS packet must not be able to stop
 // the Raft voter in the same process.
@@ -99,9 +103,11 @@ func (s *Server) answerUpdateAsync(msg []byte, client netip.AddrPort, send func(
 	})
 }
 
-// limitSlow applies the response rate limit to a reply of the slow path. Within the limit, it
-// returns the reply unchanged. Otherwise it returns nil, or an empty truncated reply that makes the
-// client retry over TCP. Replies are grouped by client network, response code and size.
+// limitSlow applies the response rate limit to a reply of the slow path, that is, one that was not
+// prebuilt. It returns the reply unchanged if it is within the limit, or if a cookie or a signature
+// has shown that the client's address is not spoofed (res.verified). Otherwise it returns nil, or
+// an empty truncated reply that makes the client retry over TCP. Replies are grouped by client
+// network, response code and size.
 func (s *Server) limitSlow(reply, query []byte, res queryResult, client netip.Addr, now batchTime) []byte {
 	if s.limiter.rate == 0 || res.verified {
 		return reply

@@ -152,8 +152,8 @@ func (b *udpBuffers) sendBatch(fd uintptr, n int) (lost int) {
 		case errno == 0:
 			at += int(sent)
 		case errno == unix.EINTR:
-			// The error concerns the first remaining reply: its address is spoofed, or the send
-			// buffer is full.
+			// Any other error concerns the first remaining reply, which is skipped. Its address is
+			// spoofed, or the send buffer is full.
 		default:
 			at++
 			lost++

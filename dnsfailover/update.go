@@ -216,8 +216,9 @@ func (z *zoneIndex) checkPrerequisites(rrs []dns.RR) int {
 	return dns.RcodeSuccess
 }
 
-// existingRecords returns whether name has any records, and its records of type typ. The fallback
-// of an empty set with the fixed policy counts as its records.
+// existingRecords returns whether name has any records, and its records of type typ. If a set is
+// empty and has the policy PolicyFixed, queries are answered with its configured fallback records,
+// so those count as its records.
 func (z *zoneIndex) existingRecords(name string, typ uint16) (used bool, rrs []dns.RR) {
 	n := z.nodeByName(name)
 	if n == nil {

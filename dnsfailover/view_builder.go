@@ -35,8 +35,9 @@ type ViewBuilder struct {
 	pools       []PoolView
 	extraFenced []netip.Addr
 
-	// banned holds the addresses of fenced targets, and withheld holds those plus extraFenced. No
-	// record may contain a withheld address.
+	// banned holds the addresses of the fenced targets of all clusters and pools. A cluster omits a
+	// target entirely if all of its addresses are banned. withheld holds the banned addresses plus
+	// extraFenced. No record may contain a withheld address.
 	banned, withheld addrSet
 	// baseAddrs holds the addresses that the names outside clusters would have if nothing were
 	// withheld.
@@ -206,7 +207,10 @@ func (e *ViewBuilder) updateWithheld() []netip.Addr {
 }
 
 // finalizeClusters computes the derived fields of each changed cluster, and stores the cluster in
-// its zone's list. A list is copied before it is modified, because earlier views still refer to it.
+// its zone's list. These fields are the cluster's share of the banned and withheld addresses, and
+// the summary that lets the zone be compiled without building the cluster's records. A cluster
+// without a zone is not published and is skipped. A list is copied before it is modified, because
+// earlier views still refer to it.
 func (e *ViewBuilder) finalizeClusters() {
 	copied := map[*clusterList]bool{}
 	for i := range e.changed {

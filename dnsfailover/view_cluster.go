@@ -15,8 +15,9 @@ import (
 type cluster struct {
 	// zone provides the zone's name and TTL. It is nil if the cluster is not published.
 	zone *Zone
-	// banned and withheld are those of the cluster's addresses that belong to fenced (powered off)
-	// hosts. See ViewBuilder for the difference.
+	// withheld holds those of the cluster's addresses that belong to fenced (powered off) hosts.
+	// They are removed from all records. banned is the subset that belongs to targets of a cluster
+	// or a pool. A target whose addresses are all banned is omitted entirely.
 	banned, withheld addrSet
 	firstOwner       string // firstOwner is the cluster's first name with records, in canonical order.
 	// maxStale is the shortest MaxStale of the cluster's sets.
@@ -134,8 +135,8 @@ func (z *Zone) RRsets() iter.Seq[RRset] {
 	}
 }
 
-// nameText is a canonical name. The fast path holds names as bytes, and must not copy them into
-// strings.
+// nameText is a canonical name as a string or as bytes. The code that answers from prebuilt replies
+// (answerFast) holds names as bytes, and must not allocate strings for them.
 type nameText interface{ string | []byte }
 
 // splitAtApex splits a name below apex into the label directly below the apex, and the prefix

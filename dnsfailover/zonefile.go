@@ -16,8 +16,9 @@ import (
 var ErrNoZone = errors.New("no such zone")
 
 // WriteZone writes one zone of the view as a zone file (RFC 1035), with the records that a witness
-// with quorum contact serves. The cluster, epoch and policies of each managed set are written as
-// comments. It returns ErrNoZone, a write error, or the errors of the zone.
+// with quorum contact serves. The cluster, epoch and policies of each managed set (one that follows
+// a cluster or a pool) are written as comments. It returns ErrNoZone, a write error, or the errors
+// of the zone.
 func (v *View) WriteZone(w io.Writer, zone string) error {
 	name := fqdn(zone)
 	pos := slices.IndexFunc(v.Zones, func(z Zone) bool { return fqdn(z.Name) == name })
@@ -43,6 +44,8 @@ func (v *View) WriteZone(w io.Writer, zone string) error {
 	}
 	rememberManaged(spec.Records)
 	for n := range z.allNodes() {
+		// The sets of a cluster are not in spec.Records. They are built when the cluster's first
+		// name with records is reached.
 		if c := spec.enclosingCluster(n.name); c != nil && c.firstOwner == n.name {
 			sets, _ := c.buildSets()
 			rememberManaged(sets)

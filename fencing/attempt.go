@@ -26,15 +26,21 @@ const (
 
 // attempt brings one device to one power state and confirms that state by reading it back. The
 // rules that decide when the readings confirm the state are in confirm.go.
+//
+// In short, Off readings count only after a power-off command. If the device read On and then
+// accepted the command, two Off readings confirm the power-off. Otherwise the Off state may be part
+// of a reboot, so it must also last for Timing.Linger.
 type attempt struct {
 	dev      Device
 	timing   Timing
 	want     PowerState
 	limit    time.Duration // limit bounds the whole attempt, not counting Timing.Linger.
 	evidence *DeviceEvidence
-	// beforeCommand is Host.BeforeCommand. It is set to nil once it has succeeded.
+	// beforeCommand is Host.BeforeCommand, the caller's last chance to prevent the command. It is
+	// set to nil once it has succeeded.
 	beforeCommand func() error
-	// history contains the caller's earlier observations. It is valid while every reading is Off.
+	// history contains the caller's observations from before the operation, which can shorten or
+	// waive the wait for Timing.Linger. It is valid while every reading is Off.
 	history History
 
 	// These fields describe the readings.
@@ -63,7 +69,9 @@ type attempt struct {
 	// accepted is true if the device has accepted a command or answered ErrAlreadyInState, and
 	// there is no sign that it has forgotten the command since.
 	accepted bool
-	// effect determines whether an Off reading counts after the commands so far.
+	// effect determines whether an Off reading counts after the commands so far. With effectNone it
+	// does not count, with effectMustLast it counts once Off has lasted for Timing.Linger, and with
+	// effectSwitched it counts without that wait.
 	effect commandEffect
 	// lingerFrom is the time of the command that set effect to effectMustLast.
 	lingerFrom time.Time
@@ -121,6 +129,8 @@ func (a *attempt) timeoutError(limit time.Duration) error {
 // waits for an Off state to last, it uses lingerCtx, which has a later deadline.
 func (a *attempt) driveUntilConfirmed(ctx, lingerCtx context.Context, reading Reading) error {
 	for {
+		// Update a.streak, and reset a.effect if the reading shows that the commands so far cannot
+		// be relied on.
 		a.countReading(reading)
 		if a.isConfirmed() {
 			a.evidenceKind = reading.OffEvidence
@@ -139,7 +149,8 @@ func (a *attempt) driveUntilConfirmed(ctx, lingerCtx context.Context, reading Re
 		if a.effect == effectMustLast && a.streak > 0 {
 			ctx = lingerCtx
 		}
-		// Only time is missing now. The readings until then check that the device still responds.
+		// The device reads Off after a command that counts, so only time is missing for the
+		// confirmation. The readings until then check that the device still responds.
 		if a.effect != effectNone && a.streak > 0 {
 			wait = min(a.timing.SlowPollInterval, a.timeUntilConfirmed(time.Now()))
 		}
@@ -175,6 +186,8 @@ func (a *attempt) makeFirstContact(ctx context.Context) (Reading, error) {
 			return r, nil
 		}
 		a.evidence.recordStep("first contact", err)
+		// The failed reading interrupts the caller's series of Off readings, so the full
+		// Timing.Linger applies.
 		a.discardHistory()
 		if errors.Is(err, ErrPermanent) || try == contactTries || ctx.Err() != nil {
 			return r, withCause(ctx, err)
@@ -271,6 +284,7 @@ func (a *attempt) sendCommand(ctx context.Context) error {
 		switchPower = a.dev.On
 	}
 	err := switchPower(call)
+	// The driver failed before it sent anything, so this try does not count as a command.
 	if errors.Is(err, ErrNotSent) {
 		a.unsentCount++
 		a.evidence.recordStep("prepare the command", err)
@@ -282,8 +296,11 @@ func (a *attempt) sendCommand(ctx context.Context) error {
 	if errors.Is(err, ErrPermanent) {
 		return err
 	}
+	// Update a.accepted, a.effect and a.lastCommandAt.
 	a.recordCommandResult(err)
 	if err == nil {
+		// If the host was already off, a.history may allow the confirmation without waiting for
+		// Timing.Linger.
 		a.trySkipLinger(ctx)
 	}
 	now := a.lastCommandAt

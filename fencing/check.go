@@ -75,7 +75,8 @@ func checkDevice(ctx context.Context, dev Device, t Timing, state *DeviceState) 
 
 // combineDeviceStates returns the power state of a host from the readings of its devices. The host
 // is off only if every device of one level reads Off, and no device that observes the machine
-// itself, such as a BMC, reads On.
+// itself, such as a BMC, reads On. The readings of such a device have EvidenceObservedOff as their
+// OffEvidence, whatever their state.
 func combineDeviceStates(devices []DeviceState) PowerState {
 	levelOff := map[int]bool{}
 	on, off := false, false

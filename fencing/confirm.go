@@ -33,7 +33,8 @@ const (
 
 // countReading extends the streak of consecutive readings in the wanted state, or ends it if the
 // reading shows any other state. It also invalidates the commands so far if the reading shows that
-// they cannot be relied on.
+// they cannot be relied on. A reading that the device did not answer arrives here as PowerUnknown,
+// with a.unresponsive set.
 func (a *attempt) countReading(r Reading) {
 	if r.State == a.want {
 		a.streak++
@@ -49,6 +50,8 @@ func (a *attempt) countReading(r Reading) {
 	a.streak = 0
 	isOpposite := r.State != PowerTransition && r.State != PowerUnknown
 	a.sawOn = a.sawOn || r.State == PowerOn
+	// An unanswered command that is followed by an unanswered reading is a stall: the device may
+	// still be busy with the command. Each command counts as at most one stall.
 	if a.unresponsive && a.lastCheckedCommand < a.commandCount {
 		a.lastCheckedCommand = a.commandCount
 		a.stallCount++
@@ -67,9 +70,10 @@ func (a *attempt) countReading(r Reading) {
 }
 
 // answersTooSlowly reports whether the device repeatedly takes longer to answer a command than the
-// timeouts allow. Another command would only keep it unresponsive, so the attempt relies on
-// readings from then on. An Off state may then have another cause, so it must last for
-// Timing.Linger.
+// timeouts allow. That is assumed after maxStalls stalls, each of which is an unanswered command
+// followed by an unanswered reading. Another command would only keep the device unresponsive, so
+// the attempt relies on readings from then on. An Off state may then have another cause, so it must
+// last for Timing.Linger.
 func (a *attempt) answersTooSlowly() bool {
 	return a.effect == effectMustLast && !a.accepted && a.stallCount >= maxStalls
 }
@@ -87,8 +91,9 @@ func (a *attempt) invalidateCommands() {
 	}
 }
 
-// recordCommandResult updates the effect of the commands after the device has responded to one with
-// err, which is nil if it accepted the command.
+// recordCommandResult updates the effect of the commands after one has returned err, which is nil
+// if the device accepted the command. ErrAlreadyInState is a refusal of the command as unnecessary,
+// and also counts as acceptance. ErrNoResponse means that the command was sent but not answered.
 func (a *attempt) recordCommandResult(err error) {
 	a.lastCommandAt = time.Now()
 	accepted := err == nil || errors.Is(err, ErrAlreadyInState)
@@ -133,6 +138,8 @@ func (a *attempt) timeUntilConfirmed(at time.Time) time.Duration {
 		return remaining
 	}
 	remaining = max(remaining, a.timing.ConfirmDelay-at.Sub(a.lingerFrom)) // At least one reading follows the command.
+	// The wait for Timing.Linger is waived if the host was already off, is unreachable, and its
+	// device has not restarted since it last read On (see trySkipLinger).
 	if a.evidence.SkippedLinger {
 		return remaining
 	}

@@ -55,7 +55,8 @@ func (a *attempt) discardHistory() {
 }
 
 // trySkipLinger waives the wait for Timing.Linger if the host was already off, the device has not
-// restarted since it last read On, and the host is unreachable too (see History.BootTime).
+// restarted since it last read On, and the host is unreachable too (see History.BootTime). The wait
+// applies only while a.effect is effectMustLast, and setting a.evidence.SkippedLinger waives it.
 //
 // It is called only after a command that the device accepted. A refusal (ErrAlreadyInState) is not
 // enough, because only an accepted command cuts the power of a host about which the BMC is wrong.

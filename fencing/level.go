@@ -82,8 +82,9 @@ func (op *operation) runLevel(ctx context.Context, number int, devices Level, wa
 }
 
 // newRuns prepares one attempt for each device of a fencing level. For a power-off, each attempt
-// takes the next entry of op.histories. until is the latest deadline among the attempts, including
-// Timing.Linger.
+// takes the next entry of op.histories, which holds the caller's earlier observations of each
+// device in the order of the levels. until is the latest deadline among the attempts, including
+// Timing.Linger, the extra time for which an Off state may have to last.
 func (op *operation) newRuns(number int, devices Level, want PowerState) (runs []*deviceRun, until time.Time) {
 	runs = make([]*deviceRun, len(devices))
 	for i, dev := range devices {
@@ -159,6 +160,7 @@ func (a *attempt) waitForChange(ctx context.Context, allOff <-chan struct{}) (r 
 		case err != nil || r.State != a.want:
 			return r, true, err
 		}
+		// The reading extends the series of consecutive Off readings.
 		a.streak++
 	}
 }
@@ -175,6 +177,8 @@ func staleRuns(runs []*deviceRun) []*deviceRun {
 		if r.err != nil {
 			return nil
 		}
+		// streakAnsweredAt is when the device answered the first of its current series of Off
+		// readings.
 		if r.streakAnsweredAt.After(allOffAt) {
 			allOffAt = r.streakAnsweredAt
 		}

@@ -86,6 +86,7 @@ func (op *operation) withDeadline(ctx context.Context) (context.Context, context
 // reason if the attempt failed.
 func (op *operation) recordRun(r *deviceRun) {
 	op.commandSent = op.commandSent || r.commandSent
+	// The device counts as off from the request of the first of its consecutive Off readings.
 	r.evidence.confirmedSince = r.streakRequestedAt
 	if r.err != nil {
 		r.evidence.Error = clipText(errorText(r.err), maxText)
@@ -147,8 +148,9 @@ func (op *operation) closeDevice(ctx context.Context, dev Device) {
 }
 
 // confirmLevel reports whether every device of a level has confirmed the power-off, and returns the
-// weakest kind of evidence among them. A device whose driver does not state what its Off reading
-// means does not count, and is added to op.failureReasons.
+// weakest kind of evidence among them. EvidenceObservedOff (the machine's own state was read) is
+// stronger than EvidenceFeedsOff (its outlets were read). A device whose driver does not state what
+// its Off reading means does not count, and is added to op.failureReasons.
 func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 	kind := EvidenceObservedOff
 	for _, r := range runs {
@@ -170,6 +172,11 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 
 // describeConfirmation returns the phrase that describes how a level's readings confirmed the
 // power-off: either how many there were in a row, or for how long Off has lasted.
+//
+// The duration is given if a device had to stay off for Timing.Linger (effectMustLast), because its
+// Off could not be attributed to the command, and that wait was not waived. If the caller had
+// already been watching the device read Off (history.OffSince), the time before the command counted
+// too.
 func describeConfirmation(runs []*deviceRun) string {
 	var linger time.Duration
 	watched := false
@@ -190,6 +197,9 @@ func describeConfirmation(runs []*deviceRun) string {
 
 // buildResult waits until all devices are closed, completes the evidence with its times, and
 // returns the Result. level is the fencing level that confirmed the outcome, or 0.
+//
+// The device time is the time from the first command until a device read the wanted state. The
+// result has that of the level's slowest device, and counts the rest of the operation as overhead.
 func (op *operation) buildResult(outcome Outcome, kind EvidenceKind, level int, reason string) Result {
 	op.closing.Wait()
 	e := &op.evidence

@@ -5,9 +5,13 @@ import (
 	"fmt"
 )
 
-// On powers the host on. It switches every device of every level, except for passive devices, and
-// starts with the last level because a BMC needs power from its outlets. Confirmed means that every
-// device reads On, not that the machine has booted. On closes the devices that it used.
+// On powers the host on. It switches every device of every level, except for passive devices, which
+// cannot switch anything. It starts with the last level because a BMC needs power from its outlets.
+// On closes the devices that it used.
+//
+// Confirmed means that every device reads On, not that the machine has booted. Refused means that
+// nothing was changed, and Unknown means that the host may still be off. The kind of evidence is
+// always EvidenceUnknown, because it describes only a power-off.
 func On(ctx context.Context, host Host, t Timing) Result {
 	op := newOperation(host, t)
 	ctx, cancel := op.withDeadline(ctx)

@@ -92,6 +92,8 @@ func WriteGPT(disk io.WriterAt, sectors uint64, id GUID, parts []Partition) erro
 		le.PutUint32(h[16:], crc32.ChecksumIEEE(h[:92]))
 		return h
 	}
+	// The protective MBR has a single partition of type 0xee that covers the disk from sector 1, so
+	// that tools without GPT support do not treat the disk as empty.
 	mbr := make([]byte, SectorSize)
 	copy(mbr[446:], []byte{0, 0, 2, 0, 0xee, 0xff, 0xff, 0xff, 1, 0, 0, 0})
 	le.PutUint32(mbr[458:], uint32(min(sectors-1, 0xffffffff)))

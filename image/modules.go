@@ -114,6 +114,8 @@ func readModule(file string) (*kernelModule, error) {
 			before, _, _ := strings.Cut(value, "post:")
 			m.addDependencies(strings.Fields(strings.TrimPrefix(before, "pre:")))
 		case "alias":
+			// An alias for a device has the form BUS:PATTERN. Aliases with a space are skipped,
+			// because spaces separate the fields of the module index.
 			if strings.Contains(value, ":") && !strings.Contains(value, " ") {
 				m.aliases = append(m.aliases, value)
 			}

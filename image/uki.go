@@ -60,15 +60,15 @@ func UKI(stub []byte, sections []Section) ([]byte, error) {
 		header := make([]byte, sectionHeaderSize)
 		copy(header, s.Name)
 		size := uint32(len(s.Data))
-		// VirtualSize
+		// This is the field VirtualSize.
 		le.PutUint32(header[8:], size)
-		// VirtualAddress
+		// This is the field VirtualAddress.
 		le.PutUint32(header[12:], memoryEnd)
-		// SizeOfRawData
+		// This is the field SizeOfRawData.
 		le.PutUint32(header[16:], alignUp(size, opt.FileAlignment))
-		// PointerToRawData
+		// This is the field PointerToRawData.
 		le.PutUint32(header[20:], uint32(len(out)))
-		// Characteristics
+		// This is the field Characteristics.
 		le.PutUint32(header[36:], readableDataFlags)
 		copy(out[tableEnd+i*sectionHeaderSize:], header)
 		out = padToMultiple(append(out, s.Data...), opt.FileAlignment)

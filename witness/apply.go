@@ -27,6 +27,7 @@ import (
 // machine itself. A witness that stops is safer than one that continues with a wrong state.
 func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	next := *s
+	// The copy's pointers between features still refer to s, and must be redirected to the copy.
 	next.linkFeatures()
 	tx := &applier{Tx: entry.Tx{State: &next.Log, Entry: e}, State: &next}
 	tx.Hooks = tx
@@ -44,16 +45,19 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 		panic(fmt.Sprintf("witness: Raft log entry %d has the command %T, which this version does not support", e.Index,
 			tx.Entry.Cmd))
 	}
+	// A command whose author has exceeded the rate limit for commands is refused without being run.
 	if tx.chargeQuota() {
 		handler.Apply(tx, tx.Entry.Cmd)
 		tx.recordRefusal()
 	}
+	// Discard the uploaded parts of configuration changes that will never be finished.
 	tx.dropAbandonedDrafts(s)
 	if len(tx.Events) > 0 {
 		tx.auditTx().WarnLaggingArchives()
 	}
-	// If the entry changed a DNS response, the zone serials must increase. A restore starts a new
-	// incarnation and sets the serials itself.
+	// DNSIndex is the index of the last entry that changed a DNS response. If this entry did, the
+	// zone serials must increase, and DNSSEC signatures are valid from its wall time. A restore
+	// increments Incarnation and sets the serials itself.
 	if next.DNSIndex != s.DNSIndex {
 		next.DNSWall = next.Wall
 		if next.Incarnation == s.Incarnation {
@@ -143,7 +147,9 @@ func (tx *applier) WitnessMoved(oldAddress, newAddress string) (zones int) {
 }
 
 // applyObservations records the changes that one witness has observed, and passes each to the
-// feature that it concerns.
+// feature that it concerns. An observation is about a primary's overdue lease renewal, the health
+// check of a DNS pool, the reachability of a fence device, the power state of a host, or any other
+// failure signal of a cluster member.
 func (tx *applier) applyObservations(o host.Observe) {
 	for _, item := range o.Items {
 		if item.Kind == host.SignalRenewal {
@@ -159,6 +165,8 @@ func (tx *applier) applyObservations(o host.Observe) {
 			tx.hostTx().ObservePath(o.Witness, item)
 		case item.Kind == host.SignalPower:
 			tx.hostTx().ObservePower(o.Witness, item)
+			// If this report shows that a fence device claims Off for a running host, an earlier
+			// confirmation that the host is off can no longer be trusted.
 			tx.clusterTx().RefuteIfDeviceWrong(item.Host)
 		default:
 			tx.clusterTx().ObserveMember(o.Witness, item)

@@ -73,7 +73,11 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", text)
 		return
 	}
+	// This refuses a configuration that removes or changes something that a primary or a running
+	// failover depends on.
 	clusterErr := tx.clusterTx().CheckReconfigure(cfg, cfg.Clusters)
+	// This refuses a configuration that removes or redirects an endpoint while a recovery plan is
+	// draining it.
 	recoveryErr := tx.State.State.CheckConfigChange(cfg)
 	if clusterErr != nil {
 		tx.Err = clusterErr
@@ -133,6 +137,9 @@ func (tx *applier) setConfig(cfg *Config) {
 // applyReseal replaces secrets in the configuration with values that are encrypted with the latest
 // data key, and creates a new configuration version. It sets tx.Err and changes nothing if the
 // configuration has changed since the command was made, or if any item is invalid.
+//
+// The field Device of an item names the object that has the setting, which need not be a fence
+// device. See [Config.Settings].
 func (tx *applier) applyReseal(cmd secret.Reseal) {
 	if cmd.BaseVersion != tx.State.ConfigVersion {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the device secrets were not re-encrypted. "+
@@ -169,6 +176,7 @@ func (tx *applier) applyReseal(cmd secret.Reseal) {
 		return
 	}
 	tx.setConfig(&cfg)
+	// This drops the old data keys that no secret is encrypted with anymore.
 	tx.Hooks.SecretsResealed()
 	tx.ID = tx.Entry.Index
 	tx.Emit(entry.Event{

@@ -41,6 +41,9 @@ func (v View) poolView() pool.View { return pool.View{State: &v.State.Table, Pre
 
 // Recovery returns the view of recovery plans and their executions at the given wall-clock time. It
 // knows about standbys only what they have reported. See [recovery.View].
+//
+// The cluster time v.Now stands still while there is no Raft leader. Elapsed adds those periods, so
+// that it measures real durations.
 func (v View) Recovery(wall time.Time) recovery.View {
 	return recovery.View{
 		State:    &v.State.State,
@@ -134,7 +137,11 @@ func (v View) WitnessHealth() health.Health {
 }
 
 // PreviewConfigure returns the error with which a configuration would be refused if it were applied
-// now, or nil. It changes nothing. It treats all losses (see [State.ConfigLosses]) as confirmed.
+// now, or nil. It changes nothing, because it discards the state that Apply returns.
+//
+// A change that disrupts a running service or weakens its protection (a loss, see
+// [State.ConfigLosses]) normally needs the author's confirmation. The preview treats all losses as
+// confirmed.
 func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	cmd := Configure{Config: *cfg}
 	if need := RequiredFeatureLevel(cmd); s.FeatureLevel > 0 && need > s.FeatureLevel {

@@ -44,6 +44,9 @@ type feature struct {
 // features lists all features in the order in which their configure and restore functions run. The
 // order must never change, because it determines the order of their events, which are part of the
 // replicated state.
+//
+// In a restore, LostWitnesses is nil if all witnesses are new, as after a restore from a backup.
+// Otherwise a surviving witness continues without the listed ones.
 var features = []feature{
 	{commands: adaptHandlers(func(a *applier) *entry.Tx { return &a.Tx }, entry.Commands)},
 	{

@@ -154,6 +154,8 @@ func (s *State) CertificateStatus(cert *membership.Certificate, witnesses []stri
 		if cluster == nil {
 			return "not configured"
 		}
+		// A corosync cluster has connected if it has ever had the vote, which starts its first
+		// epoch, or if a node is connected now.
 		connected = cluster.Epoch > 0 || cluster.Kind().Status(cluster).ConnectedMembers > 0
 	default:
 		p := s.Principal(cert.Name)

@@ -97,6 +97,8 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 			"and they must not go backward. "+
 			"Set the clock, or pass the time with --clock", format(now), format(last))
 	}
+	// The index grows by SerialsPerSecond for each second of wall time. No witness cluster commits
+	// entries that fast, so the result is above every index that an earlier cluster has reached.
 	index := uint64(max(0, now.Sub(restoreIndexOrigin)/(time.Second/zone.SerialsPerSecond)))
 	highest := max(s.Index, s.HighestRevisionOrEpoch())
 	if index > highest {

@@ -80,10 +80,6 @@ func logFencePeerResult(code drbd.ExitCode, reason string) {
 	_ = log.Close()
 }
 
-// fencePeer decides whether DRBD may write without its peer, and returns the exit code for DRBD
-// and an explanation. path is the agent's configuration file, and name is the lease, which defaults
-// to the name of the DRBD resource.
-//
 // The handler makes the decision. fencePeer supplies its two inputs: the epoch (the number of the
 // promotion) in which this host holds the lease, from the agent's state file, and any other member
 // that holds the lease and writes without a peer, from the witnesses.

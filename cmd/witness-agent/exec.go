@@ -76,6 +76,7 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			if _, err := exec.LookPath(argv[0]); errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 				return &exitError{ExitNotFound, err}
 			}
+			// The user's command runs under the hidden command keep. See superviseCommand.
 			runner.NewSupervisor = func() *exec.Cmd {
 				cmd := selfCommand(c, append([]string{"keep"}, argv...)...)
 				cmd.Stdin = os.Stdin
@@ -88,6 +89,8 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			if runner.StateDir == "" {
 				runner.StateDir = defaultExecStateDir()
 			}
+			// The hidden command release is the background process that releases the lease if the
+			// witnesses are unreachable at the exit.
 			runner.Releaser = selfCommand(c, "release")
 			runner.OnStarted = closeStdout
 			level := slog.LevelWarn

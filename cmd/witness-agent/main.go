@@ -64,6 +64,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return e.code
 	} else if err != nil {
 		usererror.Print(stderr, "witness-agent", err)
+		// These two errors are the negative results of the commands can-take-over and status.
 		if errors.Is(err, errCannotTakeOver) || errors.Is(err, errNotHeld) {
 			return ExitCheckFailed
 		}

@@ -79,6 +79,8 @@ Exit codes:
 				healthy = leaseAgent.CheckHealth
 				run = func(ctx context.Context) error { return leaseAgent.Run(ctx, selfCommand(c, "release")) }
 			}
+			// The notifications to systemd outlast the signal, so that they continue while the
+			// agent shuts down.
 			alive, stop := context.WithCancel(context.WithoutCancel(c.Context()))
 			defer stop()
 			go func() { _ = supervise.NotifySystemd(alive, healthy, log) }()

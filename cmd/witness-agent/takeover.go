@@ -39,6 +39,8 @@ Exit codes:
 				return fmt.Errorf("--output must be text or json, not %q", output)
 			}
 			node, stranded, err := takeover.Simulate(c.Context())
+			// A resource that would only lose its promoted role is listed with a suffix, which
+			// --ignore does not include.
 			stranded = slices.DeleteFunc(stranded, func(id string) bool {
 				return slices.Contains(ignore, strings.TrimSuffix(id, takeover.PromotedSuffix))
 			})

@@ -71,6 +71,8 @@ func Run(ctx context.Context, opts Options) error {
 	}
 	err = errors.Join(err, g.Wait())
 	for _, w := range d.witnesses {
+		// cutOff is set while the site of the witness is cut off. Removing it closes the sockets
+		// that it holds.
 		if w.cutOff != nil {
 			err = errors.Join(err, w.cutOff.remove())
 		}

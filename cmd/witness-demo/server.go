@@ -20,6 +20,8 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 		return m.name, m.storage.commit(ctx, row)
 	})
 	handleJSON(mux, "POST /replicate", func(ctx context.Context, standby position) (batch, error) {
+		// The primary's loop uses lastPulled to tell whether the standby is streaming. If the
+		// standby is not synchronous yet, the loop is woken to make it so.
 		m.lastPulled.Store(time.Now().UnixNano())
 		if _, isPrimary, syncStandby := m.storage.state(); isPrimary && syncStandby == "" {
 			m.wakeLoop()

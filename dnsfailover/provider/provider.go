@@ -69,7 +69,7 @@ type targetState struct {
 	records   []libdns.Record
 	hasMarker bool
 	entry     uint64 // entry is the highest Raft log index in any marker.
-	// sorted
+	// addresses holds the values of the address records, sorted.
 	addresses []string
 }
 

@@ -93,6 +93,8 @@ var agentNamePattern = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
 // New validates the configuration, applies the defaults and creates a device. It does no I/O. The
 // returned error reports all invalid settings at once.
 func New(c Config) (*Device, error) {
+	// The profile holds what is known about this agent: its defaults, and whether it is
+	// unsupported.
 	profile := lookupProfile(c.Agent)
 	problems := options.Errors{Driver: "agent"}
 	if !agentNamePattern.MatchString(c.Agent) {

@@ -189,7 +189,8 @@ func (d *Device) readPlugState(ctx context.Context, plug string) (fencing.PartRe
 }
 
 // distrustUnlistedPlugs changes the state of a part from off to unknown if the agent's list action
-// does not show its plug. It applies only to agents whose profile has needsListCheck.
+// does not show its plug. It applies only to agents that are known to report a nonexistent plug as
+// off (needsListCheck in their profile).
 //
 // Since SNMP version 2c, a query for a missing value gets a regular response, and some agents treat
 // every response except "on" as off. They would report "off" for an outlet that does not exist, and
@@ -302,6 +303,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.Errors = append(ready.Errors,
 			fmt.Sprintf("the fence agent did not report a valid power state: %s", reading.Raw))
 	}
+	// The profile rates the risk that this agent reports a power-off that did not happen. A medium
+	// risk can be avoided with the right settings. The other ratings are low, high and unassessed.
 	if d.profile.risk == riskMedium {
 		ready.AddWarning("%s has a known limitation. %s", d.config.Agent, d.profile.riskReason)
 	} else if d.profile.risk != riskLow {

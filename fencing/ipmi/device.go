@@ -55,6 +55,7 @@ func (d *Device) readChassisStatus(ctx context.Context) (fencing.Reading, *chass
 	if err := d.connectAndVerifyGUID(ctx); err != nil {
 		return reading, nil, err
 	}
+	// An unanswered request is sent once more.
 	status, err := callWithResend(ctx, d, func(ctx context.Context) (*chassis.GetChassisStatusResponse, error) {
 		return d.session.client.GetChassisStatus(ctx)
 	})
@@ -173,6 +174,7 @@ func (d *Device) sendChassisControl(ctx context.Context, command chassis.Chassis
 		return d.session.client.ChassisControl(ctx, command)
 	})
 	code, refused := completionCodeOf(err)
+	// The BMC answered with an error code, but only after the request had been resent.
 	if refused && sendCount > 1 {
 		return fmt.Errorf("the BMC may have executed the %s command. "+
 			"The first attempt got no response, and the second was rejected: %w",
@@ -253,6 +255,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.AddWarning("a fenced host boots automatically as soon as its outlets are powered on again. " +
 			"The cause is the BMC's power restore policy, which is always-on")
 	}
+	// The connection drops and counts every datagram that it cannot verify as the response to a
+	// request.
 	if n := d.session.conn.droppedCount(); n > 0 {
 		ready.AddWarning("%d IPMI responses from %s were ignored. They failed authentication or matched no request, "+
 			"so they may have been delayed or forged", n, d.address)

@@ -95,8 +95,9 @@ func shouldRetryLogin(err error, attempts int) bool {
 }
 
 // login opens a session with one cipher suite by performing the handshake of IPMI 2.0, section
-// 13.15. It does not use the library's Connect, which accepts any algorithms that the BMC responds
-// with, including none, and leaks a goroutine.
+// 13.15: an Open Session request, the key exchange (RAKP messages 1 to 4), and a request for the
+// privilege level. It does not use the library's Connect, which accepts any algorithms that the BMC
+// responds with, including none, and leaks a goroutine.
 //
 // Some BMCs, and ipmi_sim, do not respond to a cipher suite that they lack. Unless isLastSuite is
 // set, login therefore waits only briefly for the first response and then returns errSuiteIgnored.
@@ -105,6 +106,9 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 	if err != nil {
 		return nil, err
 	}
+	// The library does not verify responses, so all traffic passes through a verifyingConn, which
+	// drops forged, replayed and late ones. It numbers the login requests with a tag to match their
+	// responses.
 	verifier := &verifyingConn{
 		Conn:     conn,
 		user:     d.config.Username,
@@ -119,6 +123,7 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 			_ = conn.Close()
 		}
 	}()
+	// The host name and port are placeholders, because fixedConnDialer ignores them.
 	if sess.client, err = client.NewClient("guarded", 0, d.config.Username, d.config.Password); err != nil {
 		return nil, err
 	}
@@ -155,6 +160,8 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 		return nil, explainNoResponse("the authentication request", err)
 	}
 	sess.guid = challenge.ManagedSystemGUID
+	// The verifyingConn needs its own copy of the session keys. They depend on the role byte of
+	// RAKP message 1, so the message is rebuilt here to obtain that byte.
 	request := rmcpplus.RAKPMessage1{RequestedMaximumPrivilegeLevel: d.privilege, NameOnlyLookup: true}
 	if err := sess.conn.deriveSessionKeys(request.Role()); err != nil {
 		return nil, err

@@ -178,6 +178,7 @@ func (c *verifyingConn) verifyDatagram(datagram []byte) bool {
 	if sessionID != 0 || len(payload) < 8 || payload[0] != c.tag {
 		return false
 	}
+	// RAKP message 2 with the status code 0 (success) has the BMC's random number in bytes 8 to 23.
 	if c.awaitedType == payloadRAKP1+1 && len(payload) >= 40 && payload[1] == 0 {
 		c.bmcRand = bytes.Clone(payload[8:24])
 	}

@@ -21,6 +21,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
+	// checkSafeToWrite finds the conditions under which Off would refuse to send its command.
 	if err := d.checkSafeToWrite(ctx); err != nil {
 		ready.AddError(err)
 	}
@@ -72,8 +73,9 @@ func (d *Device) describeOutletLabels(ctx context.Context) string {
 }
 
 // hasOutletZero reports whether the PDU numbers its outlets from 0, by reading outlet 0 of the unit
-// of the first configured outlet. It returns false without a query if that outlet is already 0, or
-// if the model finds outlets by table row.
+// of the first configured outlet. The last component of an outlet's index is its number, and the
+// others identify its unit. It returns false without a query if that outlet is already 0, or if the
+// model finds outlets by table row.
 func (d *Device) hasOutletZero(ctx context.Context) bool {
 	o := d.outlets[0]
 	last := len(o.index) - 1

@@ -32,6 +32,8 @@ func (d *Device) switchOutlets(ctx context.Context, want fencing.PowerState) err
 	if want == fencing.PowerOn {
 		cmd = d.model.on
 	}
+	// Read returns d.deferredErr if the outlets are not in d.wantedState. The error of an earlier
+	// command no longer applies.
 	d.deferredErr = nil
 	d.wantedState = want
 	if !d.oneOutletPerSet {

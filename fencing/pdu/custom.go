@@ -8,6 +8,9 @@ import (
 // buildCustomModel converts an operator's description of a PDU to a model, and records an error for
 // each invalid setting. A description that uses the command column of a built-in model must agree
 // with that model, because other values may be delayed commands or may switch the wrong way.
+//
+// A model stores its OIDs as templates that are relative to enterprisesPrefix and in which {outlet}
+// stands for the outlet's number.
 func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 	if c.OnOID == "" {
 		c.OnOID = c.OffOID
@@ -28,6 +31,8 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 			on:  int64(requireValue("status_on", c.StatusOn)),
 		},
 	}
+	// The only_if settings become an auxiliary column, which must have the given value for an
+	// outlet to count as off. Its OID is filled in below.
 	if c.OnlyIfOID != "" || c.OnlyIfValue != nil {
 		custom.auxColumns = []auxColumn{pendingColumn("", int64(requireValue("only_if_value", c.OnlyIfValue)))}
 		custom.auxColumns[0].description = "but only_if_oid does not match only_if_value"
@@ -97,6 +102,7 @@ func (m *model) findConflictingModel() (name string, conflicts bool) {
 	statusOID := m.expandOID(m.status, sample)
 	for _, builtin := range models {
 		for _, id := range builtin.objectIDs {
+			// Some built-in models have the sysObjectID in their OIDs, which forObjectID fills in.
 			known := builtin.forObjectID(enterprisesPrefix + id)
 			if !known.isCommandOID(offOID) && !known.isCommandOID(onOID) {
 				continue
@@ -118,7 +124,8 @@ func (m *model) findConflictingModel() (name string, conflicts bool) {
 	return name, conflicts
 }
 
-// isCommandOID reports whether oid lies in the model's column for the off or the on command.
+// isCommandOID reports whether oid lies in the model's column for the off or the on command. The
+// OID of a column is the part of its template before the first placeholder, such as {outlet}.
 func (m *model) isCommandOID(oid string) bool {
 	for _, template := range []string{m.off.oid, m.on.oid} {
 		if fixed, _, _ := strings.Cut(template, ".{"); strings.HasPrefix(oid, enterprisesPrefix+fixed+".") {

@@ -41,8 +41,11 @@ type discoveredState struct {
 	identity string
 	objectID string
 	// candidates lists the variants of the configured model that match the PDU's sysObjectID.
-	candidates  []*model
-	model       *model // model is the variant that the PDU has.
+	candidates []*model
+	model      *model // model is the variant that the PDU has.
+	// columns lists the SNMP table columns that each reading queries: the status, and auxiliary
+	// columns (aux is set) such as a meter or a flag for pending commands, and the columns that
+	// identify a row.
 	columns     []column
 	outletsRead bool // outletsRead is true once all configured outlets have been read.
 	// hadValidState records for each outlet whether its status has ever been the model's value for

@@ -20,6 +20,9 @@ func (d *Device) verifyIdentity(ctx context.Context, id gosnmp.SnmpPDU, name str
 	if !ok {
 		return d.wrapError(errors.New("cannot identify the PDU because it reports no sysObjectID"))
 	}
+	// The configured model must be among the built-in models that match the sysObjectID most
+	// specifically. A custom model only has to match. All of d.variants have the name of the
+	// configured model.
 	candidates := slices.DeleteFunc(bestMatchingModels(objectID), func(variant *model) bool {
 		return variant.name != d.variants[0].name
 	})
@@ -180,6 +183,7 @@ func (d *Device) suggestModels(ctx context.Context, candidates []*model) string 
 	var names, titles []string
 	for _, m := range present {
 		if !slices.Contains(names, m.name) {
+			// The text after a semicolon is a remark, not part of the product name.
 			title, _, _ := strings.Cut(m.title, ";")
 			names = append(names, m.name)
 			titles = append(titles, title)
@@ -195,6 +199,7 @@ func (d *Device) suggestModels(ctx context.Context, candidates []*model) string 
 // have. The error lists the existing outlets. If the configured model finds none, it suggests
 // another model.
 func (d *Device) missingOutletError(ctx context.Context, o outlet) error {
+	// d.candidates holds the variants of the configured model that match the PDU's sysObjectID.
 	for _, m := range d.candidates {
 		list, err := d.listOutlets(ctx, m, maxListedOutlets)
 		if err != nil {

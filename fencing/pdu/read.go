@@ -83,7 +83,9 @@ func (d *Device) locateRows(ctx context.Context) error {
 
 // queryOutlets reads all columns of all configured outlets, and the PDU's uptime, in one request.
 // If the PDU lacks the uptime or an auxiliary column, queryOutlets repeats the request without it.
-// An unexpected error status gives unknown states and no error.
+// Columns are dropped only before the first successful reading (d.outletsRead), and any other
+// column that is missing then gives a missingRowError. An unexpected error status gives unknown
+// states and no error.
 func (d *Device) queryOutlets(ctx context.Context) ([]fencing.PartReading, error) {
 	var oids []string
 	for _, c := range d.columns {
@@ -99,6 +101,7 @@ func (d *Device) queryOutlets(ctx context.Context) ([]fencing.PartReading, error
 	if err != nil {
 		return nil, d.handleRequestError(err)
 	}
+	// errorIndex is the position in oids of the object that caused an error status, or -1 for none.
 	failedColumn := resp.errorIndex / len(d.outlets)
 	isOutletError := resp.errorIndex >= 0 && resp.errorIndex < outletOIDCount
 	switch {
@@ -138,7 +141,9 @@ func (d *Device) unknownParts(reason string) []fencing.PartReading {
 
 // decodeOutlets converts the values of a response to one reading per outlet. The values are ordered
 // by column, and within a column by outlet. It also records in d that the outlets have been read,
-// and which of them had a valid on or off status.
+// and which of them had a valid on or off status. On models that read the state from the object
+// that a command writes, checkSafeToWrite refuses commands until every outlet has had such a
+// status.
 func (d *Device) decodeOutlets(values []gosnmp.SnmpPDU) ([]fencing.PartReading, error) {
 	outletCount := len(d.outlets)
 	if !d.outletsRead {
@@ -213,6 +218,8 @@ func (d *Device) decodeOutlet(i int, row []gosnmp.SnmpPDU) (fencing.PowerState, 
 			return "", "", missingRowError{i}
 		}
 	}
+	// The absent values are those with which a model marks an outlet that does not exist or cannot
+	// be switched.
 	if !d.outletsRead && lookupName(d.model.states.absent, number) != "" {
 		return "", "", missingRowError{i}
 	}
@@ -223,6 +230,7 @@ func (d *Device) decodeOutlet(i int, row []gosnmp.SnmpPDU) (fencing.PowerState, 
 		}
 		switch number, ok := integerValue(row[j]); {
 		// An unreadable auxiliary column makes the state unknown, unless the column is a meter.
+		// Only meters have a maxValue.
 		case !ok && col.aux.maxValue == 0:
 			return fencing.PowerUnknown, raw + " " + col.aux.description + "?", nil
 		case ok && col.aux.contradictsOff(number):

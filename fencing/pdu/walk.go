@@ -21,6 +21,8 @@ const (
 // Table rows without an outlet are omitted. If the PDU stops responding, listOutlets returns an
 // error instead of a partial list, which would make existing outlets look missing.
 func (d *Device) listOutlets(ctx context.Context, m *model, limit int) ([]outlet, error) {
+	// m.status is an OID template. The part before its first placeholder, such as {outlet}, is the
+	// OID of the column.
 	columnOID, _, _ := strings.Cut(m.status, ".{")
 	var list []outlet
 	lastOID := enterprisesPrefix + columnOID
@@ -41,6 +43,8 @@ func (d *Device) listOutlets(ctx context.Context, m *model, limit int) ([]outlet
 			lastOID = v.Name
 			status, isInteger := integerValue(v)
 			o, isOutlet := m.outletForStatusOID(v.Name)
+			// The absent values of the status mark a row whose outlet does not exist or cannot be
+			// switched.
 			exists := isOutlet && isInteger && lookupName(m.states.absent, status) == ""
 			if exists && len(list) < limit {
 				list = append(list, o)
@@ -74,6 +78,7 @@ func (d *Device) resolveOutletNumbers(ctx context.Context, m *model, list []outl
 		valuesPerRow := len(oids) / len(rows)
 		for i, o := range rows {
 			number, hasNumber := integerValue(values[i*valuesPerRow])
+			// Without a unit column, this reads the outlet number again, and unit is not used.
 			unit, hasUnit := integerValue(values[i*valuesPerRow+valuesPerRow-1])
 			isValidNumber := hasNumber && number >= 0
 			isValidUnit := hasUnit && unit >= 0
@@ -122,6 +127,10 @@ func isOIDAfter(oid, previous string) bool {
 
 // outletForStatusOID is the inverse of expandOID for the status column. It returns the outlet whose
 // state is at oid, or false if oid is not a status object of the model.
+//
+// It compares oid label by label with the template m.status, such as
+// 534.6.6.7.6.6.1.2.{unit}.{outlet}. Each placeholder yields the index component that it names, or
+// the table row for {row}.
 func (m *model) outletForStatusOID(oid string) (outlet, bool) {
 	oidLabels, templateLabels := strings.Split(strings.TrimPrefix(oid, enterprisesPrefix), "."), strings.Split(m.status,
 		".")
@@ -140,7 +149,8 @@ func (m *model) outletForStatusOID(oid string) (outlet, bool) {
 		if _, isPlaceholder := m.expandPlaceholder(label, o); !isPlaceholder || err != nil {
 			continue
 		}
-		// A placeholder such as {outlet+1!10} adds up to two, so each possible offset is tried.
+		// A placeholder may add to the number: {outlet+1} adds one, and {outlet+1!10} also skips
+		// the result 10 and thus adds up to two. Each possible offset is therefore tried.
 		for offset := range uint32(3) {
 			*target = uint32(v) - min(uint32(v), offset)
 			if got, _ := m.expandPlaceholder(label, o); got == uint32(v) {

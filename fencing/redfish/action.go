@@ -50,6 +50,8 @@ func (d *Device) validateResetAction(
 		return "", unusableLinkError("the action "+name, err)
 	}
 	allowed := action.allowed
+	// Some BMCs list their reset types in a separate ActionInfo resource instead of the action
+	// itself.
 	if action.actionInfo != "" && !slices.Contains(allowed, string(resetType)) {
 		allowed = append(slices.Clone(allowed), d.fetchAllowableValues(action.actionInfo, "ResetType")...)
 	}

@@ -30,14 +30,20 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			reading.Raw))
 		return ready, nil
 	}
+	// The BMC's boot time is recorded while the host is on. A later power-off can compare it to
+	// tell that the BMC has not restarted since, and that its Off reading can be trusted sooner.
 	if reading.State == fencing.PowerOn {
 		ready.Reading.BootTime, _ = d.readBootTime(d.lastSystem.manager)
 	}
+	// Without a configured host name, the name that the machine has reported to its BMC is passed
+	// on to the caller.
 	if d.config.HostName == "" {
 		ready.HostName = d.lastSystem.hostName
 	}
 	ready.AddError(d.verifyIdentity(d.lastSystem))
 	ready.AddError(d.checkNotAmbiguousVM())
+	// The identity is pinned if the settings contain a UUID, serial number or host name. It is
+	// verified once the machine has reported a matching value.
 	if d.isPinned() && !d.identityVerified && reading.State != fencing.PowerOn {
 		ready.AddWarning("cannot verify the identity of the machine because it does not report its %s while "+
 			"it is off. "+
@@ -68,7 +74,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	if err := d.checkResetPrivilege(); err != nil {
 		ready.AddWarning("%s", err)
 	}
-	// This check comes last, because it reads every system of an enclosure.
+	// Warn unless the settings identify this machine uniquely. This check comes last, because it
+	// reads every system of an enclosure.
 	for _, warning := range d.pinningWarnings(d.readAllSystems()) {
 		ready.AddWarning("%s", warning)
 	}

@@ -127,7 +127,9 @@ func (d *Device) interpretSystemResponse(r response) (fencing.Reading, error) {
 	if err := d.checkIdentityMismatch(sys); err != nil {
 		return reading, err
 	}
-	if sys.power == "" && sys.target == "" { // An empty JSON object is treated like an empty body.
+	// A response with neither a power state nor a reset action (sys.target) is treated like an
+	// empty body.
+	if sys.power == "" && sys.target == "" {
 		reading.Raw = "no PowerState"
 		return reading, nil
 	}
@@ -136,6 +138,7 @@ func (d *Device) interpretSystemResponse(r response) (fencing.Reading, error) {
 		d.lastSystem, d.hasSystem = sys, true
 	}
 	d.lastSystem.power = sys.power
+	// The pins are the UUID, serial number and host name in the settings.
 	d.identityVerified = d.identityVerified || d.matchesPins(sys)
 	reading.State, reading.Raw = powerState(sys.power), sys.power
 	reading.Identity = d.formatIdentity(sys)

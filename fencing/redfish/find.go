@@ -130,7 +130,7 @@ func (d *Device) selectionHint() string {
 
 // isFenceableHost reports whether a system may be selected although the settings do not name it.
 // The system must be readable, must not be a GPU board or a network card, and must have a reset
-// action, unless a chassis is configured to provide one.
+// action (sys.target), unless a chassis is configured to provide one.
 func (d *Device) isFenceableHost(n listedSystem) bool {
 	if n.err != nil || isGPUBoard(n.path) || n.sys.isNetworkCard() {
 		return false

@@ -59,6 +59,8 @@ func (d *Device) verifyIdentity(sys system) error {
 	if err := d.checkIdentityMismatch(sys); err != nil {
 		return err
 	}
+	// d.identityVerified is true if an earlier reading since the device connected has matched a
+	// pin.
 	identified := d.identityVerified || d.matchesPins(sys)
 	isOff := powerState(sys.power) == fencing.PowerOff
 	if d.isPinned() && !identified && !isOff {

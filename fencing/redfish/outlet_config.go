@@ -97,6 +97,7 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 	if err != nil {
 		return ready, err
 	}
+	// A command goes to the group if there is one, and otherwise to each outlet.
 	recipients := d.outlets
 	if d.group != nil {
 		recipients = []*powerTarget{d.group}
@@ -106,6 +107,7 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 			ready.AddError(err)
 		}
 	}
+	// s.last is the latest usable resource that Read has received for the outlet or group.
 	for _, s := range d.outletsAndGroup() {
 		if s.last.locked {
 			ready.AddWarning("%s is locked on the PDU, so the PDU may reject a power-off", s.name)

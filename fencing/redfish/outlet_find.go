@@ -60,6 +60,8 @@ func (d *OutletDevice) findGroup() error {
 	if err != nil {
 		return err
 	}
+	// readPart sets parsed only if the response was usable, and then stores the resource in
+	// group.last.
 	if !group.parsed {
 		return fmt.Errorf("%w: cannot read the outlet group (%s)", errUnexpectedResponse, part.Raw)
 	}

@@ -40,7 +40,7 @@ func isDistinctive(value string) bool {
 // from being mistaken for this one. It returns nil if at least one pin (a configured UUID, serial
 // number or host name) is distinctive and not shared with one of the BMC's other systems. It also
 // returns nil if the machine has no such identifier, none is configured, and the BMC's certificate
-// is pinned.
+// is pinned. others lists the BMC's systems, and is empty if it has only one.
 func (d *Device) pinningWarnings(others []listedSystem) []string {
 	var reasons []string
 	for _, pin := range d.identityPins(system{}) {

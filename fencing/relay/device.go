@@ -65,6 +65,7 @@ func (d *Device) verifyIdentity(ctx context.Context) error {
 // missing API endpoint, which no retry can fix. It returns nil for every other response, including
 // other HTTP errors.
 func (d *Device) permanentError(status int, body []byte) error {
+	// Only Tasmota uses the login method "query".
 	if d.protocol.auth == "query" && strings.Contains(string(objectField(body, "WARNING")), "password") {
 		status = http.StatusUnauthorized // Tasmota reports a rejected login in the body, with status 200.
 	}
@@ -107,6 +108,9 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 			Raw:   fmt.Sprintf("HTTP %d", status),
 		}
 		if status == http.StatusOK {
+			// The telemetry (meter, timers and error flags) can make this state less certain, but
+			// never turns it into off. Some models need extra requests for it, which are sent only
+			// for an output that reads off.
 			part = d.protocol.parseState(body, output)
 			var extra []byte
 			if part.State == fencing.PowerOff {
@@ -186,6 +190,7 @@ func (d *Device) switchAll(ctx context.Context, value string) error {
 }
 
 // switchOutput sends the set command for one output, and returns nil if the relay acknowledged it.
+// The acknowledgment is a 200 response whose JSON has a value at the protocol's ackPath.
 func (d *Device) switchOutput(ctx context.Context, output int, value string) error {
 	status, body, err := d.sendWithRetry(ctx, d.protocol.set.withValues(output, value))
 	if err != nil {

@@ -152,6 +152,7 @@ func (b *BMC) serveOutlet(w http.ResponseWriter, r *http.Request) {
 		notFound(w, r)
 		return
 	}
+	// The fault FlickersOff reports Off on every second read, so reads are counted.
 	outlet.reads++
 	path := pdu.resourcePath() + "/Outlets/" + r.PathValue("id")
 	control := b.actionTarget(pdu, path, "Outlet.PowerControl")
@@ -255,6 +256,8 @@ func (b *BMC) servePowerControl(w http.ResponseWriter, r *http.Request, outlets 
 			break
 		}
 	}
+	// These two faults take effect only after a command. From now on, the BMC drops every
+	// connection or stops responding.
 	b.vanishedAfterPost = b.faults[VanishAfterPost]
 	b.stalledAfterPost = b.faults[StallAfterPost]
 	b.mu.Unlock()
@@ -271,8 +274,9 @@ func (b *BMC) lastOutlet(outlets []string) *machine {
 }
 
 // applyPowerControl switches one outlet to state, and returns the HTTP status and the message of a
-// refusal. If ignore is true, it accepts the command without executing it. The caller must hold
-// b.mu.
+// refusal. If ignore is true, it accepts the command without executing it. Otherwise it handles the
+// command as the equivalent reset of a system, so that the faults of systems apply too. The caller
+// must hold b.mu.
 func (b *BMC) applyPowerControl(m *machine, state, ifMatch string, ignore bool) (int, string) {
 	resetType := map[string]string{On: On, Off: "ForceOff"}[state]
 	switch {

@@ -155,6 +155,8 @@ func (b *BMC) applyReset(m *machine, resetType, ifMatch string) (int, string) {
 	if resetType == On {
 		targetState = On
 	}
+	// The faults IgnoreActions and TaskFails acknowledge the command without executing it.
+	// ErrorButActs, below, does the opposite.
 	if !fault(IgnoreActions) && !fault(TaskFails) && m.reported != targetState {
 		b.startTransition(m, resetType == On)
 	}

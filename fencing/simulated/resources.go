@@ -85,7 +85,9 @@ func (b *BMC) staticResources() map[string]object {
 }
 
 // serveManager responds with the Manager resource, which describes the BMC itself. Unless a fault
-// changes it, LastResetTime is one day before the simulation was created.
+// changes it, LastResetTime is one day before the simulation was created. With
+// RestartedWithOldClock it is an hour later, as after a restart with a saved clock: the value has
+// changed, but does not look recent.
 func (b *BMC) serveManager(w http.ResponseWriter, _ *http.Request) {
 	now := time.Now()
 	began := b.bootTime
@@ -181,6 +183,7 @@ func (b *BMC) serveSystem(w http.ResponseWriter, r *http.Request) {
 		notFound(w, r)
 		return
 	}
+	// m.Needs names another system without which this one cannot be read.
 	if needs := b.findMachine(m.Needs); needs != nil && !needs.on {
 		b.mu.Unlock()
 		writeError(w, http.StatusServiceUnavailable, "ServiceTemporarilyUnavailable",
@@ -200,8 +203,9 @@ func (b *BMC) serveSystem(w http.ResponseWriter, r *http.Request) {
 	writeWithETag(w, o, etag, empty)
 }
 
-// systemResource returns the ComputerSystem resource as the BMC currently reports it. The caller
-// must hold b.mu.
+// systemResource returns the ComputerSystem resource as the BMC currently reports it. The system's
+// configuration can override properties: m.Says always, and m.SaysOff while the system is reported
+// as off. A nil value removes the property. The caller must hold b.mu.
 func (b *BMC) systemResource(m *machine) object {
 	path := "/Systems/" + m.ID
 	reset := object{"target": serviceRoot + path + "/Actions/ComputerSystem.Reset"}

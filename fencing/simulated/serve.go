@@ -72,7 +72,8 @@ func (b *BMC) redirectTarget(hasTrailingSlash bool, path string) string {
 }
 
 // requireLogin wraps a handler so that it runs only for authenticated requests. It also applies the
-// faults that affect sessions and authenticated requests.
+// faults that affect sessions and authenticated requests. The faults SessionLost and SessionStale
+// drop all sessions at the first POST. The old tokens then get 401, or 429 with SessionStale.
 func (b *BMC) requireLogin(next http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if b.hasFault(Unavailable) {

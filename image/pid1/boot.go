@@ -78,7 +78,8 @@ func Main(programVersion, programBuilt string) {
 }
 
 // run boots the machine, runs the witness, and returns when the machine must reboot or power off.
-// The returned supervisor is nil if the boot failed before the supervisor was created.
+// The returned supervisor, which feeds the watchdog and holds the state for shutdowns and upgrades,
+// is nil if the boot failed before it was created.
 func run(ctx context.Context) (*supervisor, error) {
 	go reapChildren()
 	if err := mountKernelFilesystems(); err != nil {
@@ -107,6 +108,8 @@ func run(ctx context.Context) (*supervisor, error) {
 	go sup.watchButtons(ctx, shutDown)
 	go sup.watchPoweroff(ctx, shutDown)
 	sup.loader = findLoader(findPartition(bootPartitionName))
+	// After an upgrade, the new version runs on trial, and trialName is not empty. The trial makes
+	// that version the default once the witness is healthy, and otherwise reboots to roll it back.
 	trialName := sup.loader.trialName()
 	logIfError("cannot record the running version for the event log",
 		recordRunningVersion(sup.loader, update.NormalizeVersion(version), trialName != ""))
@@ -126,6 +129,7 @@ func run(ctx context.Context) (*supervisor, error) {
 // configureAndRunWitness imports the settings, enables the firewall, sets a new machine up as a
 // witness, and then runs the witness until the machine must shut down.
 func (sup *supervisor) configureAndRunWitness(ctx context.Context, drivers *driverLoader) error {
+	// Remove the data of a restore from a backup that was interrupted before this boot.
 	if err := undoRestore(); err != nil {
 		return err
 	}
@@ -143,6 +147,7 @@ func (sup *supervisor) configureAndRunWitness(ctx context.Context, drivers *driv
 	if err != nil {
 		return ignoreCancellation(ctx, err)
 	}
+	// The machine is now a witness, so erase any backup key that is still on the boot partition.
 	finishRestore()
 	// This module provides the VM generation ID, which the witness needs before its first vote. It
 	// therefore cannot wait for loadRemainingDrivers.
@@ -161,6 +166,7 @@ func (sup *supervisor) loadRemainingDrivers(ctx context.Context, drivers *driver
 		if !retry.Sleep(ctx, time.Second) {
 			return
 		}
+		// The value is 0 until the witness has started.
 		if sup.lastHealthyAt.Load() != 0 {
 			break
 		}

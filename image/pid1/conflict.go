@@ -66,6 +66,8 @@ func (s *machineSettings) checkAddressFree(
 	ctx context.Context, link netlink.Link, prefix netip.Prefix, neighbors []netip.Addr,
 ) error {
 	addr := prefix.Addr()
+	// defendAddress stores a conflict in s.yielded for yieldDuration after it has given an address
+	// up.
 	if c := s.yielded.Load(); c != nil && c.address == addr {
 		return c
 	}
@@ -119,6 +121,7 @@ func waitForSwitchPort(
 	began := time.Now()
 	logged := false
 	for len(neighbors) > 0 && ctx.Err() == nil && time.Since(began) < switchPortDelay {
+		// This machine has no address yet, so it queries without a source address.
 		if conn.findResponder(ctx, netip.Addr{}, neighbors...) != nil {
 			return
 		}

@@ -99,9 +99,10 @@ func settingsFromLease(ack *dhcpv4.DHCPv4) *settings.Settings {
 	return leased
 }
 
-// applyLease configures the interface from a DHCP acknowledgment, and saves the lease. If the
-// server offers a witness a different address in the same subnet, the witness keeps its address,
-// because the other witnesses connect to it.
+// applyLease configures the interface from a DHCP acknowledgment, and saves the lease.
+// s.witnessAddr is the address at which the other witnesses know this one, and is invalid on a
+// machine that is not yet a witness. If the server offers a witness a different address in the same
+// subnet, the witness keeps its address, because the other witnesses connect to it.
 //
 // RFC 2131 requires a client to give up its address when the lease expires, but this one never
 // does. A DHCP server that fails together with the databases must not take the witnesses offline,
@@ -188,8 +189,9 @@ func readSavedLease(file string, witnessAddr netip.Addr) (*settings.Settings, er
 }
 
 // renewLease renews the lease and applies its changes until ctx is canceled. It renews after half
-// of the lease time, every minute after a failure, and early if s.renewNow is set. lease is nil if
-// the server has not responded yet.
+// of the lease time, and every minute after a failure. It renews early when the network monitor
+// sets s.renewNow, because the DHCP server may know a new gateway. lease is nil if the server has
+// not responded yet.
 func (s *machineSettings) renewLease(ctx context.Context, link netlink.Link, lease *nclient4.Lease) {
 	defer resolveProblem("dhcp")
 	for failing := lease == nil; ; {

@@ -63,6 +63,7 @@ func importSettings(drivers *driverLoader) (*machineSettings, settings.SetupStat
 	recordError(importBootDirs())
 	if !fileExists(witnessConfigFile) || !fileExists(savedSettingsFile) {
 		seed, err := firstSettings(func() (*machineSettings, error) { return readSeed(drivers) }, readKernelSettings)
+		// A seed with errors is used for this boot, but is not saved.
 		if err == nil {
 			seed, err = importSeed(seed, dataDir)
 		} else if seed != nil {
@@ -104,6 +105,10 @@ func importSeed(s *machineSettings, dir string) (*machineSettings, error) {
 // importSettingsFile merges the settings file on the boot partition into s, saves the result, and
 // removes the file. It returns the values in the file. A file with an error changes nothing, and
 // stays on the partition.
+//
+// If the machine is already a witness, its name cannot change, and a change of the other settings
+// is queued for the event log. The saved DHCP lease supplies the values that would be lost when a
+// static address replaces DHCP.
 func (s *machineSettings) importSettingsFile(isWitness bool) (map[string]string, error) {
 	file := filepath.Join(bootDir, settingsFile)
 	raw, _ := os.ReadFile(file) // A missing file has no overrides.
@@ -176,9 +181,11 @@ func readKernelSettings() (*machineSettings, error) {
 	return fromKernelCmdline(string(line))
 }
 
-// importBootDirs imports the witness directory and the qnetd directory from the boot partition. A
+// importBootDirs imports the witness directory (a prepared configuration and identity) and the
+// qnetd directory (quorum device certificates from an external CA) from the boot partition. A
 // machine that is already a witness accepts only a new configuration for the same witness, or files
-// that it has already copied.
+// that it has already copied. A new machine rejects the witness directory if the partition also has
+// a backup to restore in restoreDir.
 //
 // Each directory is removed only after its copy has been synced to the data partition. After a
 // power failure between the two steps, it is imported again.

@@ -43,8 +43,8 @@ type ipv6Config struct {
 // background. The kernel takes the address and the gateway from router advertisements (RFC 4862).
 // This code handles the DNS servers, and everything that routers delegate to DHCPv6.
 //
-// A machine that has no witness address yet first tries DHCP once more, and returns an IPv4 address
-// if that succeeds.
+// s.witnessAddr is the address at which the other witnesses know this one. A machine that has no
+// such address yet first tries DHCP once more, and returns an IPv4 address if that succeeds.
 func (s *machineSettings) configureIPv6(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	conn, err := listenToRouters(link)
 	if err != nil {
@@ -105,6 +105,8 @@ func acquireIPv6Address(
 	ctx context.Context, link netlink.Link, advert *routerAdvertisement, witnessAddr netip.Addr,
 ) (ipv6Config, error) {
 	config := ipv6Config{dns: advert.dns}
+	// The flag managed means that DHCPv6 provides addresses, and otherConfig means that it provides
+	// other settings.
 	if advert.managed || advert.otherConfig {
 		err := config.queryDHCPv6(ctx, link, advert.managed)
 		if err == nil && advert.managed {

@@ -18,8 +18,9 @@ import (
 )
 
 // joinWithToken joins the witness cluster with the token in the settings, and then removes the
-// token from the saved settings. A rejection or an address conflict is shown on the console and the
-// setup page, and is not returned as an error.
+// token from the saved settings. A rejection or an address conflict is not returned as an error. It
+// is shown on the console and on the setup page, the web page on which the operator sets up a new
+// machine.
 func (session *setupSession) joinWithToken() error {
 	s := session.current.Load()
 	err := s.connectAndJoin(session.ctx, session.drivers)

@@ -28,7 +28,8 @@ func (s *machineSettings) selectLink() (netlink.Link, error) {
 	if len(s.Bond) > 0 {
 		link, err = s.ensureBond(ifaces)
 	} else {
-		// Rotate the list, so that the search starts at the preferred interface.
+		// Rotate the list, so that the search starts at the preferred interface. That is the one
+		// that was chosen last, unless the network code has since selected another one to try.
 		isPreferred := func(l netlink.Link) bool { return l.Attrs().Name == s.preferredInterface }
 		first := max(0, slices.IndexFunc(ifaces, isPreferred))
 		link, err = pickInterface(slices.Concat(ifaces[first:], ifaces[:first]), s.Interface)
@@ -56,8 +57,9 @@ func nextInterfaceName(name string) string {
 	return ""
 }
 
-// isInterfaceMissing reports whether no Ethernet interface has the MAC address of the last uplink.
-// s.uplink must be set.
+// isInterfaceMissing reports whether the interface that the network was last configured on has
+// disappeared, which means that no Ethernet interface has its MAC address. That configuration is in
+// s.uplink, which must be set.
 func (s *machineSettings) isInterfaceMissing() bool {
 	ifaces, err := ethernetInterfaces()
 	_, pickErr := pickInterface(ifaces, s.uplink.Load().link.Attrs().HardwareAddr.String())

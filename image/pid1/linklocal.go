@@ -27,6 +27,8 @@ func clearNetwork() error {
 	if err != nil {
 		return err
 	}
+	// These two problems, which the operator may still be shown, concern the configuration that is
+	// being removed.
 	resolveProblem("bond")
 	resolveProblem("second address")
 	var errs []error
@@ -79,6 +81,8 @@ func assignLinkLocalAddresses(ctx context.Context) {
 				continue
 			}
 			prefix := linkLocalPrefix(attrs.HardwareAddr)
+			// An empty machineSettings is enough for the probe. No neighbors are given, so the
+			// probe does not wait for the switch port to open.
 			if err = new(machineSettings).checkAddressFree(ctx, link, prefix, nil); err == nil {
 				err = netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(prefix)})
 			}

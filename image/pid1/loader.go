@@ -44,7 +44,8 @@ func findLoader(boot string) bootLoader {
 }
 
 // uefiLoader implements bootLoader for systemd-boot, which counts the boot attempts of a version in
-// the name of its file.
+// the name of its file. The file quorate-VERSION+3.efi has three attempts left, and a file without
+// a counter is confirmed.
 type uefiLoader struct{}
 
 func (uefiLoader) trialName() string      { return runningTrialFile() }

@@ -69,6 +69,7 @@ func (s *machineSettings) bringUpNetwork(ctx context.Context, drivers *driverLoa
 			}
 		}
 		if errors.As(err, new(*addressConflict)) {
+			// Only a machine that is already a witness has this configuration file.
 			if len(s.Address) > 0 && !fileExists(witnessConfigFile) {
 				return netip.Addr{}, err
 			}
@@ -107,15 +108,20 @@ func (s *machineSettings) assignAddresses(ctx context.Context, link netlink.Link
 	if len(s.Address) == 0 {
 		return s.configureDynamic(ctx, link)
 	}
+	// The witnesses in the join token and the gateways serve as neighbors, whose response shows
+	// that the switch port is open.
 	return s.configureAddresses(ctx, link, &s.Settings, append(tokenAddresses(s.Join), s.Gateway...))
 }
 
 // configureAddresses applies the addresses, gateways and DNS servers of target to the interface,
-// records them as the uplink, and returns the first address. neighbors are machines that should
-// respond once the switch port is open.
+// records them in s.uplink as the configuration in effect, and returns the first address.
 //
 // Each new address is first checked for conflicts. A conflict on an address that the witness does
 // not listen on only drops that address. Any other conflict is returned, and nothing is assigned.
+//
+// A switch may block its port for a while after the link comes up, and the check would then miss a
+// conflict. The first check therefore waits until one of the neighbors, such as the gateway,
+// responds.
 func (s *machineSettings) configureAddresses(
 	ctx context.Context, link netlink.Link, target *settings.Settings, neighbors []netip.Addr,
 ) (netip.Addr, error) {

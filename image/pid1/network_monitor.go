@@ -48,6 +48,8 @@ func (s *machineSettings) maintainNetwork(
 				if conn, err := listenToNeighbors(current.link, prefix.Addr()); err != nil {
 					logf("cannot monitor %s for address conflicts: %v", prefix.Addr(), err)
 				} else {
+					// defendAddress watches for other machines that claim the address. It ends this
+					// round with the conflict if this machine gives the address up.
 					s.workers.Go(func() { endRound(s.defendAddress(roundCtx, conn, prefix)) })
 				}
 			}
@@ -68,6 +70,9 @@ func (s *machineSettings) maintainNetwork(
 // watchNetwork polls the network, and returns an error that describes why it must be configured
 // again. It returns nil when ctx is canceled. While the witness has no quorum, it diagnoses the
 // network once per isolationCheckInterval.
+//
+// s.uplink holds the network configuration in effect, which a DHCP renewal can replace in the
+// background. The problem "cut off" is the finding of diagnoseIsolation that the operator sees.
 func (s *machineSettings) watchNetwork(ctx context.Context, isIsolated func() bool) error {
 	defer resolveProblem("cut off")
 	for initial, isolatedFor := s.uplink.Load(), time.Duration(0); retry.Sleep(ctx, linkPollInterval); {
@@ -129,7 +134,8 @@ func hasCarrier(l netlink.Link) bool {
 // It never takes down a network that works. The other witnesses may be off, and this one may be the
 // last that answers DNS queries.
 func (s *machineSettings) diagnoseIsolation(ctx context.Context, link netlink.Link, spare []netlink.Link) error {
-	s.renewNow.Store(true) // The DHCP server may know a new gateway.
+	// Request an early renewal of the DHCP lease, because the server may know a new gateway.
+	s.renewNow.Store(true)
 	current, name := s.uplink.Load(), link.Attrs().Name
 	ownAddr := current.Address[0].Addr()
 	isOtherFamily := func(gateway netip.Addr) bool { return gateway.Is4() != ownAddr.Is4() }

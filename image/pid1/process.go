@@ -147,6 +147,7 @@ func runProgram(ctx context.Context, args ...string) error {
 		args[0] + " " + args[1],
 		status,
 		status.ExitStatus(),
+		// Unfold joins the lines into which our programs break an error message.
 		usererror.Unfold(strings.Join(lastLines, "\n")),
 	}
 }

@@ -108,8 +108,9 @@ func runRecoveryRequest(ctx context.Context) {
 	unix.Sync()
 }
 
-// tryRecovery makes one attempt to execute the request in recoverFile. It ensures that the clock
-// can be trusted, and runs `witnessd setup recover`.
+// tryRecovery makes one attempt to execute the request in recoverFile by running `witnessd setup
+// recover`. It first ensures that the clock can be trusted, because a recovery derives all further
+// epochs (promotion counters) from the current time.
 func tryRecovery(ctx context.Context) error {
 	raw, err := os.ReadFile(recoverFile)
 	if err != nil {

@@ -19,6 +19,9 @@ import (
 
 // The appliance has no shell. An operator requests a repair command of witnessd by putting a file
 // with the name of that command on the boot partition.
+//
+//   - confirm-move lets a witness vote again after its disk has moved to another machine.
+//   - skip-entry skips a Raft log entry that crashes every witness.
 const (
 	confirmMoveName = "confirm-move.yaml"
 	skipEntryName   = "skip-entry.yaml"

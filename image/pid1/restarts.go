@@ -69,7 +69,9 @@ func (sup *supervisor) logRebootCount() {
 	}
 }
 
-// countReboot records in file that the watchdog is about to reboot the machine.
+// countReboot records in file that the watchdog is about to reboot the machine. The count in memory
+// stays unchanged until the next boot. The flag rebootCounted tells trackHealthyPeriod that there
+// is a file to remove if the witness recovers before the reboot.
 func (sup *supervisor) countReboot(file string) {
 	sup.rebootCounted.Store(true)
 	count := sup.rebootCount.Load() + 1
@@ -83,6 +85,8 @@ func (sup *supervisor) countReboot(file string) {
 func (sup *supervisor) trackHealthyPeriod(file, publishedFile string) {
 	now := sup.uptimeSeconds()
 	lastHealthy := sup.lastHealthyAt.Swap(now)
+	// The witness reports its health at least once per heartbeatTimeout, so a longer gap ends the
+	// healthy period.
 	wasInterrupted := now-lastHealthy > int64(heartbeatTimeout/time.Second)
 	if sup.healthySince == 0 || wasInterrupted {
 		sup.healthySince = now

@@ -32,8 +32,10 @@ const (
 var errConfigAndBackup = errors.New("the boot partition has both a witness configuration and a backup. " +
 	"Remove either the `quorate` directory (configuration) or the `restore` directory (backup)")
 
-// restoreFromBoot makes this machine a witness from the backup on the boot partition. If that
-// fails, the files stay there, and the console and the setup page show the reason.
+// restoreFromBoot makes this machine a witness from the backup on the boot partition. It copies the
+// files to the in-memory directory settings.RestoreDir, where becomeWitness looks for a backup to
+// restore. If that fails, the files stay on the partition, and the console and the setup page (the
+// web page for setting up a new machine) show the reason.
 func (session *setupSession) restoreFromBoot() {
 	s := &machineSettings{Settings: session.current.Load().Settings}
 	files, err := readRestoreFiles(restoreDir)
@@ -135,6 +137,8 @@ func (s *machineSettings) restoreBackup(ctx context.Context, address netip.Addr)
 		"--site="+s.Site)
 	unix.Sync()
 	if err == nil {
+		// witnessd has written the identity and the configuration of the restored witness to
+		// BootstrapDir. Installing them completes the restore.
 		err = copyWitnessDir(settings.BootstrapDir, configDir)
 	}
 	unix.Sync()

@@ -71,9 +71,9 @@ func (sup *supervisor) runWitness(ctx context.Context, s *machineSettings, drive
 }
 
 // applySettings puts next into effect, with the witness at the given address. It always restarts
-// the task that maintains the network. It restarts witnessd only for a disruptive change, and the
-// syslog forwarder for a disruptive change or a new syslog server. The first call counts as
-// disruptive.
+// the task that maintains the network. It restarts witnessd only for a disruptive change, which is
+// one of the address, interface, bond or VLAN. It restarts the syslog forwarder for a disruptive
+// change or a new syslog server. The first call counts as disruptive.
 func (r *witnessRuntime) applySettings(next *settings.Settings, address netip.Addr) {
 	old := r.current
 	s := &machineSettings{Settings: *next}
@@ -91,6 +91,7 @@ func (r *witnessRuntime) applySettings(next *settings.Settings, address netip.Ad
 	r.stopNetwork = startBackground(r.ctx, func(ctx context.Context) {
 		err := s.maintainNetwork(ctx, r.drivers, r.supervisor.led.hasNoQuorum, func(address netip.Addr) {
 			logf("%s has the address %s", s.hostname(), address)
+			// If the next boot uses the same address, it shortens the check for address conflicts.
 			saveErr := writeIfChanged(lastAddressFile, []byte(address.String()))
 			logIfError("the next boot will take longer, because the current IP address cannot be saved", saveErr)
 			s.startClockSync(ctx)

@@ -88,7 +88,8 @@ func (sup *supervisor) setUp(
 	}
 	logf("this machine is not set up yet. Open the setup page shown on the console in a browser, "+
 		"or put a file %s on the boot partition (QUORATE)", settingsFile)
-	// Without a witness, a new version cannot prove more than that it reaches the setup page.
+	// A version that is on trial after an upgrade is confirmed once this flag is set. Without a
+	// witness, it cannot prove more than that it reaches the setup page.
 	sup.versionProven.Store(true)
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: settings.SetupSocket, Net: "unix"})
 	if err != nil {

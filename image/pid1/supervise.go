@@ -68,7 +68,10 @@ func (sup *supervisor) superviseWitnessd(ctx context.Context) error {
 
 // readNotifications handles the sd_notify(3) messages of witnessd until the socket is closed. It
 // shows the reported state on the LED. For each message that witnessd is ready or healthy, it
-// updates the supervisor and signals heartbeats without blocking.
+// signals heartbeats without blocking.
+//
+// The first such message starts the time within which the witness must become healthy to avoid a
+// reboot. Each healthy message restarts that time, and shows that the running version works.
 func (sup *supervisor) readNotifications(socket *net.UnixConn, heartbeats chan<- struct{}) {
 	buf := make([]byte, 4096)
 	for {

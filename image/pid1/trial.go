@@ -76,8 +76,9 @@ func (sup *supervisor) isOnTrial() bool {
 }
 
 // runVersionTrial waits until the running version has proven to work, and then makes it the
-// default. If that does not happen within trialTime after the boot, it calls shutDown to reboot.
-// file names the version in the log.
+// default. A version is proven when the witness reports that it is healthy, or when a machine
+// without a witness reaches its setup page. If that does not happen within trialTime after the
+// boot, the function calls shutDown to reboot. file names the version in the log.
 func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDown func()) {
 	sup.trialRunning.Store(true)
 	defer sup.trialRunning.Store(false)

@@ -53,10 +53,10 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 }
 
 // verifyAndStage checks the update in updateFile, and stages it for the next boot. The update must
-// be signed with the appliance's key, be built for this platform, be newer than the running
-// version, and be bootable if Secure Boot is on. No update is accepted while the running version is
-// on trial. The function fills in the version and the key of event, and removes updateFile once it
-// has opened it.
+// be signed with the appliance's key, be built for this platform, be newer than the running version
+// (event.Before), and be bootable if Secure Boot is on. No update is accepted while the running
+// version is on trial, which means that it has not been confirmed and may still be rolled back. The
+// function fills in the version and the key of event, and removes updateFile once it has opened it.
 func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	if sup.isOnTrial() {
 		return errors.New("the witness is still testing the version that it last installed. " +

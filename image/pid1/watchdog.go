@@ -95,7 +95,8 @@ func (sup *supervisor) uptimeSeconds() int64 { return int64(time.Since(sup.bootT
 func (sup *supervisor) markStarted() { sup.lastHealthyAt.CompareAndSwap(0, sup.uptimeSeconds()) }
 
 // markHealthy records that the witness has reported itself healthy, which also shows that the
-// running version works.
+// running version works. trackHealthyPeriod updates lastHealthyAt, and resets the count of
+// automatic reboots once the witness has been healthy for long enough.
 func (sup *supervisor) markHealthy() {
 	sup.trackHealthyPeriod(rebootCountFile, publishedRebootCountFile)
 	sup.versionProven.Store(true)

@@ -49,8 +49,12 @@ func (sup *supervisor) serveWitnessRequests(ctx context.Context, socket string, 
 }
 
 // handleWitnessRequest executes one request of the witness, and returns the response. text is the
-// argument of the request. Settings cannot be changed while the running version is on trial after
-// an upgrade.
+// argument of the request.
+//
+// After an upgrade, the running version is on trial until the witness is healthy, and may still be
+// rolled back. Settings cannot be changed during that time, and RequestCheckConfirmed only tests
+// whether it is over. A settings change has a trial of its own: RequestChange applies the change,
+// which is rolled back unless RequestConfirm follows in time.
 func (sup *supervisor) handleWitnessRequest(ctx context.Context, request, text string) (string, error) {
 	var response any
 	var err error

@@ -254,7 +254,8 @@ func (p *Server) handleIdentity(w http.ResponseWriter, r *http.Request, request 
 
 // handleApply applies the settings, which makes the machine a witness, and stops the server if that
 // succeeds. To bootstrap a cluster, the operator must first have downloaded the admin credentials
-// for the same settings.
+// for the same settings. The machine restores a backup if it finds one in RestoreDir, so
+// prepareRestoreDir keeps that directory only for a request to restore.
 func (p *Server) handleApply(w http.ResponseWriter, r *http.Request, request *setupRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

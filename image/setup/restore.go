@@ -56,7 +56,9 @@ func (p *Server) prepareRestoreDir(request *setupRequest) error {
 	if !request.Restore {
 		return os.RemoveAll(p.RestoreDir)
 	}
-	p.bootstrapSettings = nil // The restored witness takes over the directory of a bootstrapped one.
+	// A restore writes its witness to the directory that a bootstrap has prepared, so a later
+	// bootstrap must be prepared again.
+	p.bootstrapSettings = nil
 	for _, name := range []string{settings.BackupFile, settings.BackupKeyFile} {
 		if _, err := os.Stat(filepath.Join(p.RestoreDir, name)); err != nil {
 			return settings.ValidationErrors{{Setting: name, Text: "this file is required for a restore"}}

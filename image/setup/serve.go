@@ -65,6 +65,7 @@ func (p *Server) Serve(ctx context.Context, listener net.Listener) error {
 	}
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
+	// This loop runs once per pollInterval, and redraws the consoles when the text has changed.
 	for shown := ""; ; {
 		code := p.verifier.currentCode(time.Now())
 		text := renderNoNetworkScreen(listInterfaces())

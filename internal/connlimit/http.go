@@ -9,7 +9,8 @@ import (
 )
 
 // ErrQuotaExceeded is returned when reading a request body would exceed the memory quota of the
-// client.
+// client. That quota limits the bytes that the client's connections hold together, beyond the
+// BaseBytesPerConn that each connection may always use.
 var ErrQuotaExceeded = errors.New("this client has too many unfinished requests on this witness at the same time")
 
 // LimitRequestBodies returns a handler that counts the bytes that next reads from a request body
@@ -44,6 +45,8 @@ type countingBody struct {
 func (b *countingBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if b.read += n; b.read > max(b.reserved, BaseBytesPerConn/4) {
+		// Reserve at least the announced length. If that is unknown or too small, reserve the
+		// shortfall twice, so that the next reads do not each need a reservation.
 		more := max(b.announced, 2*b.read-b.reserved) - b.reserved
 		if !b.conn.ReserveBytes(b.ctx, more, time.Second) {
 			return 0, ErrQuotaExceeded

@@ -232,8 +232,12 @@ func (l *Limiter) Stats() (unauthenticated, authenticated int, evicted uint64) {
 	return l.unauthenticated.count + l.familiarPool.count, l.authenticated.count, l.evicted
 }
 
-// moveToPool moves the connection, and the memory that is counted for it, to the end of a group in
-// the pool to. If to is nil, it only removes the connection from its current pool.
+// moveToPool moves the connection to the end of a group in the pool to. If to is nil, it only
+// removes the connection from its current pool.
+//
+// The memory that the connection holds beyond BaseBytesPerConn counts against the limits of its
+// group and its class of client. It is therefore subtracted from the old counters before the move,
+// and added to the new ones afterward.
 func (c *Conn) moveToPool(to *connPool, group string) {
 	c.accountExcessBytes(-1)
 	defer c.accountExcessBytes(1)

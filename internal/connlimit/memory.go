@@ -93,6 +93,10 @@ func (c *Conn) ReserveBytes(ctx context.Context, n int, maxWait time.Duration) b
 // memoryLimits returns the counter of the memory that the connection's class holds, the limit of
 // the connection's group, and the limit of the class. The classes are unauthenticated clients,
 // owners with a quota, and owners without one. No class can use the memory of another.
+//
+// An owner is an authenticated client, and its connections form one group. Its quota is a number of
+// shares, where 0 means no quota. Unauthenticated connections are grouped by network or address.
+// The counters include only the bytes that each connection holds beyond BaseBytesPerConn.
 func (c *Conn) memoryLimits() (classBytes *int, groupLimit, classLimit int) {
 	switch l := c.limiter; {
 	case c.pool != &l.authenticated:

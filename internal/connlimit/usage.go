@@ -24,7 +24,11 @@ func (u *Usage) KeepHighest(owner string, used, limit int) {
 
 // Usage returns the most heavily used quota of each of three resources: unauthenticated
 // connections, authenticated connections, and memory. It considers both the shared limits and the
-// quota of each owner.
+// quota of each owner, which is an authenticated client.
+//
+// An owner's quota is a number of shares, where 0 means no quota, and is read from the owner's
+// newest connection. Memory counts only the bytes that each connection holds beyond
+// BaseBytesPerConn (excessBytes).
 func (l *Limiter) Usage() []Usage {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -80,7 +80,9 @@ func (a *CA) SignWitness(
 	name string, addresses []string, public crypto.PublicKey, lifetime time.Duration, now time.Time,
 ) (*x509.Certificate, error) {
 	template := &x509.Certificate{
-		Subject:     pkix.Name{CommonName: name},
+		Subject: pkix.Name{CommonName: name},
+		// Without any DNS name, OpenSSL and NSS would check the common name against the name
+		// constraints. This name never resolves, and every CA permits it.
 		DNSNames:    []string{name + "." + ownDomain},
 		URIs:        []*url.URL{nameURI(a.Cluster, KindWitness, name)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -154,7 +156,8 @@ func (a *CA) issueNamed(
 	return cert, err
 }
 
-// Lifetime returns how long a certificate was valid from the time at which it was issued.
+// Lifetime returns how long a certificate was valid from the time at which it was issued. NotBefore
+// is earlier than that time by Backdate, to allow for clocks that are behind.
 func Lifetime(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) - Backdate }
 
 // RenewAt returns the time at which two thirds of a certificate's lifetime have passed.

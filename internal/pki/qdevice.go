@@ -75,6 +75,8 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 //
 // cluster is the name of the witness cluster. sign issues the server certificate, and is called
 // again when that is due for renewal. records returns the current records of issued certificates.
+// They are used to reject a client certificate that a removed witness could have forged with the CA
+// key.
 func (id *Identity) QnetdTLSConfig(
 	cluster string, sign func() (*tls.Certificate, error), records func() IssuedCerts,
 ) *tls.Config {

@@ -31,6 +31,8 @@ func CheckRecorded(cert *x509.Certificate, records IssuedCerts) error {
 		return nil
 	}
 	_, kind, name, _ := PrincipalOf(cert)
+	// rejectQdeviceCert returns an error exactly for the certificate of a corosync cluster, which
+	// PrincipalOf does not recognize.
 	if isQdevice := rejectQdeviceCert([]*x509.Certificate{cert}) != nil; isQdevice {
 		kind, name = KindQdevice, cert.Subject.CommonName
 	}

@@ -130,7 +130,8 @@ func (s *Directory) WithLinkedAccounts(accounts entry.Accounts, principal string
 // second person. If the names of the actors do not make a match obvious, the message explains it.
 //
 // Doubt counts as a match. A wrong match only requires another approver, whereas a missed match
-// lets one person power off a primary alone.
+// lets one person power off a primary alone. The user of an emergency (break-glass) code could be
+// anyone, and so matches every actor.
 func (s *Directory) MayBeSameUser(a, b entry.Actor) (same bool, why message.Message) {
 	if a.Principal == BreakGlassName || b.Principal == BreakGlassName {
 		return true, message.New("approval.break-glass")
@@ -140,7 +141,8 @@ func (s *Directory) MayBeSameUser(a, b entry.Actor) (same bool, why message.Mess
 	if haveCommonElement(accountsA, accountsB) {
 		return true, message.New("approval.same-account")
 	}
-	// Two accounts with similar addresses, such as ann@a.example and ann@b.example, are two people.
+	// LoginPrefix marks a user who is known only to the identity provider. Two such users with
+	// similar addresses, such as ann@a.example and ann@b.example, are two people.
 	if strings.HasPrefix(a.Principal, LoginPrefix) && strings.HasPrefix(b.Principal, LoginPrefix) {
 		return strings.EqualFold(a.Principal, b.Principal), message.None
 	}
@@ -161,6 +163,8 @@ func (s *Directory) possibleIdentities(a entry.Actor) (names, accounts []string)
 	all := a.Accounts
 	for _, name := range principals {
 		if name != "" {
+			// UserOf reduces the name to that of the person: it maps a service account to its
+			// owner, and drops the domain of an e-mail address.
 			names = append(names, s.UserOf(name))
 			all = s.WithLinkedAccounts(all, name)
 		}

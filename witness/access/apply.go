@@ -143,8 +143,8 @@ func (tx Tx) removePrincipal(c RemovePrincipal) *entry.Error {
 }
 
 // addToken adds a token to a principal. The token records the identity provider accounts of the
-// command's author, who knows its secret. The break-glass principal gets tokens only through
-// break-glass codes.
+// command's author, who knows its secret. The break-glass principal is reserved for emergency admin
+// access, and gets tokens only in exchange for single-use codes.
 func (tx Tx) addToken(c AddToken) *entry.Error {
 	old := tx.State.Principal(c.Principal)
 	if old == nil || c.Principal == BreakGlassName {

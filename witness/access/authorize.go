@@ -15,6 +15,9 @@ import (
 // A permission that can disrupt a cluster is required for every cluster that the action affects.
 // This prevents a role for one cluster from taking down another cluster on a shared host. To read
 // about a shared host, or to test its fence devices, a role for one of its clusters is enough.
+//
+// The affected clusters do not matter if access control is disabled (AuthDisabled), or if the
+// response will omit everything outside the caller's scope (AllowPartial).
 func (s *Directory) Authorize(caller Caller, permission Permission, target Target) Decision {
 	if caller.AuthDisabled || target.AllowPartial {
 		return s.authorizeOne(caller, permission, target)
@@ -64,15 +67,16 @@ func (s *Directory) authorizeAffected(caller Caller, permission Permission, targ
 var disruptivePermissions = []Permission{PermissionSwitchover, PermissionFence, PermissionConfirmOff, PermissionApprove}
 
 // authorizeOne checks a permission for a target that names at most one cluster. One of the caller's
-// grants must include the permission and cover the target. If the caller's token is restricted, one
-// of the token's grants must do so too. Further rules apply to witnesses, to permissions that only
-// users may have, and to fence requests.
+// grants (a role with its scope) must include the permission and cover the target. If the caller's
+// token is restricted, one of the token's grants must do so too. Further rules apply to witnesses,
+// to permissions that only users may have, and to fence requests.
 func (s *Directory) authorizeOne(caller Caller, permission Permission, target Target) Decision {
 	if caller.AuthDisabled {
 		return Decision{true, "access.open", "access control is disabled, because no principal is configured"}
 	}
 	grants, tokenGrants, denial := s.lookupGrants(caller)
-	// The anonymous caller has grants for every exempt cluster. Avoid scanning a long list of them.
+	// The anonymous caller has grants for each of the openClusters, which are exempt from access
+	// control. Avoid scanning a long list of them.
 	if caller.Name == AnonymousName && len(grants) > maxGrants && len(s.openClusters) > 0 {
 		grants = s.anonymousGrantsForTarget(target)
 	}
@@ -148,6 +152,8 @@ func (s *Directory) lookupGrants(caller Caller) (grants, tokenGrants []Grant, de
 	case caller.Name == "":
 		return nil, nil, newDenial("access.unknown", "authentication is required. Use a client certificate or a token")
 	case p == nil && len(caller.Roles) > 0:
+		// The caller is not a configured principal, and has its roles from identity provider groups
+		// or from anonymous access.
 		return caller.Roles, nil, Decision{}
 	case p == nil:
 		return nil, nil, newDenial("access.unknown", "principal %q does not exist or was removed", caller.Name)
@@ -181,7 +187,12 @@ func (g Grant) excludesMember(member string) bool {
 }
 
 // scopeCovers reports whether the whole target lies within the scope of a grant, and the tier of
-// the target's cluster lets the grant's role use the permission.
+// the target's cluster lets the grant's role use the permission. A tier can restrict some
+// permissions to certain roles.
+//
+// A grant can be limited to a member, a cluster, a site or a tier. A target without a host is at a
+// site only if its whole cluster is. A target with AllowPartial accepts any cluster, site or tier,
+// because the response will omit what is outside the scope.
 func (s *Directory) scopeCovers(grant Grant, permission Permission, target Target) bool {
 	if grant.excludesMember(target.Member) {
 		return false
@@ -222,7 +233,9 @@ func (s *Directory) scopeCovers(grant Grant, permission Permission, target Targe
 	return true
 }
 
-// coversHost reports whether a grant covers a host for at least one of the clusters on it.
+// coversHost reports whether a grant covers a host for at least one of the clusters on it. For a
+// host that belongs to no cluster, and so is not in s.Placements, the grant must cover the host
+// itself.
 func (s *Directory) coversHost(g Grant, p Permission, host string) bool {
 	for name := range s.Scopes.AffectedClusterNames("", host) {
 		if s.scopeCovers(g, p, Target{Cluster: name, Host: host}) {
@@ -260,6 +273,7 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 			mayOmitRequester := caller.Kind == KindUser || !isInCluster || g.Role == RoleAdmin
 			return g.As == "" && mayOmitRequester
 		case g.As != "":
+			// The scope As limits the grant to requests on behalf of one particular host.
 			as, ok := s.Scopes.RequesterHost(g.As, target.Host)
 			return ok && as == requesterHost
 		}

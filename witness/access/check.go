@@ -75,6 +75,8 @@ func isInvalidAlias(name string) bool { return strings.TrimSpace(name) == "" || 
 func (g Grant) validate() error {
 	cluster, isClusterRole := g.RoleCluster()
 	_, isInTable := rolePermissions[g.Role]
+	// These two entries of the table of roles cannot be granted. One is the role of the witnesses
+	// themselves, and the other is the pattern for all cluster:NAME roles.
 	isInternalRole := g.Role == KindWitness || g.Role == clusterRolePrefix
 	isGrantable := g.Role == RoleAdmin || (isInTable && !isInternalRole)
 	switch {

@@ -321,7 +321,8 @@ func (s *Directory) WritableKeyPrefixes(caller Caller) (prefixes []string, all b
 }
 
 // AllowedMembers returns, for each cluster in which a caller may act only as certain members, the
-// names of those members.
+// names of those members. A cluster is omitted if the caller may act as any member there, which is
+// tested with the special name AnyMember.
 func (s *Directory) AllowedMembers(caller Caller) map[string][]string {
 	var limits map[string][]string
 	grants, tokenGrants, _ := s.lookupGrants(caller)

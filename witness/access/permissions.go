@@ -44,7 +44,8 @@ func (s *Directory) EffectivePermissions(caller Caller, clusters []string) map[P
 
 // findEquivalentClusters returns, for each cluster, the index of the first cluster for which the
 // caller must get the same decisions. Only that first cluster needs to be authorized. Clusters of
-// the same tier at the same site are equivalent, unless one of the caller's grants names them.
+// the same tier at the same site are equivalent, unless one of the caller's grants names them, or
+// an action on them also affects other clusters.
 func (s *Directory) findEquivalentClusters(caller Caller, clusters []string) []int {
 	grants, tokenGrants, _ := s.lookupGrants(caller)
 	isNamedByGrant := map[string]bool{}

@@ -3,8 +3,9 @@ package access
 import "slices"
 
 // ReadOnlyKeyPrefixes returns the key prefixes that a caller may read and watch with the role
-// etcd-reader. As in [Directory.WritableKeyPrefixes], a cluster that is not configured has
-// Patroni's default prefix.
+// etcd-reader. A cluster that is not configured has Patroni's default prefix. If the caller's token
+// is restricted to some grants (tokenGrants), both the principal and the token must allow the
+// access.
 func (s *Directory) ReadOnlyKeyPrefixes(caller Caller) (prefixes []string) {
 	grants, tokenGrants, _ := s.lookupGrants(caller)
 	for _, g := range slices.Concat(grants, tokenGrants) {

@@ -17,8 +17,10 @@ type ReportPosition struct {
 const maxReporters = 200
 
 // applyActivityReport records the logins and denials that one witness saw. It emits one event for
-// all logins, and one event for each kind of denial, regardless of how many there were. A report
-// that was already applied is ignored.
+// all logins, and one event for each kind of denial, regardless of how many there were.
+//
+// A report that was already applied is ignored. BootID identifies one run of the witness, and Seq
+// numbers the reports of that run.
 func (tx Tx) applyActivityReport(c ActivityReport) {
 	last, known := tx.State.reports.Get(c.Witness)
 	if known && last.BootID == c.BootID && c.Seq <= last.Seq {

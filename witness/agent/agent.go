@@ -69,7 +69,11 @@ func Open(
 			return nil, err
 		}
 		handler.origin, handler.store = agentOrigin, store
+		// The core is given what self-fencing guarantees, which it reports to the witnesses, and
+		// the record that the previous agent has left.
 		handler.initCore(a.selfFence.Guarantee, core.Config{Previous: previous, Rebooted: rebooted})
+		// Restore the promises not to take over that this member has given to a primary in failsafe
+		// mode.
 		if err := handler.openFailsafe(a.socket, store); err != nil {
 			return nil, err
 		}

@@ -90,7 +90,8 @@ var (
 )
 
 // DecodeStrict decodes YAML into the value that into points to. It returns an error for settings
-// that the target does not have, and applies [settings.CheckZeros]. Empty input is allowed.
+// that the target does not have, and for a 0 that the target would replace with its default
+// ([settings.CheckZeros]). Empty input is allowed.
 func DecodeStrict(raw []byte, into any) error {
 	d := yaml.NewDecoder(bytes.NewReader(raw))
 	d.KnownFields(true)
@@ -109,6 +110,8 @@ func DecodeStrict(raw []byte, into any) error {
 func ParseConfig(raw []byte) (*Config, error) {
 	c := &Config{raw: raw}
 	err := DecodeStrict(raw, c)
+	// A syntax error makes further validation pointless. Other errors are reported together with
+	// those below.
 	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") {
 		return c, err
 	}

@@ -64,10 +64,14 @@ type Exec struct {
 // lease.
 //
 // Run returns before the lease can expire, and leaves a release that no witness has confirmed to
-// the releaser. As the main process of a container or a systemd unit, it waits for the releaser.
+// the releaser, a background process that keeps sending it. As the main process of a container or a
+// systemd unit, Run waits for the releaser, which would otherwise be killed when Run's process
+// exits.
 func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slog.Logger) (int, error) {
 	ctx, endRun := context.WithCancelCause(outer)
 	defer endRun(nil)
+	// This kernel timer kills the agent, and the command with it, if the agent hangs past its
+	// deadline.
 	alarm, err := selffence.NewAlarm(syscall.SIGKILL)
 	if err != nil {
 		return 0, err
@@ -83,9 +87,12 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	acquireDeadline := selffence.Now() + cmp.Or(e.AcquireTimeout, execDefaultAcquireTimeout)
 	acquireCtx, cancel := context.WithTimeout(ctx, acquireDeadline-selffence.Now())
 	defer cancel()
+	// An earlier run on this host may have exited without releasing the lease.
 	if err := store.releaseAbandoned(acquireCtx, witnesses, agentOrigin); err != nil {
 		return 0, err
 	}
+	// The command is run by the ordinary lease loop. execDriver starts it on promotion and ends it
+	// on demotion.
 	command := &execDriver{Exec: e, log: log, alarm: alarm, store: store, endRun: endRun, runErr: ctx.Err}
 	handler := &leaseHandler{
 		Lease:       &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: command},
@@ -121,6 +128,7 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 // started. It ends the run if the deadline has passed, if the lease is taken and the caller does
 // not want to wait, or if the error is one that a retry cannot fix.
 func (c *execDriver) giveUpIfNotAcquirable(response api.LeaseResponse, err error, deadline time.Duration) {
+	// c.supervised is nil until the command has started.
 	if response.HoldsLease || c.supervised.Load() != nil {
 		return
 	}
@@ -134,6 +142,8 @@ func (c *execDriver) giveUpIfNotAcquirable(response api.LeaseResponse, err error
 	case c.AcquireTimeout == 0 && isTaken, selffence.Now() >= deadline:
 		c.endRun(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, reason))
 	case rule == "" && client.IsFinal(err), client.AllErrorsMatch(err, client.IsAuthError):
+		// Either every witness would give this error and it is not a refusal by a rule of the lease
+		// protocol, or the credentials are wrong.
 		c.endRun(err)
 	}
 }
@@ -148,6 +158,7 @@ func (c *execDriver) exitStatus(outer, runCtx context.Context) (int, error) {
 		}
 		return 0, context.Cause(runCtx)
 	}
+	// leaseLost is set if the agent had to signal the command although no shutdown had begun.
 	if c.leaseLost.Load() {
 		return 0, ErrLeaseLost
 	}

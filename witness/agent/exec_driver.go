@@ -38,8 +38,8 @@ type execDriver struct {
 }
 
 // Send arms or disarms self-fencing. Arming gives the supervisor the deadline at which to kill the
-// command, and sets the kernel timer shortly after it. A request for a term that was already
-// disarmed is refused.
+// command (request.Strike), and sets the kernel timer shortly after it. A request for a term that
+// was already disarmed is refused.
 func (c *execDriver) Send(_ context.Context, request selffence.Request) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -37,7 +37,8 @@ var jobMessages = map[core.JobKind]struct{ done, failed string }{
 }
 
 // runJob executes a job with the driver and returns its result. It runs outside the lease loop.
-// job.DemoteTimeout limits every kind of job, not only a demotion.
+// job.Timeout limits every kind of job. A demotion that exceeds it gets h.stopTimeout more to stop
+// the service.
 func (h *leaseHandler) runJob(parent context.Context, job *core.Job) (result core.JobResult) {
 	parent = hook.WithScope(parent, h.hookScope(job.Holder))
 	ctx, cancel := context.WithTimeout(parent, job.Timeout)
@@ -53,6 +54,8 @@ func (h *leaseHandler) runJob(parent context.Context, job *core.Job) (result cor
 		result.DriverNotCalled = true
 		result.Err = h.promoteService(ctx, job, &result.DriverNotCalled)
 	case core.JobSetAlone, core.JobClearAlone:
+		// These jobs turn synchronous replication off and on. A primary that is "alone" does not
+		// wait for a replica.
 		result.Err = errors.New("the driver does not support synchronous replication")
 		if d, ok := h.Driver.(driver.Synchronous); ok {
 			result.Err = d.SetAlone(ctx, job.Kind == core.JobSetAlone)
@@ -69,6 +72,8 @@ func (h *leaseHandler) runJob(parent context.Context, job *core.Job) (result cor
 			h.disarmSelfFencing(job)
 		}
 	case core.JobDisarm:
+		// This job ends a term in which the service was never promoted, so there is nothing to
+		// demote.
 		h.disarmSelfFencing(job)
 	}
 	if result.Err == nil && job.Kind != core.JobStatus && job.Kind != core.JobDisarm {
@@ -105,6 +110,8 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 	}
 	h.lastPromotion.Store(&holder)
 	scope := h.hookScope(holder)
+	// Give self-fencing the environment, including the token, for the commands with which it would
+	// stop the service.
 	if err := h.selfFence.Send(ctx, selffence.Request{Lease: h.Name, Term: job.Term, Scope: new(scope)}); err != nil {
 		return fmt.Errorf("the agent's self-fencing process, which must protect every primary, is unavailable: %w", err)
 	}
@@ -135,6 +142,8 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 // to demote the service until demoteCtx is done. If that fails or is too late, it stops the service
 // and reports killed. An error means that the service may still accept writes.
 func (h *leaseHandler) demoteOrStop(parent, demoteCtx context.Context, job *core.Job) (killed bool, err error) {
+	// AlreadyStopped means that an administrator has stopped the service in maintenance mode. It is
+	// left alone, because it may be starting again.
 	if !job.AlreadyStopped {
 		if err = demoteCtx.Err(); err == nil {
 			err = h.Driver.Demote(demoteCtx)

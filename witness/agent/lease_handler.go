@@ -84,11 +84,14 @@ func (h *leaseHandler) run(ctx context.Context) error {
 	cancelJob := func() {}
 	defer func() { cancelJob() }()
 	for {
+		// Promises are what a standby has pledged to the primary in failsafe mode: not to take over
+		// for a while.
 		promiseErr := h.savePromises()
 		now := selffence.Now()
 		step := h.core.Next(now)
 		h.writableUntil.Store(int64(h.core.WritableUntil()))
 		saveErr := h.saveRecord()
+		// While the agent cannot write to its disk, the core does not acquire the lease.
 		h.core.LocalErr = cmp.Or(saveErr, promiseErr)
 		if step.Exit {
 			return h.core.StopError()

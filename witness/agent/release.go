@@ -52,6 +52,8 @@ func (p *pendingRelease) send(ctx context.Context, witnesses *leaseclient.Client
 	defer cancel()
 	from := origin{machine: p.Request.MachineID, boot: p.Request.BootID}
 	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Request))
+	// RuleLeaseDeferred asks for the release to be repeated, because the session is from another
+	// boot and has not expired yet. RuleLeaseEnded means that the session has already ended.
 	rule := leaseclient.RefusalRule(err)
 	isFinalRefusal := client.IsFinal(err) && rule != api.RuleLeaseDeferred
 	if rule == api.RuleLeaseEnded || isFinalRefusal {

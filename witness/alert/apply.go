@@ -147,6 +147,7 @@ func (tx Tx) applyAcknowledge(c Acknowledge) {
 
 // emitEvent emits an event of the kind "alert-" + action. The event names a cluster only if the
 // alert concerns nothing else, so that a user who may read one cluster learns nothing about others.
+// [Alert.Scope] lists the alert's clusters, and is empty if the alert concerns more than clusters.
 func (tx Tx) emitEvent(a *Alert, action, severity string, text message.Message) {
 	ev := entry.Event{Kind: "alert-" + action, Severity: severity, Message: text}
 	if len(a.Scope()) == 1 {
@@ -176,7 +177,9 @@ func (c Revision) isWellFormed(isNew bool) bool {
 }
 
 // ApplyRevision raises, updates or resolves the alert for the root cause of c, and returns the
-// resulting alert.
+// resulting alert. A revision that raises, worsens or escalates the alert adds a stage to its
+// severity history. Each receiver in c is marked as due for the latest notification, which is sent
+// later.
 //
 // It returns a conflict error if c is based on another version of the alert, so that an outdated
 // revision cannot overwrite a newer change. It returns an invalid error if c is malformed.
@@ -238,6 +241,9 @@ func (b *State) ApplyRevision(c Revision, now Timestamp) (*Alert, *entry.Error) 
 // RecordDelivery records that a receiver accepted a notification at the given wall time, in Unix
 // milliseconds, and returns the updated alert. It returns a conflict error if that notification is
 // not waiting for delivery to the receiver.
+//
+// The notifications of an alert are numbered from 1, and a.Notification is the latest. LastDue is 0
+// for a receiver that was never due to get one.
 func (b *State) RecordDelivery(c Delivered, wall int64) (*Alert, *entry.Error) {
 	a := *cmp.Or(b.Alert(c.Alert), &Alert{})
 	d := a.Delivery(c.Receiver)

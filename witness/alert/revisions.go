@@ -11,6 +11,18 @@ import (
 
 // alertActivity is what the Raft leader remembers about an open alert. It is not replicated, so a
 // new leader starts afresh.
+//
+// The functions in this file use these terms:
+//
+//   - A condition is one current problem, and its subject identifies it.
+//   - A group holds the current conditions with one root cause, and corresponds to one alert.
+//   - A condition is confirmed once it has lasted long enough to be notified.
+//   - A condition is intermittent if it keeps appearing and disappearing. An alert for a recurring
+//     problem is flapping, and stays open between the recurrences.
+//   - A rank is a number for urgency. It combines the severity with the weight of the condition's
+//     kind, which is highest for an outage.
+//   - A storm is a large number of similar alerts in a short time, which are merged into one.
+//   - PhaseStartedAt is when an alert was last raised, worsened, escalated or resolved.
 type alertActivity struct {
 	trackedSince entry.Time // trackedSince is when this leader first saw the alert.
 	lastActiveAt entry.Time // lastActiveAt is when a condition of the alert was last present.
@@ -189,8 +201,9 @@ func (v View) hasAlertSpread(a *Alert, group *conditionGroup, current []Conditio
 	return group.mergedStorm || !a.Flapping && hasNewOutage(a.Conditions, current)
 }
 
-// hasLastingOutage reports whether an outage that began after the alert's last stage has lasted for
-// lastingOutageTime. Such an outage must be notified even if the alert is flapping.
+// hasLastingOutage reports whether an outage that began after the alert was last raised, worsened
+// or escalated has lasted for lastingOutageTime. Time during which notifications were suppressed
+// does not count. Such an outage must be notified even if the alert is flapping.
 func (t *Tracker) hasLastingOutage(v View, a *Alert, group *conditionGroup) bool {
 	return slices.ContainsFunc(group.confirmed, func(c *Condition) bool {
 		history := t.histories[c.Subject]
@@ -331,7 +344,8 @@ func sortedUnion(a, b []string) []string {
 }
 
 // receiversToNotify returns the receivers that must get the latest notification of an alert after a
-// revision, and for which that notification is not already due.
+// revision, and for which that notification is not already due. Notifications are numbered, and
+// LastDue is the latest one that a receiver should get, or 0 if there was none.
 func (v View) receiversToNotify(a *Alert, revision *Revision) (out []string) {
 	for i := range v.Receivers {
 		receiver := &v.Receivers[i]

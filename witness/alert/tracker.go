@@ -58,6 +58,10 @@ const (
 
 // Observe records the complete set of conditions that are present now. It is called about once a
 // second, on followers too.
+//
+// It first applies the policy to each condition, which sets its severity, and sets SuppressedBy
+// during a maintenance window. A running plan can also suppress a condition. A condition whose kind
+// has [WeightOutage] means that a service is down, and its duration is tracked separately.
 func (t *Tracker) Observe(v View, conditions []Condition) {
 	if t.histories == nil {
 		t.histories = map[string]*subjectHistory{}

@@ -65,7 +65,7 @@ type Manifest struct {
 // Signature is the signature of the manifest by the witness that created the backup.
 type Signature struct {
 	KeyID string `json:"key"` // KeyID identifies the signing key.
-	Value string `json:"sig"` // Sig is the Ed25519 signature of [SignedBytes], in base64.
+	Value string `json:"sig"` // Value is the Ed25519 signature of [SignedBytes], in base64.
 }
 
 // SignedBytes returns the bytes that the signature of a manifest covers.

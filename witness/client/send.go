@@ -126,6 +126,7 @@ func (c *Client) callWithRetry(ctx context.Context, r Request, wait time.Duratio
 func isPermanent(err error) bool {
 	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	refusal, isRefused := errors.AsType[*api.Error](err)
+	// The caller has used up its quota of idempotency keys, which the witnesses store for a day.
 	hasNoKeysLeft := isRefused && refusal.Rule == api.RuleRequestKeys
 	return isUntrusted || hasNoKeysLeft || IsAuthError(err)
 }

@@ -16,7 +16,9 @@ import (
 // is fenced is the one on which the member runs. An empty address is not checked.
 
 // OtherHostAt returns the host, other than name, from which a call with this source address comes.
-// It returns "" if the address is that of the host called name, or is unknown.
+// It returns "" if the address is that of the host called name, or is unknown. An address that
+// belongs to no host is attributed to the first member of c whose host lists it as a NAT gateway or
+// proxy.
 func (s *Registry) OtherHostAt(c *Cluster, name, address string) string {
 	switch s.SourceOf(name, address) {
 	case host.SourceOtherHost:
@@ -43,8 +45,9 @@ func (s *Registry) CheckNotOtherHost(c *Cluster, member, address string) *entry.
 }
 
 // CheckAddressUnchanged refuses a call from an unknown address if the member has used another
-// address before. The caller may be a copy of the member's machine, which no fence device would
-// stop.
+// address, given as before, earlier. An address is unknown unless it is configured for the member's
+// host, as its own or as that of a NAT gateway. The caller may be a copy of the member's machine,
+// which no fence device would stop.
 func (s *Registry) CheckAddressUnchanged(c *Cluster, member, before, address string) *entry.Error {
 	own := hostOf(c.Spec, member)
 	canCompare := before != "" && address != ""
@@ -84,7 +87,8 @@ func (s *Registry) describeMisplacedPrimary(name string) message.Message {
 
 // runningActualHost returns the host from which the failed primary of a cluster called, if that is
 // not its configured host and has not been recorded as off since the failure. Otherwise it returns
-// "".
+// "". A primary has failed while PendingFence is set, which is from the end of its lease until it
+// is known to have stopped or has returned.
 func (s *Registry) runningActualHost(c *Cluster) string {
 	if c.PendingFence == nil {
 		return ""

@@ -47,7 +47,8 @@ func (s *Registry) AffectedClusterNames(name, host string) iter.Seq[string] {
 
 // RequiredPermissions returns the permissions that the author of a request must have. The first is
 // the permission for this kind of request. An override can add a permission, but never replaces
-// one.
+// one. To override a configured rule, the author needs the first permission for the clusters of
+// that rule too.
 func (s *Registry) RequiredPermissions(request *Request) []entry.RequiredPermission {
 	needs := request.basePermissions()
 	for _, name := range s.Policy.RuleClusters(request.Override) {
@@ -62,7 +63,9 @@ func (r *Request) basePermissions() []entry.RequiredPermission {
 	switch r.Kind {
 	case RequestSwitchover:
 		needs := []entry.RequiredPermission{{Permission: entry.PermissionSwitchover, Cluster: r.Cluster}}
-		if r.Overrides(RuleBehind) { // Accepting data loss is as serious as confirming a power-off.
+		// Overriding RuleBehind allows the promotion of a member that may lack data. Accepting that
+		// loss is as serious as confirming a power-off.
+		if r.Overrides(RuleBehind) {
 			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionConfirmOff, Cluster: r.Cluster})
 		}
 		return needs

@@ -165,7 +165,11 @@ func (tx Tx) applyApprove(cmd Approve) {
 func (tx Tx) recordApproval(id uint64, cmd Approve) {
 	tx.editRequest(id, func(r *Request) {
 		r.Status = StatusPending
+		// A request expires if the witnesses are without a Raft leader for too long. That time is
+		// now counted from the approval.
 		r.Leaderless = tx.State.Leaderless
+		// The default deadline included the wait for approval. That wait is over, so the request
+		// has at most DefaultStartTimeout left to start.
 		if r.Timeout == 0 {
 			r.Deadline = min(r.Deadline, tx.State.Elapsed().Add(DefaultStartTimeout))
 		}

@@ -124,9 +124,12 @@ func (s *Registry) ObsoleteReason(action *Action) string {
 
 // checkActionNotExpired returns an error if a requested power action must not start any more,
 // because the witnesses were without a Raft leader for so long that its author has stopped waiting.
+// Action.Leaderless is the total time without a leader when the action was decided. A blackout, in
+// which all witnesses were down, always counts as too long.
 //
 // An automatic action, an action that a failover depends on, and the power-on of a reboot never
-// expire. The deadline of a cancelable action is checked when its [StartAction] entry is applied.
+// expire. A cancelable action has sent no command to a device yet. Its deadline is checked when its
+// executor announces the first command with a [StartAction] entry.
 func (s *Registry) checkActionNotExpired(action *Action) error {
 	if action.Request == 0 || action.Cancelable {
 		return nil
@@ -158,9 +161,11 @@ func (s *Registry) checkActionNotExpired(action *Action) error {
 }
 
 // ActivePrimaryHost returns the host of a member if that member is the active primary of the
-// cluster, and otherwise an error that explains why it is not. A primary does not count as active
-// if its lease has ended, or if its host is fenced or being powered off, because its epoch may then
-// end at any moment.
+// cluster, and otherwise an error that explains why it is not. The errors mention the fencing
+// token, because only the active primary gets one.
+//
+// A primary does not count as active if its lease has ended, or if its host is fenced or being
+// powered off, because its epoch may then end at any moment.
 func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err error) {
 	c := s.Cluster(cluster)
 	if c == nil {

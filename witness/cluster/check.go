@@ -69,6 +69,8 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 		for j := range i {
 			later := &decision.Actions[i]
 			earlier := &decision.Actions[j]
+			// Every action but the first must name a host of its own, and must not release the
+			// primary.
 			if later.Host == earlier.Host || later.Host == "" || later.Kind == ActionRelease {
 				return entry.Errorf(entry.CodeInvalid,
 					"the Raft leader's decision is invalid. It contains actions that cannot run together, "+
@@ -91,8 +93,13 @@ func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
 	// request is already running.
 	replaces := len(decision.Actions) > 0 && decision.Actions[0].Replaces != ""
 	r := s.Request(decision.Request)
+	// startRefusal names the rule by which the request may no longer start, for example because it
+	// has timed out. It is enforced here only if the request has a deadline, or if its target, its
+	// permissions or its requester's vote have changed (recheckRequest).
 	rule, reason := s.startRefusal(r, s.Now)
 	mustNotStart := rule != "" && (r.Deadline != 0 || s.recheckRequest(r) != nil)
+	// A request that was already accepted may still be refused while no fence device has received a
+	// command for it.
 	withdraws := decision.Refuse && r.Effect() == api.EffectPending
 	startsAction := len(decision.Actions) > 0 && !replaces
 	// The power-on of a reboot follows its confirmed power-off even if the vote has moved.
@@ -212,7 +219,8 @@ func checkNoConflictingAction(s *Registry, planned *PlannedAction) *entry.Error 
 }
 
 // checkPowerOff refuses a power-off unless the state shows its cause: a matching request, a former
-// primary that may still run, or a cause that the cluster's kind accepts.
+// primary that may still run, or a cause that the cluster's kind accepts. Only an automatic
+// power-off may set RevokeLease, which ends the primary's valid lease in the same entry.
 func checkPowerOff(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
 	if err := checkNoConflictingAction(s, planned); err != nil {
 		return err
@@ -236,7 +244,8 @@ func checkPowerOff(s *Registry, c *Cluster, decision *Decision, planned *Planned
 
 // checkRequestedBlastRadius checks again that a requested power-off leaves enough hosts of each
 // cluster running, unless the request overrides that rule. Another power-off may have been decided
-// between this decision and its entry.
+// between this decision and its entry. An action that replaces a pending one only changes the
+// executor, and was checked when it was first decided.
 func checkRequestedBlastRadius(s *Registry, decision *Decision, planned *PlannedAction) *entry.Error {
 	if planned.Replaces != "" {
 		return nil

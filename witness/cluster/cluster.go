@@ -137,9 +137,10 @@ type Cluster struct {
 	// that fast failover requires, and never ends a lease by itself.
 	OverdueRenewal *host.Signal `json:"overdue,omitempty"`
 
-	// DryRunEntry is the Raft index of the decision which recorded that observe mode would have
-	// fenced the primary, or that no member has taken over. While it is not 0, that decision is not
-	// recorded again. It is reset when the primary responds again, is released, or is replaced.
+	// DryRunEntry is the Raft index of the decision which recorded that `fast_failover: observe`
+	// would have fenced the primary, or that no member has taken over. While it is not 0, that
+	// decision is not recorded again. It is reset when the primary responds again, is released, or
+	// is replaced.
 	DryRunEntry uint64 `json:"dry_run_entry,omitempty"`
 
 	// Transitions is the history of failovers, switchovers and write interruptions, with the newest

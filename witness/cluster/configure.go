@@ -14,6 +14,10 @@ import (
 // IndexClusters builds the lookup tables that find a configured cluster by host, group, key prefix
 // or corosync name. They are plain maps that are rebuilt each time, because the configuration
 // rarely changes, while every key that is written needs a lookup.
+//
+// It also collects every path above a key prefix in ancestorPrefixes, so that access control can
+// tell whether a path contains the keys of a configured cluster. A cluster without a key prefix is
+// a corosync cluster.
 func (s *Registry) IndexClusters(specs []ClusterSpec) {
 	s.Placements = make(map[string]host.Placement, 2*len(specs))
 	s.clusterByPrefix = make(map[string]string, len(specs))
@@ -169,6 +173,8 @@ func (tx Tx) checkLeaderKeysProtectable(specs []ClusterSpec) *entry.Error {
 // Configure applies a new configuration. It removes the clusters that are no longer configured,
 // creates new clusters from the keys that already exist, and gives all others their new spec.
 func (tx Tx) Configure(specs []ClusterSpec) {
+	// Forget which entry last changed the DNS answers of each cluster. A new configuration counts
+	// as a change of all answers.
 	tx.State.dnsChangedAt = kv.Map[string, uint64]{}
 	for name, c := range tx.State.clusters.All() {
 		if tx.State.Config.Cluster(name) == nil {
@@ -259,6 +265,7 @@ func (tx Tx) removeCluster(old *Cluster) {
 	})
 	tx.State.removed = tx.State.removed.Set(old.Name, r)
 	tx.State.clusters = tx.State.clusters.Delete(old.Name)
+	// The dirty set lists the clusters that the Raft leader has to evaluate.
 	tx.State.dirty = tx.State.dirty.Delete(old.Name)
 }
 

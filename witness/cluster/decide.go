@@ -96,6 +96,8 @@ func (v View) DecideBatch(limit int, isolate func(func())) (decisions []*Decisio
 			return []*Decision{decision}
 		}
 	}
+	// The dirty set lists the clusters that may need a decision, for example because the primary's
+	// lease is late or has ended.
 	for name := range v.State.dirty.All() {
 		if decision := decideIfValid(func() *Decision { return v.decideCluster(name) }); decision != nil {
 			if decisions = append(decisions, decision); len(decisions) == limit {
@@ -133,7 +135,9 @@ func (v View) decideRequest(request *Request) *Decision {
 	return v.EvaluateRequest(request).Decision
 }
 
-// decideCluster returns the decision for a cluster, or nil if it needs none now.
+// decideCluster returns the decision for a cluster, or nil if it needs none now. IsIdle is the
+// kind's cheap test that its rules would propose nothing. It does not cover former primaries, which
+// were replaced without a confirmed power-off and may still have to be fenced.
 func (v View) decideCluster(name string) *Decision {
 	c := v.State.Cluster(name)
 	if c == nil || len(c.FormerPrimaries) == 0 && c.kind.IsIdle(v, c) {
@@ -143,6 +147,9 @@ func (v View) decideCluster(name string) *Decision {
 }
 
 // needsDecision reports whether the Raft leader has to accept or to refuse an open request now.
+// That is so for a pending request. It is also so for a request that has not started and must be
+// refused, because its approval or its deadline has expired, its target or permissions have
+// changed, or a freeze now forbids it.
 func (v View) needsDecision(request *Request) bool {
 	approvalExpired := request.Status == StatusAwaitingApproval && v.Now >= request.ApprovalExpiresAt
 	if request.Status == StatusPending || approvalExpired {
@@ -152,8 +159,9 @@ func (v View) needsDecision(request *Request) bool {
 	return refusingRule != "" || v.isFrozenWhileWaiting(request)
 }
 
-// HasPendingWork reports whether a decision can become due merely because time passes. If not, the
-// Raft leader evaluates the state less often.
+// HasPendingWork reports whether a decision can become due merely because time passes. That is so
+// while a host awaits its automatic power-on, a cluster is marked for evaluation (dirty), an action
+// is pending or a request is open. If not, the Raft leader evaluates the state less often.
 func (s *Registry) HasPendingWork() bool {
 	if s.AnyAwaitsPowerOn() {
 		return true
@@ -163,6 +171,10 @@ func (s *Registry) HasPendingWork() bool {
 
 // Evaluate evaluates all rules for one cluster. The `explain` command shows the result, whether or
 // not it contains a decision.
+//
+// The failover rules of the cluster's kind come first. The remaining steps cover hosts that are
+// running although they were reported off, former primaries that may still run, and the automatic
+// power-on of fenced hosts.
 func (v View) Evaluate(cluster string) Verdict {
 	c := v.State.Cluster(cluster)
 	if c == nil {

@@ -38,6 +38,8 @@ func (tx Tx) applyDecision(cmd DecisionCmd) {
 			r.Status = StatusRunning
 			r.Action = decision.JoinAction
 		})
+		// An action stops being cancelable just before its first command to a device. A request
+		// that joins it after that can no longer be canceled either.
 		if !tx.State.Action(decision.JoinAction).Cancelable {
 			tx.markStarted(decision.Request)
 		}
@@ -49,15 +51,17 @@ func (tx Tx) applyDecision(cmd DecisionCmd) {
 	}
 }
 
-// recordInaction records a decision to do nothing: a failover is blocked, observe mode would have
-// fenced the primary, or no member has taken over. It emits an alert, and stores a marker in the
-// cluster so that the same reason is reported only once.
+// recordInaction records a decision to do nothing: a failover is blocked, `fast_failover: observe`
+// would have fenced the primary, or no member has taken over. It emits an alert, and stores a
+// marker in the cluster (BlockedBy or DryRunEntry) so that the same reason is reported only once.
 func (tx Tx) recordInaction(decision *Decision) {
 	c := tx.CopyCluster(decision.Cluster)
 	kind := "blocked"
 	if c.PendingFence != nil {
 		pending := *c.PendingFence
 		pending.BlockedBy = decision.Rule
+		// RuleSettle gives the primary time to return after a blocked failover, so the next
+		// power-off is postponed.
 		if decision.Rule == RuleSettle {
 			pending.RetryAt = tx.State.Now.Add(SettleTime(c.Settings))
 		}
@@ -87,16 +91,21 @@ func (tx Tx) startPlannedAction(decision *Decision, i int) {
 	case ActionFenceOff, ActionFenceOn:
 		tx.createPowerAction(decision, item, fmt.Sprintf("%010d.%d", tx.Entry.Index, i))
 	case ActionRelease:
+		// End the primary's epoch without a power-off, on other evidence that it can no longer
+		// commit.
 		tx.releaseOnEvidence(decision, item)
 	case ActionRevoke:
+		// End the primary's lease before it expires, for a fast failover.
 		tx.startPendingFence(tx.State.Cluster(decision.Cluster), "fast")
 		c := tx.CopyCluster(decision.Cluster)
 		tx.addDecisionPhase(c, "decided", decision)
 		tx.Put(c, true)
 	case ActionSwitchover:
+		// No rate limit may block the promotion of the successor.
 		tx.ResetRateLimits(decision.Cluster)
 		tx.startSwitchover(decision, item)
 	case ActionSelfFenced:
+		// Record that the watchdog of the member's host must have reset it.
 		c := tx.State.Cluster(decision.Cluster)
 		c.kind.(SelfFencer).RecordSelfFenced(tx, c, item.Member, decision)
 	case RequestConfirmOff:
@@ -110,6 +119,8 @@ func (tx Tx) startPlannedAction(decision *Decision, i int) {
 // the action by applying this entry, so no host is switched without a record in the Raft log.
 func (tx Tx) createPowerAction(decision *Decision, planned *PlannedAction, id string) {
 	request := tx.State.Request(decision.Request)
+	// The action stays cancelable until its executor commits a StartAction entry, just before the
+	// first command to a device. Only a request with a deadline uses that entry.
 	cancelable := request != nil && request.Deadline != 0 && !request.Started
 	if old := tx.State.Action(planned.Replaces); old != nil && old.Outcome == OutcomePending {
 		cancelable = old.Cancelable
@@ -275,8 +286,9 @@ func (tx Tx) applyActionResult(result ActionResult) {
 }
 
 // hasReconnectedSince reports whether a member on the host of a power-off has taken a new lease
-// since the power-off was decided. The result may then be outdated, because the host may have been
-// powered on while the result was on its way.
+// since the power-off was decided. SinceIndex is the Raft index at which the member's current
+// process began to report. The result of the power-off may then be outdated, because the host may
+// have been powered on while the result was on its way.
 //
 // A cluster whose PendingFence waits for this action is exempt. There, only a reclaimed leader key
 // would count, and that is refused during the power-off.
@@ -309,11 +321,15 @@ func (tx Tx) recordOutcome(old *Action, result ActionResult, reason message.Mess
 	tx.State.actions = tx.State.actions.Set(act.ID, &act)
 	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)
 	level := entry.SeverityInfo
+	// An action that was withdrawn before any device received a command is no reason for an alert.
 	wasWithdrawn := old.Cancelable && act.Outcome == OutcomeRefused && act.ExecutedBy == ""
 	if act.Outcome != OutcomeConfirmed && !wasWithdrawn {
 		level = entry.SeverityAlert
 	}
-	if result.Deferred || act.DeferIf == DeferIfDeviceAnswers { // Both are expected after a site failure.
+	// A deferred power-off sent no command, because the host or its fence device answered again. An
+	// action with DeferIfDeviceAnswers only tests whether the device is reachable. Both are
+	// expected after a site failure.
+	if result.Deferred || act.DeferIf == DeferIfDeviceAnswers {
 		level = entry.SeverityInfo
 	}
 	tx.Emit(entry.Event{
@@ -343,6 +359,7 @@ func (tx Tx) closeAction(old *Action, result ActionResult, reason message.Messag
 		tx.markFenced(act.Host, Release{Evidence: act.EvidenceKind, Reason: act.Reason, By: act.ExecutedBy})
 		tx.schedulePowerOn(act)
 	case act.Kind == ActionFenceOff:
+		// A power-off that was refused does not count for the rate limits.
 		tx.uncountPowerOff(act)
 		tx.scheduleFenceRetry(act)
 		tx.trackUnconfirmedPowerOff(act, result.Deferred)
@@ -351,6 +368,7 @@ func (tx Tx) closeAction(old *Action, result ActionResult, reason message.Messag
 		}
 	case act.Outcome == OutcomeConfirmed:
 		tx.MarkPoweredOn(act.Host)
+		// The host is on again, so any waiting confirmation that it is off is refused.
 		tx.voidConfirmations(act.Host, message.New("host.powered-on"))
 	}
 	if act.Kind == ActionFenceOn {

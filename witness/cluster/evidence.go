@@ -54,6 +54,9 @@ func EvidenceRule(evidence host.Evidence) string { return "evidence." + string(e
 // Evidence returns the status of each kind of evidence for a cluster, the strongest first. Evidence
 // that the cluster does not accept is reported as unavailable. It returns nil if the cluster has no
 // primary or does not use fencing.
+//
+// host.EvidenceSelfFenced means that a watchdog has reset the host. host.EvidenceAssumed means that
+// the operator has chosen to assume, without verification, that the primary has stopped.
 func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 	source, ok := c.kind.(EvidenceSource)
 	if !ok {
@@ -130,7 +133,9 @@ func (s *Registry) UsesFastFailover(spec *ClusterSpec) bool {
 }
 
 // LeaseEnd returns the cluster time at which a full TTL has passed since the last renewal by a
-// primary whose lease is dead. The cluster must have a PendingFence.
+// primary whose lease is dead. The cluster must have a PendingFence. Its Since is when the
+// witnesses ended the lease, and its ExpiredAt is when the deadline of a lease that was revoked
+// early passed.
 func LeaseEnd(s *Registry, c *Cluster) entry.Time {
 	pending := c.PendingFence
 	lease, ok := s.KV.Lease(c.PrimaryLease)
@@ -163,6 +168,7 @@ func (s *Registry) AwaitsExpiry(id int64) bool {
 func (tx Tx) recordExpiry(old *Cluster) {
 	c := tx.CopyCluster(old.Name)
 	pending := *c.PendingFence
+	// The time is at least 1, because 0 means that the deadline has not passed.
 	pending.ExpiredAt = max(tx.State.Now, 1)
 	c.PendingFence = &pending
 	tx.Put(c, true)
@@ -177,6 +183,8 @@ func (j *Evaluator) ExplainEvidence() (ready *EvidenceStatus) {
 	pending := j.Cluster.PendingFence
 	for _, e := range j.View.State.Evidence(j.Cluster) {
 		left := e.ReadyAt.Sub(j.View.Now)
+		// A confirmed power-off is safer than an assumption, so the first attempt gets some extra
+		// time.
 		firstAttemptRuns := pending.Attempts == 0 && j.View.State.PendingPowerOff(pending.Host) != nil
 		if e.Kind == host.EvidenceAssumed && firstAttemptRuns {
 			left += powerOffHeadStart

@@ -79,7 +79,8 @@ func (f *Failure) String() string {
 // LosesHost reports whether a host of the cluster is lost.
 func (f *Failure) LosesHost(name string) bool { return slices.Contains(f.Hosts, name) }
 
-// losesDevice reports whether a fence device of a lost host stops answering.
+// losesDevice reports whether a fence device of a lost host stops answering. A device that does not
+// switch an outlet, as a PDU does, is taken to fail together with the BMC.
 func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
 	switch f.Scenario {
 	case ScenarioHostAndBMC:
@@ -102,7 +103,8 @@ func (f *Failure) LosesQuorum(presence host.Presence) bool {
 }
 
 // MissingSites reports whether sites must be configured before the failover after a site failure
-// can be called automatic. If so, it also returns the reason and the steps that fix it.
+// can be called automatic. If so, it also returns the reason and the steps that fix it. Witnesses
+// without a site do not matter if those that are known to be at other sites form a majority.
 func (f *Failure) MissingSites(presence host.Presence) (reason string, fix []api.Remedy, missing bool) {
 	if len(f.HostsWithoutSite) > 0 {
 		fix = []api.Remedy{
@@ -158,6 +160,8 @@ func (v View) SurvivingFenceLevel(c *Cluster, failure *Failure, name string) (of
 	survivors := failure.SurvivingWitnesses(v.Presence)
 	for _, level := range spec.FenceLevels() {
 		lost, passive := false, false
+		// A level yields the evidence that the host was read back as off. If it switches outlets,
+		// the evidence is that the host's power feeds are off.
 		off.Evidence = host.EvidenceObservedOff
 		for _, step := range spec.Fence {
 			if step.Level != level {
@@ -171,7 +175,7 @@ func (v View) SurvivingFenceLevel(c *Cluster, failure *Failure, name string) (of
 			}
 		}
 		switch {
-		// A level with a passive device cannot switch the host off.
+		// A level with a passive device (manual or watchdog) cannot switch the host off.
 		case passive:
 		case lost:
 			off.UnreachableLevels++

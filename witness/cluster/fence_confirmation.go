@@ -214,6 +214,8 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 			", and then power-cycle it to test its fence device:"
 		step.Command += " --override fence.primary"
 	}
+	// checkFenceSpread fails if too many hosts of the cluster would have been powered off within
+	// the fence window.
 	if ok, _ := checkFenceSpread(s, c, s.Now, next.Host); !ok {
 		step.Text = "wait until `fence_window` (10 minutes by default) has passed since the other hosts were powered " +
 			"off. Then power-cycle " + next.Host + " to test its fence device:"

@@ -260,6 +260,8 @@ func (tx Tx) applyMemberProbe(probe MemberProbe) {
 // writes. The first of a series of such probes raises an alert, starts the grace period for
 // stepping down, and ends any pause between power-off attempts.
 func (tx Tx) recordWritable(c *Cluster, probe MemberProbe) {
+	// The time is at least 1, because a WritableAt of 0 means that no probe has found the member
+	// writable.
 	now := max(tx.State.Now, 1)
 	c.EditFormerPrimary(hostOf(c.Spec, probe.Member), func(f *FormerPrimary) {
 		if !f.MayWrite(now) {
@@ -299,6 +301,11 @@ func (s *Registry) checkSuccessionPreserved(c *Cluster, next *ClusterSpec) *entr
 
 // dropObsoleteEvidence removes from a copied cluster the former primaries, fenced primaries and
 // expected evidence that its new configuration has made meaningless.
+//
+// A fenced primary is a member that may have been primary when its host was reported off. Like a
+// former primary, it is dropped if fencing was disabled or the member is no longer on that host.
+// Expected evidence is evidence that the cluster was once set up for. It is dropped if the cluster
+// no longer accepts it.
 func (c *Cluster) dropObsoleteEvidence() {
 	for _, former := range c.FormerPrimaries {
 		if !c.ProtectsLeaderKey() || hostOf(c.Spec, former.Member) != former.Host {

@@ -20,9 +20,13 @@ const (
 	RuleReturned = "fence.returned"
 )
 
-// Values of PlannedAction.DeferIf. After a site failure, a host and its fence device come back
-// together. Without a check between the device's first answer and the command, a retry would power
-// off a healthy host before it could report.
+// Values of PlannedAction.DeferIf. Such a power-off is deferred, which means that it ends without a
+// command to the device, if the host shows a sign of life (DeferIfHostAnswers) or as soon as the
+// fence device answers (DeferIfDeviceAnswers).
+//
+// After a site failure, a host and its fence device come back together. Without a check between the
+// device's first answer and the command, a retry would power off a healthy host before it could
+// report.
 const (
 	DeferIfHostAnswers   = "host-answers"
 	DeferIfDeviceAnswers = "device-answers"
@@ -44,7 +48,8 @@ func formerBackoff(attempts int) time.Duration { return 4 * FenceBackoff(attempt
 // lost its lease. After a failed attempt or a blocked failover, the power-off is deferred once if
 // the host answers again.
 func (s *Registry) RetryCondition(pending *PendingFence) string {
-	// After RuleSettle the primary has already had its time.
+	// RuleSettle is itself a wait for the primary to return, so the primary has already had its
+	// time.
 	blockedByRule := pending.BlockedBy != "" && pending.BlockedBy != RuleSettle
 	wasBlocked := pending.Attempts > 0 || blockedByRule
 	if wasBlocked && pending.ReturnedAt == 0 {
@@ -54,7 +59,8 @@ func (s *Registry) RetryCondition(pending *PendingFence) string {
 }
 
 // WaitsForReturn reports whether a primary that is reachable again is still within its grace
-// period, and if so concludes the verdict. The cluster must have a PendingFence.
+// period, and if so concludes the verdict. The cluster must have a PendingFence. The grace period
+// starts at ReturnedAt, when a power-off was deferred because the host answered.
 func (j *Evaluator) WaitsForReturn() bool {
 	c, pending := j.Cluster, j.Cluster.PendingFence
 	left := pending.ReturnedAt.Add(ReturnGrace(c.Settings)).Sub(j.View.Now)
@@ -74,6 +80,7 @@ func (j *Evaluator) WaitsForReturn() bool {
 // confirmed. It schedules the next attempt on a former primary. If the power-off was deferred
 // because the host or its device answered again, it starts the grace period.
 func (tx Tx) trackUnconfirmedPowerOff(action *Action, deferred bool) {
+	// The time is at least 1, because a ReturnedAt of 0 means that the host has not returned.
 	now := max(tx.State.Now, 1)
 	for old := range tx.State.MembersOnHost(action.Host) {
 		blocked := deferred && old.awaitsFenceOf(action.Host)
@@ -117,6 +124,10 @@ func (j *Evaluator) evaluateFormerPrimaries() {
 
 // planFormerPrimaryFence returns the power-off of a former primary if one is due, or nil. In both
 // cases it also returns the reason.
+//
+// MayWrite means that a recent probe found that the member may accept writes. Attempts counts the
+// power-offs that were not confirmed, and ReturnedAt is when one was deferred because the host or
+// its fence device answered again.
 func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*PlannedAction, string) {
 	subject := fmt.Sprintf("the former primary %s on %s", former.Member, former.Host)
 	if err := v.checkFormerFencePossible(c, former); err != nil {

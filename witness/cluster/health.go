@@ -24,6 +24,8 @@ func (v View) Health(cluster string) health.Health {
 	if v.NoQuorumFor > 0 {
 		v.Alive = append(slices.Clone(v.Alive), v.Voters...)
 	}
+	// A host that is running although it was reported off blocks promotions. That takes precedence
+	// over the health that the kind would report.
 	h, blocked := v.blockedHealth(c)
 	if !blocked {
 		h = c.kind.Health(v, c)
@@ -33,6 +35,7 @@ func (v View) Health(cluster string) health.Health {
 			"the status may be outdated, because %s has had no quorum for %s. The last known status was %s: %s",
 			v.Self(), textutil.FormatAge(v.NoQuorumFor), h.Status, h.Reason)
 	}
+	// Fill in the outcome of a host, BMC and site failure if the kind has not assessed them.
 	if h.Scenarios == (health.ScenarioOutcomes{}) {
 		h.Scenarios = v.defaultOutlook(c, &h)
 	}
@@ -130,6 +133,8 @@ func (v View) Remediation(cluster string) Remediation {
 		return Remediation{}
 	}
 	w := &RemediationBuilder{State: v.State, Cluster: c}
+	// Two problems take precedence over the advice of the kind: a host that is running although it
+	// was reported off, and a failed primary that ran on another host than its configured one.
 	if !w.adviseRunning() && !w.adviseActualHost() {
 		c.kind.Remediate(v, w)
 	}
@@ -183,6 +188,7 @@ func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 			return true // A power action on the host is already in progress.
 		}
 	}
+	// No further step is needed if the host will be powered on automatically.
 	if w.advisePowerOn(spec.Host) {
 		return true
 	}

@@ -94,6 +94,7 @@ func checkReleaseStep(old, next *Cluster) error {
 	if old.PendingFence == nil {
 		return nil
 	}
+	// EvidenceClean means that the primary stepped down itself.
 	if release.Evidence == host.EvidenceClean {
 		// Any client can delete a key, but only the primary knows its session. See Tx.StepDown.
 		if release.By != old.Primary {
@@ -110,7 +111,8 @@ func checkReleaseStep(old, next *Cluster) error {
 }
 
 // growsBeyondQuota reports whether the keys of a cluster grew between two states and now exceed
-// their quota. QuotaUsage returns 1 for a full quota.
+// their quota. QuotaUsage returns 1 for a full quota. No cluster can exceed its quota while the
+// whole store is smaller than that, so the keys are then not measured.
 func growsBeyondQuota(prev, next *Registry, c *Cluster) bool {
 	if prev.KV == next.KV || next.KV.Size() <= ClusterQuota {
 		return false
@@ -144,6 +146,8 @@ func CheckInvariants(prev, next *Registry) []string {
 		}
 		out = append(out, c.kind.Violations(next, old, c)...)
 	}
+	// The map remaining has the checkpointed remaining time of leases. Each checkpoint must belong
+	// to a lease that is still valid.
 	for id := range next.remaining.All() {
 		if _, ok := next.RemainingTTL(id); !ok {
 			out = append(out,

@@ -59,6 +59,10 @@ func (tx Tx) applyTxn(cmd Txn) {
 		tx.Err = refusal
 		return
 	}
+	// A client's deletion of a protected leader key takes more than one entry. The first only
+	// announces it and blocks renewals of the lease, so that a deletion that commits late cannot
+	// take effect after the primary has resumed. markReleased below records the entry that actually
+	// deletes the key.
 	var released []int64
 	if cmd.Remote {
 		released = tx.State.releasedLeases(events)
@@ -132,6 +136,8 @@ func (tx Tx) onKeyChanged(name, rest string, ev *kv.Event, release Release) {
 		before := tx.State.Cluster(name)
 		tx.onLeaderKeyPut(name, textutil.ToValidUTF8(ev.KV.Value), ev.KV.Lease)
 		kind, ok := before.kind.(SuccessionKind)
+		// A new cluster that adopts an existing leader key replays that key as a put. No client has
+		// changed the lease in that case.
 		adopting := before.Version == tx.Entry.Index && before.Primary == ""
 		if ok && !adopting && before.PrimaryLease != ev.KV.Lease {
 			kind.PrimaryLeaseChanged(tx, name)
@@ -239,6 +245,9 @@ func (tx Tx) checkLeaderKeyChange(c *Cluster, change *keyChange, ev *kv.Event) *
 // be configured, its host must not be fenced or being powered off, and no earlier primary may still
 // be able to commit. There are deliberately few rules, because the members choose the best
 // candidate among themselves.
+//
+// CheckFencedHosts covers an earlier primary whose host is running although it was reported off.
+// checkSuccession covers one that was released without a power-off.
 func (s *Registry) CheckPromotion(c *Cluster, member string) *entry.Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {

@@ -13,8 +13,9 @@ import (
 // RuleCredential refuses a change in the name of a member that the client's credential excludes.
 const RuleCredential = "member.credential"
 
-// actingMember returns the member in whose name a key below the prefix of a cluster is changed. It
-// returns "" for a change that any member or an operator may make.
+// actingMember returns the member in whose name a key of a cluster is changed. The argument rest is
+// the name of the key below the cluster's prefix. It returns "" for a change that any member or an
+// operator may make.
 func actingMember(c *Cluster, rest string, ev *kv.Event) string {
 	member, isMemberKey := strings.CutPrefix(rest, "members/")
 	switch {
@@ -28,7 +29,13 @@ func actingMember(c *Cluster, rest string, ev *kv.Event) string {
 	return ""
 }
 
-// checkSender refuses a change that the client makes in the name of another member or machine.
+// checkSender refuses a change that the client makes in the name of another member or machine. The
+// argument rest is the name of the key below the cluster's prefix.
+//
+// The client's credential must allow the member. In a cluster that uses fencing, the source address
+// must also fit, so that the host that would be fenced is the one on which the member runs. The
+// address must not belong to another host. It must not be unknown either, if the member has called
+// from a configured address before or is the primary and has called from a different one.
 func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) *entry.Error {
 	member := actingMember(c, rest, ev)
 	if member == "" {

@@ -112,7 +112,8 @@ func (tx Tx) applyLeaseCheckpoint(cmd LeaseCheckpoint) {
 	}
 }
 
-// forgetLease drops the information about a lease that is kept outside the key-value store.
+// forgetLease drops the information about a lease that is kept outside the key-value store: the
+// Raft index of its creation, the mark that its leader key is being deleted, and its checkpoint.
 func (tx Tx) forgetLease(id int64) {
 	tx.State.grantedAt = tx.State.grantedAt.Delete(id)
 	tx.State.releasing = tx.State.releasing.Delete(id)

@@ -42,6 +42,8 @@ func (LeaseBase) Adopt(tx Tx, c *Cluster) {
 	if err != nil {
 		panic(fmt.Sprintf("witness: cannot read the keys below %s: %v", prefix, err))
 	}
+	// A leader key with a recent lease shows that its host is running, even if the host is still
+	// marked as fenced.
 	if leader := tx.State.KV.Get(prefix + "leader"); leader != nil {
 		tx.RecordHostRunning(hostOf(spec, textutil.ToValidUTF8(leader.Value)), leader.Lease)
 	}
@@ -169,7 +171,8 @@ func (LeaseBase) Status(c *Cluster) Status {
 }
 
 // MemberStatus describes a member. SinceIndex is the Raft index at which its newest lease was
-// granted.
+// granted. FenceAttempts counts the unconfirmed power-offs of a former primary, which is one that
+// was replaced without a confirmed power-off.
 func (LeaseBase) MemberStatus(s *Registry, c *Cluster, member string) MemberStatus {
 	out := MemberStatus{IsPrimary: c.Primary == member}
 	if former := c.FormerPrimaryOn(hostOf(c.Spec, member)); former != nil {
@@ -204,7 +207,8 @@ func (LeaseBase) HasVote(_ *Registry, c *Cluster, host string) (bool, string) {
 
 // RemainingPrimaryTime returns how long an unreachable member may still act as the primary. A
 // primary steps down when its lease runs out. While the lease is valid, its end is not known, and
-// the result is entry.Forever.
+// the result is entry.Forever. A former primary, which was replaced without a confirmed power-off,
+// may believe in its lease until its LeaseEnd.
 func (LeaseBase) RemainingPrimaryTime(s *Registry, c *Cluster, member string, now entry.Time) time.Duration {
 	if former := c.FormerPrimaryOn(hostOf(c.Spec, member)); former != nil {
 		return max(former.LeaseEnd.Sub(now), 0)

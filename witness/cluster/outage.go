@@ -152,12 +152,14 @@ func (tx Tx) recordInterruption(c *Cluster, stopReports []WriteObservation, end 
 	}
 	tx.StartTransition(c, Transition{Kind: TransitionInterruption, From: c.Primary})
 	tx.EndTransition(c, TransitionCompleted, c.Primary)
+	// markLastWrite reads the reports from the cluster, so they are put back for that call. They
+	// are then dropped, because the outage is over.
 	c.WritesStopped = stopReports
 	tx.markLastWrite(c, c.Epoch)
 	c.WritesStopped = nil
 }
 
-// mergeIntoLastTransition reports whether an outage that began at the given time is part of the
+// mergeIntoLastTransition reports whether an outage that began at the time after is part of the
 // last completed transition of a copied cluster. That is so if the outage began during the
 // transition, or if the primary accepted writes only briefly in between. In the second case it
 // removes the transition's writable phase, so that the recorded outage continues.
@@ -232,6 +234,7 @@ func (tx Tx) markLastWrite(c *Cluster, epoch uint64) {
 	if end > 0 && after > end.Add(maxClockSkew) {
 		return // Writes stopped only after the transition had ended.
 	}
+	// The old report of a single witness is about that witness's own network.
 	if len(stopReports) == 1 && first.Sub(before) > maxSingleReportAge {
 		return
 	}
@@ -309,6 +312,7 @@ func (tx Tx) insertPhase(c *Cluster, i int, phase Phase, after, before entry.Tim
 	transition.Phases = slices.Insert(transition.Phases, at, phase)
 	start := transition.Phases[0].At
 	end := transition.Phases[len(transition.Phases)-1].At
+	// Mark the transition if its timeline now spans a period in which no witness was running.
 	transition.Blackout = transition.Blackout || tx.State.Blackout.Spans(start, end)
 	c.Transitions = slices.Clone(c.Transitions)
 	c.Transitions[i] = &transition

@@ -69,6 +69,8 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 		}
 	}
 	outlook, assessments := v.assessAll(c, evidence)
+	// The first assessment is that of a plain host failure, in which the fence devices keep
+	// working.
 	if first := &assessments[0]; first.Outcome == health.OutcomeManual {
 		h := health.New(c.Name, health.CauseDeviceUnreachable, "", "%s", first.Reason)
 		h.NextSteps = first.NextSteps
@@ -86,7 +88,8 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 		}
 	}
 	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.causeRank() - b.causeRank() })
-	// The first scenario that needs an operator is reported, which would hide the site failure.
+	// The assessments are in the order host, host and BMC, site. The first scenario that needs an
+	// operator is reported, which would hide the site failure.
 	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Reason == assessments[1].Reason
 	if isHostAndBMC && outlook.Site == health.OutcomeManual {
 		worst.Reason += ". A site failure would also need a manual failover"
@@ -108,7 +111,9 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 }
 
 // defaultOutlook returns the outcome of each failure scenario for a health status that
-// [View.NextFailureHealth] did not produce.
+// [View.NextFailureHealth] did not produce. A cluster without fencing is assessed without any
+// evidence. An unprotected cluster needs a manual failover in every scenario, unless its cause
+// leaves the outcome unknown. For any other status, the outcomes stay empty.
 func (v View) defaultOutlook(c *Cluster, h *health.Health) (outlook health.ScenarioOutcomes) {
 	all := health.OutcomeManual
 	switch {
@@ -238,6 +243,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		case e.Kind == host.EvidenceAssumed:
 			assumed = true
 		case len(e.UnreachedStandbys) == 0:
+			// Evidence counts as verified only if a witness has reached every standby that the
+			// failover would have to query.
 			verified = true
 		}
 	}

@@ -112,8 +112,8 @@ func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
 	return nil
 }
 
-// checkPowerOnSafe returns a blocker unless the host may be powered on, at some time, in this
-// state.
+// checkPowerOnSafe returns a blocker unless the host may be powered on automatically in this state.
+// It ignores the waiting times, which checkPowerOnDue adds.
 func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	h := s.Host(name)
 	if blocker := s.checkPowerOnPolicy(name); blocker != nil {
@@ -255,7 +255,8 @@ func (s *Registry) checkPowerOnStillAllowed(action *Action) error {
 	return nil
 }
 
-// advisePowerOn adds the advice for a fenced host. It returns false if an operator has to act.
+// advisePowerOn adds a step that says whether a fenced host will be powered on automatically, where
+// that helps the operator. It returns false if an operator has to power the host on.
 func (w *RemediationBuilder) advisePowerOn(name string) bool {
 	blocker := w.State.checkPowerOnDue(name, w.State.Now)
 	switch {
@@ -292,14 +293,18 @@ func (tx Tx) schedulePowerOn(action *Action) {
 	tx.editPowerOn(action.Host, func(state *host.AutoPowerOn) {
 		*state = host.AutoPowerOn{LastSuccess: state.LastSuccess, KeepOff: state.KeepOff}
 		if allowed {
+			// The index ties the power-on to this power-off. A later confirmation that the host is
+			// off has another index, and thus cancels the power-on.
 			state.FencedIndex = tx.Entry.Index
 			state.NotBefore = s.Now.Add(minOffTime)
 		}
 	})
 }
 
-// mayStartReadOnlyLater reports whether a power-on is worth scheduling. Patroni's pause can end
-// while the host is off. The report of an agent cannot change while its host is off.
+// mayStartReadOnlyLater reports whether a power-on is worth scheduling, because the host's service
+// starts read-only or may do so later. Patroni's maintenance mode (pause) can end while the host is
+// off, so it is no obstacle yet. What an agent has reported about its service cannot change while
+// its host is off.
 func (s *Registry) mayStartReadOnlyLater(name string) bool {
 	c := s.Cluster(s.Placements[name].Cluster)
 	return c != nil && (c.Settings.Pause || s.CheckStartsReadOnly(name) == nil)
@@ -321,12 +326,17 @@ func (tx Tx) recordPowerOn(action *Action) {
 			maxPowerOnBackoff))
 		state.Attempts++
 		if state.Attempts >= maxPowerOnAttempts {
+			// This cancels the scheduled power-on.
 			state.FencedIndex = 0
 		}
 	})
 }
 
 // recordPowerRequest lets the latest request about the power of a host decide whether it stays off.
+// A requested or confirmed power-off sets KeepOff, which prevents automatic power-ons, and cancels
+// one that is scheduled. A requested power-on clears KeepOff. A power-off is ignored if no cluster
+// on the host has had a single primary yet, or if it is aimed at a healthy primary and will be
+// refused.
 func (tx Tx) recordPowerRequest(request *Request) {
 	switch request.Kind {
 	case RequestFenceOff, RequestConfirmOff:

@@ -116,6 +116,8 @@ func (tx Tx) markFenced(host string, release Release) {
 	h.SignOfLife = message.None
 	h.SignOfLifeIndex = 0
 	tx.SetHost(&h)
+	// Remember which members may have been primary on this host, so that promotions are blocked if
+	// the host turns out to be running.
 	tx.trackFenced(host)
 	tx.State.DNSIndex = tx.Entry.Index
 	for c, member := range tx.State.MembersOnHost(host) {
@@ -147,7 +149,8 @@ func (tx Tx) releasePrimary(name string, release Release) {
 		tx.forgetLease(id)
 		tx.commitKeys(next, events, release)
 	}
-	// Delete the keys that have no lease, or whose lease had to stay.
+	// Delete the keys that have no lease, or whose lease had to stay. If clients write the keys and
+	// the kind no longer lists the primary in Members, its member key is detached and stays.
 	keys := []string{"leader"}
 	if c.MemberNamed(c.Primary) != nil || !c.Traits().ClientsWriteKeys {
 		keys = append(keys, "members/"+c.Primary)
@@ -220,8 +223,11 @@ func (tx Tx) onLeaderKeyPut(name, member string, lease int64) {
 // startEpoch promotes a member of a copied, vacant cluster in a new epoch, completes the current
 // failover or switchover, and publishes the cluster.
 func (tx Tx) startEpoch(c *Cluster, member string, lease int64) {
+	// Stop tracking the member as a former or fenced primary, and lift the restrictions that the
+	// previous primary's release placed on this promotion.
 	tx.endSuccession(c, member)
 	c.ForgetFenced(member)
+	// A mark from an earlier deletion of the leader key would block the renewals of this lease.
 	tx.State.releasing = tx.State.releasing.Delete(lease)
 	c.Epoch++ // The epoch is the fencing token, so a primary that presents an older one can be rejected.
 	c.Primary = member
@@ -230,6 +236,7 @@ func (tx Tx) startEpoch(c *Cluster, member string, lease int64) {
 	c.PrimaryHost = ""
 	if spec := c.Spec.Member(member); spec != nil {
 		c.PrimaryHost = spec.Host
+		// The host runs a primary now, so an earlier request to keep it off no longer applies.
 		tx.clearKeepOff(spec.Host)
 	}
 	c.PendingFence = nil
@@ -245,6 +252,7 @@ func (tx Tx) startEpoch(c *Cluster, member string, lease int64) {
 			From:   c.LastPrimary,
 			Reason: string(c.LastRelease.Evidence),
 		})
+		// The handover began in the previous epoch.
 		c.Transitions[len(c.Transitions)-1].Epoch = c.Epoch - 1
 		tx.markLastWrite(c, c.Epoch-1)
 	}

@@ -41,8 +41,9 @@ func (s *Registry) IsInClusterQuota(key []byte) bool {
 	return name != ""
 }
 
-// ReservedLeases returns how many leases an owner, which may be any member, still gets when the
-// shared quota is used up. A Patroni that restarts takes a new lease while its old ones run out.
+// ReservedLeases returns how many leases an owner still gets when the shared quota is used up. The
+// owner may stand for any member, so the result is four for each host that has one. A Patroni that
+// restarts takes a new lease while its old ones run out.
 func (s *Registry) ReservedLeases() int { return 4 * len(s.Placements) }
 
 // QuotaUsage returns the fullest quota of a cluster, and its usage from 0 to 1. The key is one of
@@ -125,6 +126,8 @@ func (s *Registry) HistoryCompactionRevision() (rev int64) {
 	if len(isOverLimit) == 0 {
 		return 0
 	}
+	// The second pass subtracts the changes, oldest first, so historySize is what would remain
+	// after a compaction at each revision.
 	s.walkClusterHistory(func(revision int64, name string, size int64) {
 		historySize[name] -= size
 		if isOverLimit[name] && historySize[name] >= MaxClusterHistory/2 {

@@ -229,7 +229,8 @@ func changesDNSAnswers(old, next *Cluster) bool {
 }
 
 // updateDirtySet adds a cluster to, or removes it from, the set of clusters that the Raft leader
-// has to evaluate.
+// has to evaluate. A cluster is in the set while its primary's lease has ended or its renewal is
+// late, while a former primary may still be running, or if its kind asks for that.
 func (tx Tx) updateDirtySet(c *Cluster) {
 	failingOver := c.PendingFence != nil || c.OverdueRenewal != nil || len(c.FormerPrimaries) > 0
 	need := failingOver || c.kind.NeedsEvaluation(tx.State, c)

@@ -67,6 +67,10 @@ func (s *Registry) releasedLeases(events []kv.Event) (leases []int64) {
 // checkAnnounced returns nil if a transaction from a client may delete the leader keys that have
 // these leases. Otherwise it announces the release, unless the transaction is already the second
 // entry of a release that the primary has since taken back.
+//
+// The map releasing marks a lease with the index of the entry that announced its release.
+// Txn.AnnouncedIndex is 0 in the first entry of a release, and the index of that first entry in the
+// second. The caller recognizes the announcement by the error with RuleReleaseAnnounced.
 func (tx Tx) checkAnnounced(cmd Txn, leases []int64) *entry.Error {
 	var err *entry.Error
 	for _, lease := range leases {

@@ -145,6 +145,7 @@ func (tx Tx) applyRequest(cmd RequestCmd) {
 		}
 		return
 	}
+	// The author cannot supply approvals, which would exempt the request from the quota below.
 	request.Approvals = nil
 	if tx.Err = tx.State.checkApprovalQuota(&request); tx.Err != nil {
 		return
@@ -268,6 +269,8 @@ func (r *Request) validate(s *Registry) *entry.Error {
 // refuseContradicted refuses a confirmation that the state contradicts or that a cluster's policy
 // does not accept, and reports whether it did. The operator may have looked at the wrong machine.
 func (tx Tx) refuseContradicted(request *Request) bool {
+	// The ID of a request is its Raft index, so this is a sign of life from after the confirmation
+	// was submitted.
 	if h := tx.State.Host(request.Host); h.SignOfLifeIndex > request.ID {
 		tx.endRequest(request.ID, StatusRefused, RuleHostRunning,
 			message.New("confirm.found-running", "host", request.Host, "sign", h.SignOfLife))
@@ -276,6 +279,8 @@ func (tx Tx) refuseContradicted(request *Request) bool {
 	for c, member := range tx.State.MembersOnHost(request.Host) {
 		err := checkConfirmation(c, member, request.Host)
 		if err == nil {
+			// The confirmation is of no use if the failed primary actually ran on another host that
+			// is not off.
 			err = tx.State.checkActualHostOff(c, request.Host)
 		}
 		if err != nil {

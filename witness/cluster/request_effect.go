@@ -56,7 +56,11 @@ func (s *Registry) StartTimeout(request *Request) time.Duration {
 // startRefusal returns the rule that forbids a request to start at the given cluster time, and the
 // reason. The rule is "" if the request may start or has already started. A request is refused if
 // its deadline has passed, if the witnesses had no Raft leader for too long, or if its
-// preconditions or permissions have changed.
+// preconditions or permissions have changed. A request with SpareOnly is also refused if its host
+// is no longer a spare, for example because it now runs a primary.
+//
+// Cluster time stands still without a Raft leader, but deadlines do not. The total time without a
+// leader (Leaderless) is therefore added to each cluster time before the comparison.
 //
 // Apply calls this method too, so a change of its behavior needs a new feature level.
 func (s *Registry) startRefusal(request *Request, now entry.Time) (rule string, reason message.Message) {

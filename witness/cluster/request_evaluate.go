@@ -25,6 +25,8 @@ func (v View) EvaluateRequest(request *Request) Verdict {
 	if q.refuseIfExpired() {
 		return q.Verdict
 	}
+	// A freeze that began after the request was accepted still refuses it, as long as no device has
+	// received a command.
 	if v.isFrozenWhileWaiting(request) && !q.passesPolicy() {
 		return q.Verdict
 	}
@@ -156,6 +158,8 @@ func (q *RequestEvaluator) evaluateFenceOff() {
 	if !q.requireVote() || q.joinPendingAction(ActionFenceOff) {
 		return
 	}
+	// If the purpose of the power-off is a failover, the target must still be the primary and must
+	// have a successor.
 	if !q.leadsToFailover() || !q.requirePowerOffRules(name) {
 		return
 	}

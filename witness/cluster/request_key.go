@@ -55,7 +55,9 @@ func (r *Request) isRepeatOf(old *Request) bool {
 }
 
 // isRetainedForKey reports whether a request must stay stored, because its idempotency key is
-// scoped to its principal and is younger than IdempotencyKeyTTL.
+// scoped to its principal and is younger than IdempotencyKeyTTL. Elapsed includes the periods
+// without a Raft leader and At does not, so the total of those periods before the request
+// (Leaderless) is subtracted.
 func (s *Registry) isRetainedForKey(request *Request) bool {
 	return request.KeyPerPrincipal && s.Elapsed().Sub(request.At)-request.Leaderless < IdempotencyKeyTTL
 }

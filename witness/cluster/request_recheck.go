@@ -103,7 +103,7 @@ func (s *Registry) recheckPermissions(request *Request) *entry.Error {
 }
 
 // changeSince describes the first change that makes a request stale, or returns message.None if
-// there is none.
+// there is none. A power-off of a host that is already fenced never becomes stale.
 func (s *Registry) changeSince(request *Request) message.Message {
 	// A fence agent's request relies on the vote, which recheckRequest checks itself. The vote is
 	// expected to move while the request waits.

@@ -87,6 +87,8 @@ func (s *Registry) PrimaryAddresses(name string) (current, fallback []string) {
 	} else if c.PendingFence == nil {
 		current = s.HostAddresses(c.PrimaryHost)
 	}
+	// The policy last-good keeps the address of the failed or previous primary, and fixed uses
+	// configured addresses.
 	switch cmp.Or(c.Spec.PrimaryDNSPolicy.WhenEmpty, c.Spec.DNSWhenNoPrimary) {
 	case "last-good":
 		fallback = s.HostAddresses(hostOf(c.Spec, cmp.Or(c.Primary, c.LastPrimary)))

@@ -35,12 +35,16 @@ func (c *Cluster) mayBePrimary(member, hostName string) bool {
 	if !c.Traits().SinglePrimary {
 		return true // Any node of a corosync cluster may run resources.
 	}
+	// The primary is unknown if the witnesses have not seen one yet, or after a restore from backup
+	// (SettleUntil). Any member may then be the primary.
 	primaryUnknown := c.Epoch == 0 || c.NeverHadPrimary || c.SettleUntil != 0
 	wasPrimary := c.Primary == member || c.FormerPrimaryOn(hostName) != nil
 	return c.ProtectsLeaderKey() && (primaryUnknown || wasPrimary)
 }
 
-// trackFenced records the clusters that rely on a host being off. It precedes their release.
+// trackFenced adds the member on a host that was just reported off to the FencedPrimaries of each
+// cluster in which it may have been primary. It must run before the primary is released, because
+// the cluster then no longer names that member.
 func (tx Tx) trackFenced(hostName string) {
 	for old, member := range tx.State.MembersOnHost(hostName) {
 		fenced := FencedPrimary{Member: member, Host: hostName}
@@ -115,6 +119,8 @@ func (s *Registry) isPoweringOn(hostName string) bool {
 // counts as a sign of life only if it started after the host was reported off. An older probe may
 // be late, and proves nothing.
 func (tx Tx) observeProbeAnswer(from string, observation host.Observation) {
+	// The witness sets AfterFencedIndex to the index of the power-off that it knew of before it
+	// started the probe.
 	fencedIndex := tx.State.Host(observation.Host).FencedIndex
 	if observation.AfterFencedIndex == 0 || observation.AfterFencedIndex != fencedIndex {
 		return

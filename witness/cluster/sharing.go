@@ -86,6 +86,7 @@ func (s *Registry) PendingPowerOff(host string) *Action {
 // validateSharing reports each host that is shared by clusters that must not share it. Only lease
 // clusters with the same fencing policy may share a host.
 func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
+	// Only lease clusters have agent sessions.
 	mayShare := func(c *ClusterSpec) bool { return kinds.Of(c).Traits().AgentSessions }
 	clustersByHost := map[string][]*ClusterSpec{}
 	for i := range list {

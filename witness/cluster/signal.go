@@ -29,6 +29,7 @@ func (tx Tx) ObserveRenewal(from string, observation host.Observation) {
 			ObservedAt: tx.ObservedAt(observation),
 		}
 	} else {
+		// The primary responds again, so `fast_failover: observe` may report its next failure.
 		c.DryRunEntry = 0
 	}
 	tx.Emit(entry.Event{
@@ -57,6 +58,7 @@ func (tx Tx) ObserveMember(from string, observation host.Observation) {
 	// An overload is reported for all hosts at once, so it gets no event for each host.
 	if changed && observation.Kind != host.SignalOverloaded {
 		if !observation.Down && c.Primary == placement.Member {
+			// The primary responds again, so `fast_failover: observe` may report its next failure.
 			c.DryRunEntry = 0
 		}
 		tx.Emit(entry.Event{
@@ -68,7 +70,8 @@ func (tx Tx) ObserveMember(from string, observation host.Observation) {
 	if !changed || observation.Kind == host.SignalOverloaded {
 		return
 	}
-	// The other leases on a shared host can fail over fast too.
+	// Placements has only the first cluster on a host. The other lease clusters that share the host
+	// and have their primary there can fail over fast too, so they also get a new version.
 	for _, other := range tx.State.extraPlacements[observation.Host] {
 		if tx.State.Cluster(other.Cluster).Primary != other.Member {
 			continue

@@ -17,7 +17,8 @@ import (
 type LeaseGrantedAt struct {
 	ID    int64  `json:"id"`
 	Index uint64 `json:"index"`
-	// Releasing is the index of the latest entry of an unfinished release, or 0.
+	// Releasing is not 0 while the lease must not be renewed, because its owner has asked to delete
+	// the leader key. It is the index of the latest entry of that release.
 	Releasing uint64 `json:"releasing,omitempty"`
 }
 
@@ -64,6 +65,7 @@ func (s *Registry) Load(
 				"Replace this witness, or restore from a backup", c.Name)
 		}
 		s.clusters = s.clusters.Set(c.Name, c)
+		// Mark the cluster if the Raft leader has to evaluate it.
 		Tx{State: s}.updateDirtySet(c)
 	}
 	// The sets of pending actions and open requests are not stored, because they can be derived.
@@ -104,6 +106,8 @@ func (s *Registry) Load(
 func (tx Tx) Restore(from string) {
 	tx.abortPendingWork()
 	tx.State.KV = tx.State.KV.Restore(int64(tx.Entry.Index), tx.State.isTransientKey)
+	// No lease survives a restore, so the creation index, the checkpoint and the release mark of
+	// each one are dropped.
 	tx.State.grantedAt = kv.Map[int64, uint64]{}
 	tx.State.remaining = kv.Map[int64, RemainingTTL]{}
 	tx.State.releasing = kv.Map[int64, uint64]{}
@@ -191,7 +195,8 @@ func (tx Tx) resetAfterRestore(c *Cluster, from string) {
 }
 
 // HighestRevisionOrEpoch returns the largest of the store's revision and the epochs of all current
-// and removed clusters.
+// and removed clusters. The index of a restore's entry must be higher, because revisions and epochs
+// continue from that index.
 func (s *Registry) HighestRevisionOrEpoch() uint64 {
 	top := uint64(s.KV.Revision())
 	for _, c := range s.clusters.All() {

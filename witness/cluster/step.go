@@ -16,6 +16,7 @@ func (tx Tx) SubmitRequest(r Request, who entry.Attribution) (id uint64, err *en
 	before := tx.Attribution
 	tx.Attribution = &who
 	tx.ID = 0
+	// The arrival time is at least 1, because 0 would give the request no deadline.
 	tx.applyRequest(RequestCmd{Request: r, ArrivedAt: max(tx.State.Elapsed(), 1)})
 	id = tx.ID
 	err = tx.Err

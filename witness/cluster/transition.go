@@ -92,6 +92,8 @@ func (tx Tx) StartTransition(c *Cluster, transition Transition) {
 		transitions[i] = &old
 	}
 	c.Transitions = append(transitions, &transition)
+	// Reports that the primary has stopped accepting writes may have arrived before the transition
+	// began.
 	tx.markLastWrite(c, transition.Epoch)
 }
 
@@ -142,7 +144,9 @@ func (r *Transition) dropFindings(matches func(*Phase) bool) {
 	}
 }
 
-// markSuspected starts the timeline of a new failover with the earliest sign of the failure.
+// markSuspected starts the timeline of a new failover with the earliest sign of the failure: the
+// loss of the host's connections to the witnesses, failed probes of the host, or an overdue lease
+// renewal.
 //
 // A signal counts only if the witnesses agree on it and it began after the primary was promoted. A
 // client that talked to one witness briefly leaves a lost session behind, and a broken link between

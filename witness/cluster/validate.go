@@ -229,6 +229,8 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	if delay < 0 || delay > time.Hour {
 		v.Add(path+".self_fencing_margin", "self_fencing_margin of cluster %q must be between 0s and 1h", spec.Name)
 	}
+	// A timer is involved if the cluster relies on a watchdog, or on the assumption that the
+	// primary has stopped by then.
 	usesTime := spec.AllowsAssumption() || spec.AcceptsEvidence(host.EvidenceSelfFenced)
 	switch {
 	case spec.Fencing == FencingNone && (spec.AllowsAssumption() || delay != 0):

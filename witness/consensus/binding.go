@@ -177,7 +177,8 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 	case confirmed:
 		next := binding{Count: max(record.Binding.Count, record.SupersededBy) + 1, ID: randomHex()}
 		record.machineRecord = machineRecord{Machine: current, Binding: next}
-		// The original may have voted and stored entries after the copy was made.
+		// The original may have voted and stored entries after the copy was made. Clearing resolved
+		// makes what the peers have observed of earlier processes count again.
 		n.guard.resolved = false
 		record.startRollback(&rollback{
 			FoundIndex: last,
@@ -211,6 +212,7 @@ func (n *Node) awaitMachineConfirmation(ctx context.Context) error {
 			return err
 		}
 		if mayVote {
+			// Put the witness back into service, which ends the halt.
 			n.setOutage(nil, true)
 		}
 	}
@@ -257,8 +259,10 @@ func (n *Node) disconnectReplaced(name string) {
 	})
 }
 
-// noteDisplacement records that peers prefer another process to this running one. Two copies that
-// are restarted by their supervisors would otherwise displace each other forever.
+// noteDisplacement records that peers prefer another process to this running one. A second
+// displacement within displacementWindow sets Duplicated, which halts the witness at its next
+// start. Two copies that are restarted by their supervisors would otherwise displace each other
+// forever.
 func (n *Node) noteDisplacement() {
 	now := n.opts.wall()
 	n.guard.mu.Lock()

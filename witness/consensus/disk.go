@@ -64,13 +64,16 @@ func (n *Node) watchDisk(ctx context.Context) error {
 	var reported time.Time
 	// Run blocks in this loop, so the loop also checks the other reasons to stop the node.
 	for retry.Sleep(ctx, max(limit/10, time.Millisecond)) {
+		// The VM generation ID changes when the virtual machine is restored from a snapshot.
 		if err := n.checkGeneration(); err != nil {
 			return err
 		}
 		if err := n.guard.takeFatalError(); err != nil {
 			return err
 		}
-		if request, _ := n.skipRequest(); request != nil { // The next start reports an unreadable one.
+		// An operator has asked to skip a log entry, which needs a restart. The next start reports
+		// a request that cannot be read.
+		if request, _ := n.skipRequest(); request != nil {
 			return errSkipRequested
 		}
 		slow = max(slow, n.stores.log.timer.takeSlowest())
@@ -89,6 +92,7 @@ func (n *Node) watchDisk(ctx context.Context) error {
 			readOnly = true
 			n.disconnectOnReadOnlyDisk(n.runningRaft())
 		case n.stores.log.stuck.Load():
+			// No write to the log can succeed any more.
 			return raftlog.ErrSegmentCreate
 			// SD cards stall for seconds and then recover, which only costs the leadership. The
 			// process stops only after a much longer stall.

@@ -1,11 +1,3 @@
-// Witnesses that have applied the same entries must have the same state. They exchange two kinds of
-// fingerprint in their hellos (periodic status messages). The rolling digest is free, but covers
-// only the effects of entries. The hash covers the whole state, including damage in a snapshot or
-// in memory.
-//
-// A witness that differs from a majority of the voters halts permanently. A witness that differs
-// from a voter, and is not confirmed by a majority, is suspended until a majority agrees with one
-// side.
 package consensus
 
 import (
@@ -27,11 +19,13 @@ import (
 )
 
 // Witnesses that have applied the same entries must have the same state. They exchange two kinds of
-// fingerprint in their hellos. The rolling digest is free, but covers only the effects of entries.
-// The hash covers the whole state, including damage in a snapshot or in memory.
+// fingerprint in their hellos (periodic status messages). The rolling digest is free, but covers
+// only the effects of entries. The hash covers the whole state, including damage in a snapshot or
+// in memory.
 //
-// A witness that differs from a majority of the voters halts for good. A witness that differs from
-// a voter, and is not confirmed by a majority, is suspended until a majority agrees with one side.
+// A witness that differs from a majority of the voters halts permanently. A witness that differs
+// from a voter, and is not confirmed by a majority, is suspended until a majority agrees with one
+// side.
 
 const (
 	digestHistory = 8192 // entries

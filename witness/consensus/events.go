@@ -96,6 +96,8 @@ func (n *Node) newLateEntryCheck(last uint64) func(*raft.Log, entry.Stamp) bool 
 		if logEntry.Index <= end.Index && logEntry.Term <= end.Term {
 			return true
 		}
+		// The staleness is above 0 while the local state is not known to be current, which means
+		// that this witness is catching up.
 		return n.stateStaleness() > 0 && n.opts.wall().Sub(time.UnixMilli(stamp.Wall)).Abs() > lateAfter
 	}
 }

@@ -19,7 +19,8 @@ func (n *Node) EndVersionTrial() { n.trial.Store(false) }
 
 // supportedFeatureLevel returns the highest feature level that this witness can promise to support
 // from now on. The feature level determines which commands may be written to the Raft log. While
-// the version is on trial, the result does not exceed the current level of the cluster.
+// the version is on trial, which means that the witness may still be downgraded, the result does
+// not exceed the current level of the cluster.
 //
 // A level cannot be lowered again. Its entries stay in the log, and a version that does not know
 // them stops at the first one.

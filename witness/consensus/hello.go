@@ -75,6 +75,7 @@ func (n *Node) ownHello(to string) helloMessage {
 	hello.Disputed = n.disputed.Load()
 	hello.Hashes = n.fsm.fingerprints.recentHashes()
 	hello.Processes = n.peers.latestProcesses()
+	// The trust list is sent only to a peer whose last hello showed an older one.
 	list := n.trust.current()
 	hello.TrustIndex = list.Index
 	if n.peers.get(to).trustIndex < list.Index {
@@ -154,7 +155,8 @@ func (n *Node) recordHello(name string, hello helloMessage) {
 	}
 	if hello.Index > 0 {
 		// The index is remembered so that the peer can be told if it later returns with a shorter
-		// log.
+		// log. The last argument records whether this witness has a quorum now, from which the peer
+		// can judge whether entries were lost.
 		n.peers.recordAppliedIndex(name, hello.Index, n.ContactAge() < 2*n.opts.ElectionTimeout)
 	}
 	// The metadata of a moved witness is ignored until the leader has accepted the move, so that
@@ -168,6 +170,8 @@ func (n *Node) recordHello(name string, hello helloMessage) {
 			"witness", name, "err", err)
 	}
 	n.compareFingerprints(name, &hello)
+	// A newer process of a third witness reveals two copies that are each connected to a different
+	// peer.
 	n.learnProcesses(hello.Processes)
 	if hello.Trust != nil {
 		n.adoptTrustList(hello.Trust, false)

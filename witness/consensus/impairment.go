@@ -124,6 +124,8 @@ func (n *Node) impairmentOf(name, addr string) *health.Impairment {
 		)
 		return impairment
 	}
+	// The peer has sent no recent hello. If it has just tried to move to a new address and was
+	// rejected, that is the reason.
 	if now.Sub(peer.lastHello) > impairedAfter {
 		if move := peer.relocation; move.err != nil && now.Sub(move.probedAt) < 3*probeCacheTime {
 			return rejectedMoveImpairment(name, move.to, move.err.Error())
@@ -138,6 +140,7 @@ func (n *Node) impairmentOf(name, addr string) *health.Impairment {
 		impairment.Reason = textutil.TruncateDetail(peer.impaired.Reason)
 		impairment.Detail = textutil.TruncateDetail(peer.impaired.Detail)
 	case peer.impaired != nil || now.Sub(peer.caughtUpAt) > impairedAfter:
+		// The peer says that it is cut off from the leader, or its applied index has not kept up.
 		impairment.Cause, impairment.Reason = health.ImpairedBehind, "responds, but is not storing new Raft log entries"
 		if peer.err != nil {
 			diagnoseOneWayConnection(impairment, &peer, addr)

@@ -149,6 +149,7 @@ func (n *Node) beginLeadership(parent context.Context, raftNode *raft.Raft) (end
 	ctx, cancel := context.WithCancel(parent)
 	lead := &leadership{term: raftNode.CurrentTerm(), ctx: ctx, ready: make(chan struct{}), work: make(chan func())}
 	lead.lessor = lessor.New(n.opts.ElectionTimeout)
+	// The workers run the functions that are passed through lead.work.
 	for range workers {
 		n.background.start(lead.serveWork) // This only fails during a shutdown, when no worker is needed.
 	}
@@ -206,6 +207,7 @@ func (n *Node) leadTerm(lead *leadership, raftNode *raft.Raft) {
 		}
 	}
 	lead.activeSince = time.Now()
+	// Promote gives every lease its new deadline.
 	lead.lessor.Promote(lead.activeSince, n.State())
 	close(lead.ready)
 	n.opts.Log.Info("this witness is now the Raft leader", "term", lead.term, "index", n.State().Index)

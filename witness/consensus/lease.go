@@ -170,6 +170,7 @@ func (n *Node) renewLease(ctx context.Context, lead *leadership, id int64) (int6
 			}
 			continue
 		}
+		// Wait is set while an expiry or a checkpoint of this lease is being committed.
 		if renewal.Wait == nil {
 			if lead.ctx.Err() != nil {
 				return 0, errNotLeading

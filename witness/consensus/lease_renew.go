@@ -142,6 +142,8 @@ func (n *Node) handleRenew(ctx context.Context, from string, req []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
+	// The follower has to apply the read index before it responds, so it is told of the commit at
+	// once.
 	n.commits.notifyCommit(from, out.Index)
 	return json.Marshal(out)
 }

@@ -161,6 +161,8 @@ func (n *Node) applyMembershipRequest(
 	case membership.OpReplace:
 		err = n.replaceWitness(ctx, lead, raftNode, change)
 	case membership.OpUpdate:
+		// The last argument marks the change as requested, so the witness is moved even if it still
+		// responds at its old address.
 		err = n.updateAddress(ctx, lead, raftNode, change, true)
 	}
 	return evaluation, err

@@ -73,6 +73,8 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 		err = fmt.Errorf("a different witness responds at that address (%s of witness cluster %s). Correct the address",
 			remote.From, remote.Cluster)
 	}
+	// A binding identifies the copy of a witness that may vote, and each confirmed move creates a
+	// higher one. A process with a superseded binding has been replaced.
 	latest := self.Binding
 	if name != self.From {
 		latest = p.lastSeenOf(name).Binding

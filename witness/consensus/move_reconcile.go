@@ -87,7 +87,8 @@ func (n *Node) newAddress(name string) string {
 	}
 	at, servers := routableAddress(n.transport.addr), n.raftServers()
 	for _, s := range servers {
-		// A sole voter has no peer to ask, and a wrong address cannot cost it the votes of others.
+		// The own address is accepted if a peer has found this witness there. A sole voter has no
+		// peer to ask, and a wrong address cannot cost it the votes of others.
 		if len(votersOf(n.runningRaft())) == 1 || n.peers.get(string(s.ID)).observedOwnAddr == at {
 			return at
 		}

@@ -128,8 +128,9 @@ func Open(o Options) (*Node, error) {
 	if err := record.restoreCommitIndex(st); err != nil {
 		return nil, errors.Join(err, st.close())
 	}
-	// The vote floor is kept across restarts, because a witness that was rolled back may be
-	// restarted before it has caught up.
+	// The vote floor is the log position that a candidate must have reached to get this witness's
+	// vote. It is kept across restarts, because a witness that was rolled back may be restarted
+	// before it has caught up.
 	st.gate.setFloor(record.VoteFloor)
 	ln := o.Listener
 	if ln == nil {
@@ -229,6 +230,7 @@ func (n *Node) setUpStateMachineHooks(last uint64) {
 	n.fsm.isLate = n.newLateEntryCheck(last)
 	n.fsm.beforePublish = func(s *witness.State) {
 		n.stores.log.advanceCommitIndex(s.Index)
+		// The record of a crash is dropped once the entry at which it happened has been applied.
 		n.forgetCrash(s.Index)
 		// Entries that were already in the log at startup do not show how long the witness was
 		// down.
@@ -249,6 +251,8 @@ func (n *Node) loadSafeguards(last uint64) error {
 	if record.Crashed != nil {
 		n.crashedAt.Store(record.Crashed.Entry.Index)
 	}
+	// Record from which index on this version has received the entries. No other version can have
+	// applied those entries here.
 	if version := n.opts.Meta[MetaVersion]; version != record.Version {
 		record.Version = version
 		record.VersionFrom = last
@@ -257,7 +261,9 @@ func (n *Node) loadSafeguards(last uint64) error {
 		n.halt(health.ImpairedDiverged, record.DivergenceReason)
 		return nil
 	}
-	_, err := n.checkMachine() // This also saves the version.
+	// This halts a witness that was moved or copied without an operator's confirmation. It also
+	// saves the version.
+	_, err := n.checkMachine()
 	return err
 }
 

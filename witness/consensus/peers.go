@@ -163,7 +163,9 @@ func (b *peerTable) recordHandshake(remote *handshake) error {
 	peer.DiskID, peer.Seen = disk, lastSeen{
 		StartCount: remote.StartCount,
 		ProcessID:  remote.ProcessID,
-		Binding:    remote.Binding,
+		// Binding names the copy of the peer that may vote. It changes with each confirmed move of
+		// that peer to another machine.
+		Binding: remote.Binding,
 	}
 	return b.saveLocked()
 }
@@ -201,8 +203,9 @@ func (b *peerTable) lastSeenOf(name string) *lastSeen {
 }
 
 // recordAppliedIndex records the highest index that a known peer has applied, and whether this
-// witness had a quorum at that time. The index is saved with the next write of the table, and at
-// shutdown.
+// witness had a quorum at that time. The peer is told both later, so that it can detect its own
+// rollback and judge whether entries were lost. The index is saved with the next write of the
+// table, and at shutdown.
 func (b *peerTable) recordAppliedIndex(name string, index uint64, hadQuorum bool) {
 	b.updateIfKnown(name, func(p *peerInfo) { p.Seen.Index, p.hadQuorum = max(p.Seen.Index, index), hadQuorum })
 }

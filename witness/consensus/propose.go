@@ -161,7 +161,8 @@ func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 		}
 		return local(ctx, lead)
 	}
-	// The belief is loaded before the name, so that a leader change in between ends this attempt.
+	// leaderBelief holds a context that ends when this node sees a change of the leader. It is
+	// loaded before the name, so that a leader change in between ends this attempt.
 	belief := n.leaderBelief.Load()
 	name, _ := n.Leader()
 	if name == "" || name == n.opts.Name {
@@ -346,8 +347,9 @@ func (n *Node) enqueueCommand(
 }
 
 // beginGrant waits until no expiry of the same lease ID is being committed, and then registers the
-// grant with the lessor. Otherwise the expiry of the old lease could follow the grant in the log,
-// and end the new lease.
+// grant with the lessor, which tracks the lease deadlines on the leader. Otherwise the expiry of
+// the old lease could follow the grant in the log, and end the new lease. After a nil result, the
+// caller must call FinishGrant on the lessor.
 func (l *leadership) beginGrant(ctx context.Context, id int64) error {
 	for {
 		wait := l.lessor.StartGrant(id)

@@ -46,6 +46,8 @@ func (n *Node) trackReachability(ctx context.Context) {
 			n.quorumGap.Store(&localQuorumGap{from: lastContact, to: now})
 		}
 		lastContact = now
+		// A leader that may soon be unable to store entries passes the leadership to a healthy
+		// voter.
 		n.handOverIfImpaired()
 		if lead := n.activeLeadership(); lead != nil {
 			n.reportReachability(ctx, lead)
@@ -140,7 +142,8 @@ func (n *Node) findUnreportedQuorumGap(
 		common.From, common.To = max(common.From, gap.From), min(common.To, gap.To)
 	}
 	// If all witnesses were restarted since the gap began, possibly one after the other, none of
-	// them saw its start. The blackout in the state, which wall clocks measured, is used then.
+	// them saw its start. The state's Blackout is used then, if it ended at about the same time.
+	// That is the last period in which no witness was running, as measured by wall clocks.
 	if common.From == 0 {
 		blackout := state.Blackout
 		if blackout == nil || common.To.Sub(blackout.To).Abs() > n.electionTimeBound() {

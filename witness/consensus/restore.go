@@ -144,6 +144,7 @@ func Recover(
 	if err != nil {
 		return nil, err
 	}
+	// claimDataDir checks that the directory is writable and belongs to this witness.
 	if _, err := claimDataDir(&o); err != nil {
 		return nil, err
 	}

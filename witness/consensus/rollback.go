@@ -109,7 +109,9 @@ type lastSeen struct {
 	// DiskID is the disk that the observation is about. It is only set in messages.
 	DiskID string `json:"disk,omitempty"`
 
-	Binding binding `json:"binding,omitzero"` // Binding is the highest binding that was observed.
+	// Binding is the highest binding that was observed. A binding names the copy of a witness that
+	// may vote, and increases with each confirmed move to another machine.
+	Binding binding `json:"binding,omitzero"`
 }
 
 // openBootRecord loads or creates the boot record, increments its start count, and saves it.

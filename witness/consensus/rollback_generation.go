@@ -16,8 +16,9 @@ func (o *Options) readVMGeneration() string {
 	return o.VMGeneration()
 }
 
-// compareGenerationAtStart compares the VM generation ID with that of the previous start, records a
-// suspected rollback if it has changed, and saves the new ID. It must run before the peer port
+// compareGenerationAtStart compares the VM generation ID with that of the previous start, and saves
+// the new ID. If the ID has changed, it records a suspected rollback in the boot record, which
+// keeps this witness from voting until it has queried its peers. It must run before the peer port
 // responds, or peers would take this witness for one that was not rolled back.
 func (n *Node) compareGenerationAtStart() error {
 	last, err := n.stores.readLogEnd()
@@ -42,6 +43,8 @@ func (n *Node) compareGenerationAtStart() error {
 		// A witness without a log, such as a cloned image at its first start, has neither voted nor
 		// acknowledged anything, so it needs no check.
 	case record.VMGeneration != "" && last.Index > 0 && !pending:
+		// The flag tells peers in handshakes that a rollback was dealt with, which is not yet true
+		// of this one.
 		n.guard.resolved = false
 		record.startRollback(&rollback{
 			FoundIndex:     last.Index,

@@ -77,7 +77,10 @@ func (r *rollbackGuard) saveCommitIndex(commitIndex uint64) error {
 	return r.record.save()
 }
 
-// handshakeFields returns the values of the guard that this witness sends in its handshakes.
+// handshakeFields returns the values that this witness sends in its handshakes, so that peers can
+// recognize a rollback or a copy of it: the number of its starts, the random ID of this process,
+// whether this process has resolved a rollback, and the binding, which names the copy of the
+// witness that may vote after a move to another machine.
 func (r *rollbackGuard) handshakeFields() (starts uint64, processID string, resolved bool, bound binding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -211,6 +214,8 @@ func (n *Node) detectRollback(from string, seen *lastSeen) {
 	}
 	n.guard.mu.Unlock()
 	if otherProcess && isLater && n.runningRaft() != nil {
+		// The time is recorded, so that two copies that keep replacing each other can be
+		// recognized.
 		n.noteDisplacement()
 	}
 	if contradiction != nil {
@@ -378,8 +383,9 @@ func (n *Node) reportFor(from string) peerReport {
 }
 
 // handleRollbackInquiry returns this witness's report to a peer. It fails if the end of the log
-// cannot be read. The peer derives its vote floor from that position, so one that is too early
-// would let it vote for a candidate that lacks committed entries.
+// cannot be read. The peer derives its vote floor from that position, which is the log position
+// that a candidate must have reached to get its vote. A position that is too early would let it
+// vote for a candidate that lacks committed entries.
 func (n *Node) handleRollbackInquiry(_ context.Context, from string, _ []byte) ([]byte, error) {
 	report := n.reportFor(from)
 	var err error

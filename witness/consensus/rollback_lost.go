@@ -125,6 +125,8 @@ func (n *Node) saveLostEntries(first, commitIndex uint64) error {
 		return fmt.Errorf("cannot save Raft log entries %d to %d, which the other witnesses have lost: %w",
 			first, last, err)
 	}
+	// The record is Resolved from the start, because this witness has forgotten nothing and need
+	// not query its peers. restoreCommitIndex reads it at the next start.
 	record.startRollback(&rollback{
 		ExpectedIndex:    commitIndex,
 		FoundIndex:       first - 1,

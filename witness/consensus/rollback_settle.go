@@ -47,8 +47,8 @@ func (n *Node) resolveRollback(inquiry *rollbackInquiry) error {
 		// floor.
 		floor = record.VoteFloor
 	}
-	// The gate is disabled, because it would reject the placeholder vote below. This is safe,
-	// because Raft is not running yet.
+	// The gate, which rejects votes for candidates below the floor, is disabled, because it would
+	// reject the placeholder vote below. This is safe, because Raft is not running yet.
 	n.stores.gate.setFloor(position{})
 	stable := n.stores.stable
 	// A placeholder vote for a name that no witness has uses up the vote of this term. Whichever

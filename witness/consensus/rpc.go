@@ -120,6 +120,7 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 		// are unrelated.
 		timeout := time.Duration(binary.BigEndian.Uint32(rest)) * time.Millisecond
 		method, req := string(rest[4:4+n]), rest[4+n:]
+		// With methodTerm, a leader asks for the Raft term to verify its leadership.
 		if method == methodTerm {
 			answer(id, method, timeout, req) // This handler never blocks, so it needs no goroutine or slot.
 			continue

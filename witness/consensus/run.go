@@ -88,6 +88,8 @@ func (n *Node) run(parent context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The gate must see each vote request, to keep a rolled-back witness from voting for a
+	// candidate whose log may lack committed entries.
 	raftNode.RegisterObserver(raft.NewObserver(nil, false, n.stores.gate.observeVoteRequest))
 	// This context is independent of ctx, because the leadership must last until it has been
 	// transferred.
@@ -191,6 +193,8 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		return fail(fmt.Errorf("data directory %s is empty. Check that its disk is mounted. "+
 			"If this is a new or replaced witness, set `join: true`", n.opts.DataDir))
 	}
+	// n.commits wraps the transport, so that a follower can be told of a commit without waiting for
+	// CommitTimeout.
 	n.commits.NetworkTransport = trans
 	raftNode, err := raft.NewRaft(cfg, n.fsm, n.cache, n.stores.stable, n.stores.snaps, &n.commits)
 	if err != nil {
@@ -223,6 +227,8 @@ func (n *Node) stopRaft(raftNode *raft.Raft) error {
 	panics.Go(func() { done <- raftNode.Shutdown().Error() })
 	select {
 	case err := <-done:
+		// This releases the callers that wait for a Raft future, which may never complete after a
+		// shutdown.
 		close(n.raftEnded)
 		return err
 	case <-time.After(shutdownTimeout):

@@ -7,11 +7,8 @@ import (
 
 var errSimulatedOutage = errors.New("this witness is disconnected from the other witnesses for a drill")
 
-// SimulateOutage disconnects this witness from its peers for a drill, until restore is called. Raft
-// has no connections, and only internal calls of allowedMethod are made or answered. The other
-// witnesses see a network partition.
-//
-// The outage is independent of transport.setIsolated, so that ending one does not end the other.
+// The outage is independent of transport.setIsolated, which disconnects a witness after a fault
+// such as a stalled disk, so that ending one does not end the other.
 func (n *Node) SimulateOutage(allowedMethod string) (restore func()) {
 	n.transport.outageException.Store(&allowedMethod)
 	n.transport.disconnectByName(func(string) bool { return true })

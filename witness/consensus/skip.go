@@ -159,7 +159,10 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 	n.opts.crash(message)
 }
 
-// forgetCrash drops the record of a crash before a state that includes its entry is published.
+// forgetCrash drops the record of a crash once the state machine has got past the entry at which an
+// earlier process crashed (n.crashedAt, or 0). applied is the index of the new state. It must be
+// called before that state is published, because the record would otherwise still claim that the
+// entry was never applied.
 func (n *Node) forgetCrash(applied uint64) {
 	if at := n.crashedAt.Load(); at == 0 || applied < at {
 		return

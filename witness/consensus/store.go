@@ -124,7 +124,8 @@ type watchedLog struct {
 	raft.LogStore
 	timer   writeTimer
 	written atomic.Uint64 // written counts the entries that were passed to StoreLogs.
-	stuck   atomic.Bool   // stuck is set once no write can succeed anymore.
+	// stuck is set once no write can succeed anymore. The disk monitor then stops the node.
+	stuck atomic.Bool
 
 	readOnly atomic.Bool // readOnly is set once the file system has become read-only.
 
@@ -195,7 +196,8 @@ type watchedStable struct {
 }
 
 // Set implements raft.StableStore. It rejects a vote if the virtual machine was restored, or if the
-// vote gate forbids the candidate.
+// vote gate forbids the candidate. The gate is active after a rollback of this witness, and forbids
+// candidates whose log may lack entries that the witness has forgotten.
 //
 // Raft writes a vote in two steps, first the term and then the candidate, and grants it only if
 // both succeed. The gate defers the first write, so that rejecting the second leaves no partial
@@ -217,9 +219,9 @@ func (s watchedStable) Set(k, v []byte) error {
 	return s.log.detectReadOnly(s.StableStore.Set(k, v))
 }
 
-// SetUint64 implements raft.StableStore. It defers the term of a vote while the vote gate is
-// active. On a read-only disk, it hides a failed write of the current term, at which Raft would
-// panic.
+// SetUint64 implements raft.StableStore. It defers the term of a vote while the vote gate is active
+// (see Set). On a read-only disk, it hides a failed write of the current term, at which Raft would
+// panic. That is safe, because such a disk cannot store a vote or an entry either.
 func (s watchedStable) SetUint64(k []byte, v uint64) error {
 	if bytes.Equal(k, stableVoteTerm) && s.gate.deferVoteTerm(v) {
 		return nil // Set stores the term together with the candidate, if the vote is allowed.

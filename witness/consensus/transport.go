@@ -100,7 +100,9 @@ type peerCredentials struct {
 	cert       *x509.Certificate // cert is nil without TLS.
 	startCount uint64
 	processID  string
-	binding    binding
+	// binding names the copy of the witness that may vote. It changes with each confirmed move to
+	// another machine.
+	binding binding
 }
 
 // Close implements net.Conn. It also unregisters the connection from the transport.
@@ -300,8 +302,10 @@ func (p *transport) handleConn(raw net.Conn, slot *connlimit.Conn) {
 }
 
 // acceptHandshake performs the accepting side of the TLS handshake and the peer handshake. It
-// returns the connection to use, its kind, and the peer's handshake. A rejection is sent to the
-// peer with its reason, for the operator on that side.
+// returns the connection to use, its kind (Raft or internal calls), and the peer's handshake. A
+// rejection is sent to the peer with its reason, for the operator on that side. A probe, which only
+// asks which process responds at this address, gets a handshake and no connection. So does every
+// peer while this witness is halted.
 //
 // The order of the checks matters. The certificate must prove the name before anything else is
 // trusted. A probe is answered before checkAddress, which would probe in turn. acceptPeer writes to
@@ -355,7 +359,8 @@ func (p *transport) acceptHandshake(c *trackedConn) (net.Conn, byte, handshake, 
 	}
 	self.To = remote.From
 	if werr := writeHandshake(conn, kind, self); werr != nil || err != nil {
-		// A valid peer has not waited for the address check, which is not reported as a rejection.
+		// If only the write failed, a valid peer gave up while it waited for the address check.
+		// That is not reported as a rejection.
 		if err == nil {
 			err = errProbed
 		}
@@ -503,4 +508,5 @@ func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.C
 }
 
 // QuotaUsage returns how much of the peer port's quota for unauthenticated connections is in use.
+// That is the first element of the limiter's usage, and the only quota that applies to this port.
 func (n *Node) QuotaUsage() []connlimit.Usage { return n.transport.limiter.Usage()[:1] }

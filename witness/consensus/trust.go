@@ -112,8 +112,9 @@ func (n *Node) adoptTrustList(next *trustList, authoritative bool) {
 // certificate is nil if the peer port has no TLS.
 func (n *Node) checkTrusted(name string, cert *x509.Certificate) error {
 	list := n.trust.current()
-	// A name is retired one entry before Raft removes it, and its vote may be needed for that
-	// entry.
+	// A removal takes two log entries: the first records the name as removed, and the second takes
+	// it out of the Raft configuration. The witness stays trusted in between, because its vote may
+	// be needed for the second entry.
 	isRetired := n.State().WitnessRemovalIndex(name) != 0 || slices.Contains(list.Removed, name)
 	if isRetired && !n.isMember(name) {
 		return fmt.Errorf("witness %q was removed from this witness cluster. "+

@@ -120,6 +120,7 @@ func (n *Node) runVerificationRounds() {
 		if round.err != nil {
 			outcome = "failed"
 		} else {
+			// ContactAge counts from this time.
 			n.verifiedAt.Store(&round.start)
 		}
 		n.metrics.rounds.WithLabelValues(outcome).Inc()

@@ -82,8 +82,8 @@ func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 type httpBackend struct{ *backend }
 
 // Changed returns a channel that is closed when the next log entry is applied. Unlike
-// backend.Changed, it does not ignore routine entries, because an API client may wait for any
-// entry.
+// backend.Changed, it does not ignore the entries of routine client traffic, because an API client
+// may wait for any entry.
 func (b httpBackend) Changed() <-chan struct{} { return b.backend.Node.Changed() }
 
 // NodeInfo returns the Raft role and position of this witness, and its view of all witnesses.

@@ -27,8 +27,8 @@ type OIDCConfig struct {
 	// ClientSecret is the secret of that client, if it has one. It is used for signing in to the
 	// web UI.
 	ClientSecret string `yaml:"client_secret"`
-	// UsernameClaim is the claim that names a user. The default is email. It is used only if it
-	// is verified.
+	// UsernameClaim is the claim that names a user. The default is email. The name is used only if
+	// the identity provider has verified it.
 	UsernameClaim string `yaml:"username_claim"`
 	// GroupsClaim is the claim that lists the groups of a user. The default is groups.
 	GroupsClaim string `yaml:"groups_claim"`

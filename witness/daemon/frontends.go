@@ -47,6 +47,9 @@ func (p *components) openEtcd() error {
 		return err
 	}
 	server := &etcdapi.Server{
+		// The wrappers report to the check of whether a host is alive. One tracks when each client
+		// connection last received a packet. The other records errors in accepting connections, so
+		// that no host is fenced because this witness was overloaded.
 		Listener:         p.liveness.Sockets.WrapListener(p.liveness.Overload.WrapListener(listener)),
 		TLS:              cfg.tls,
 		Log:              p.log,
@@ -252,7 +255,9 @@ func (p *components) quotaUsage() (out []connlimit.Usage) {
 	return out
 }
 
-// SessionChanges implements probe.Sessions.
+// SessionChanges returns the IP addresses that opened their first connection to the etcd port
+// (true) or closed their last one (false) since the previous call. It returns nil if that port is
+// disabled. It implements probe.Sessions.
 func (f *frontends) SessionChanges() map[string]bool {
 	if f.etcd == nil {
 		return nil

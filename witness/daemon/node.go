@@ -67,6 +67,9 @@ func openNode(
 	opts.Bootstrap = !cfg.Join
 	opts.Join = cfg.Join
 	opts.GossipListen = cfg.Peer.Gossip
+	// An appliance may still return to its previous version after an update. Until the version is
+	// confirmed, the witnesses enable no feature that the previous version could not read from the
+	// Raft log.
 	opts.VersionOnTrial = supervise.OnAppliance()
 	opts.HeartbeatTimeout = cfg.Timing.Heartbeat
 	opts.ElectionTimeout = cfg.Timing.Election

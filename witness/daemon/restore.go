@@ -25,7 +25,9 @@ import (
 )
 
 // newRestoreEntry returns the log entry that turns the state s into that of a new witness cluster.
-// It gives the cluster a random, nonzero ID. index must come from [witness.State.RestoreIndex].
+// It gives the cluster a random, nonzero ID. index must come from [witness.State.RestoreIndex],
+// which derives it from the clock, so that epochs and etcd revisions continue above all values that
+// the old cluster has used.
 func newRestoreEntry(s *witness.State, index uint64, now time.Time, cmd witness.Restore) entry.Entry {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // rand.Read never fails.
@@ -68,6 +70,8 @@ func Restore(
 	}
 	takenAt := time.UnixMilli(archive.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
 	cmd := witness.Restore{Source: "the backup of " + takenAt + " taken on " + archive.Witness, By: by, Node: cfg.Name}
+	// The data keys decrypt the secrets in the state. They are imported for the new witness, so
+	// that it can read those secrets.
 	cmd.PublicKey, cmd.DataKeys, err = seal.ImportDataKeys(cfg.DataDir, cfg.Name, content.State, content.DataKeys)
 	if err != nil {
 		return err

@@ -52,6 +52,7 @@ func Run(ctx context.Context, opts Options) error {
 	// The supervisor is opened first, so that its watchdog also covers a start that hangs.
 	p.supervisor = supervise.Open(cfg.Hardware, cfg.DataDir, p.log)
 	if err := p.open(); err != nil {
+		// The argument of Close says whether to disarm the hardware watchdog.
 		p.supervisor.Close(true)
 		return err
 	}
@@ -83,6 +84,8 @@ func (p *components) listWorkers() []worker {
 		Timing:      cfg.Probe,
 		OnLatency:   p.learner.RecordConnectTime,
 	}
+	// Let the node's views include the measured time that it takes to detect the failure of each
+	// host.
 	node.SetMeasuredDetection(reporter.DetectionTime)
 	all := append(p.serverWorkers,
 		// These workers make decisions and fence hosts. The DNS zones are maintained by jobs of the
@@ -132,6 +135,8 @@ func (p *components) listWorkers() []worker {
 		})
 	}
 	if supervise.OnAppliance() {
+		// Once the new version of the appliance is confirmed, it will not be rolled back, so the
+		// witnesses may enable its new features.
 		all = append(all, func(ctx context.Context) error {
 			return appliance.WaitVersionConfirmed(ctx, node.EndVersionTrial, settings.WitnessSocket,
 				appliance.ConfirmPollInterval)

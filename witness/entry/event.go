@@ -136,6 +136,7 @@ func (tx *Tx) TrimEvents() {
 		return
 	}
 	upTo := tx.State.eventSeq - retainedEvents
+	// ArchivedSeq is the newest event that no archive still needs.
 	if tx.State.eventSeq > MaxUnarchivedEvents {
 		upTo = min(upTo, max(tx.Hooks.ArchivedSeq(), tx.State.eventSeq-MaxUnarchivedEvents))
 	} else {

@@ -39,15 +39,19 @@ type api struct {
 
 	// unauthenticatedRate limits the calls that need no credentials, per client network.
 	unauthenticatedRate connlimit.RateLimiter
-	// onDenied is Server.OnDenied, but never nil.
-	onDenied      func(who, reason, from string)
-	isStale       func() bool                 // isStale is Server.IsStale. It may be nil.
-	checkReplayed func(context.Context) error // checkReplayed is Server.CheckReplayed. It may be nil.
-	// onRenewal is Server.OnRenewal. It may be nil.
+	// onDenied records a rejected call. It is never nil.
+	onDenied func(who, reason, from string)
+	// isStale reports whether a client may have been given permissions that this witness has not
+	// applied yet. It may be nil.
+	isStale func() bool
+	// checkReplayed returns an error while a starting witness has not applied its Raft log. It may
+	// be nil.
+	checkReplayed func(context.Context) error
+	// onRenewal is called when the Patroni on a host has renewed its lease. It may be nil.
 	onRenewal func(host string, within time.Duration)
 
 	stopping  <-chan struct{} // stopping is closed at shutdown, to end all streams.
-	inService func() bool     // inService is Server.InService. It may be nil.
+	inService func() bool     // inService reports whether this witness may serve its state at all. It may be nil.
 	readers   panics.Jobs     // readers tracks the goroutines that read client streams.
 }
 

@@ -68,6 +68,8 @@ func (a *authService) Authenticate(ctx context.Context, r *pb.AuthenticateReques
 	if err != nil {
 		return nil, err
 	}
+	// Mark the connection as authenticated, so that the limits of its owner apply to it. Those
+	// limits grow with quotaShares, the number of clusters that the account has.
 	a.connLimiter.IdentifyWithShares(remoteAddrOf(ctx), acc.name, acc.quotaShares)
 	return &pb.AuthenticateResponse{Header: a.currentHeader(), Token: acc.token}, nil
 }

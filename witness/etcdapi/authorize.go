@@ -39,6 +39,9 @@ func (a *api) authorizeUnary(
 	if err := a.throttleRequest(ctx, acc, req); err != nil {
 		return nil, err
 	}
+	// Make sure that the permissions are checked for the leases on which the request will act. This
+	// waits for leases that this witness does not know yet, and replaces the IDs of missing ones
+	// with noLease, an ID that is never granted.
 	if err := a.resolveLeaseIDs(ctx, leaseIDsIn(req)...); err != nil {
 		return nil, err
 	}
@@ -66,7 +69,8 @@ func (a *api) authenticateAfterReplay(ctx context.Context) (*account, error) {
 }
 
 // authenticateCaller returns the account of the caller, or nil if access control is off. It also
-// marks the caller's connection as authenticated in the connection limiter.
+// marks the caller's connection as authenticated in the connection limiter, whose limits for the
+// account grow with its quota shares (one share per cluster).
 func (a *api) authenticateCaller(ctx context.Context) (acc *account, err error) {
 	name, shares := "", 0
 	if a.accounts.isAuthEnabled() {
@@ -110,6 +114,7 @@ func (a *api) permitsRequest(acc *account, req any) bool {
 	case *pb.TxnRequest:
 		return a.permitsTxn(acc, r, 0)
 	case *pb.LeaseGrantRequest:
+		// The ID noLease stands for a missing lease, so no client may create a lease with it.
 		return len(acc.writable) > 0 && r.ID != noLease
 	case *pb.LeaseLeasesRequest:
 		return true // The handler lists only the leases that the account may see.
@@ -124,9 +129,10 @@ func (a *api) permitsRequest(acc *account, req any) bool {
 	return false
 }
 
-// permitsPut reports whether the account may execute a put. The account also needs the permission
-// for the lease of the put. Otherwise it could attach its key to another user's lease, whose expiry
-// would then involve the keys of two users.
+// permitsPut reports whether the account may execute a put. The put must not overwrite another
+// user's etcd lock. The account also needs the permission for the lease of the put. Otherwise it
+// could attach its key to another user's lease, whose expiry would then involve the keys of two
+// users.
 func (a *api) permitsPut(acc *account, r *pb.PutRequest) bool {
 	if !acc.writable.coversRange(r.Key, nil) {
 		return false

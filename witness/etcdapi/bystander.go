@@ -35,7 +35,11 @@ func (e *RaftBackend) StoreForWatcher(prefix string, from netip.Addr) (*kv.Store
 
 // nextStore returns the store whose events the stream sends next. For the watch of a switchover
 // bystander, it first waits up to maxBystanderDelay for the switchover to finish. The delay neither
-// drops nor reorders events. It also checks whether a Patroni should move to another witness.
+// drops nor reorders events. ws.delayUsedUp ensures that the watch waits for that time only once
+// per switchover.
+//
+// It also disconnects a Patroni standby that should use another witness, because a site failure
+// would take this witness together with the primary.
 func (ws *watchStream) nextStore() *kv.Store {
 	isPatroni := ws.isJSON && len(ws.watches) == 1 // Patroni uses JSON, and has one watch.
 	if isPatroni {

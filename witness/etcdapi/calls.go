@@ -99,6 +99,8 @@ func (a *api) denyAccess(ctx context.Context, acc *account, key string) error {
 	case acc.anonymous:
 		// Nothing is recorded, because an anonymous client may fetch a token and retry.
 	case key != "" && !acc.writable.coversRange([]byte(key), nil):
+		// The account may not write this key. Record the denial with the key, so that it can be
+		// explained to the operator.
 		a.accounts.authenticator.RecordDenial(acc.name, key, remoteIPOf(ctx))
 	default:
 		a.onDenied(acc.name, "permission denied", remoteIPOf(ctx))

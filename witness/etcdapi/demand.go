@@ -80,6 +80,8 @@ func (b *onDemandBody) admitMessage(length uint32) error {
 	}
 	b.releaseMemory()
 	size := int(min(length, maxRecvBytes)) // grpc-go ends the call if a message is larger.
+	// A message of up to smallBytes needs no reservation, because the fixed memory cost of each
+	// open call covers it.
 	if size > smallBytes {
 		// Waiting for memory would fill the window of the connection, and stall its lease renewals.
 		if !b.conn.TryReserveBytes(size) {

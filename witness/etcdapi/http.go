@@ -49,10 +49,15 @@ func (s *Server) splitByProtocol(a *api, rpc *grpc.Server, plain http.Handler) h
 		w := newTimeoutWriter(inner, a.limits.WriteTimeout)
 		defer w.timer.Stop()
 		conn := a.connLimiter.Lookup(r.RemoteAddr)
+		// Authenticate a new connection before reading the body, so that the limits of its owner
+		// apply.
 		if !conn.IsIdentified() && r.Method == http.MethodPost {
 			conn = a.identifyConn(callContextOf(r))
 		}
 		if r.ProtoMajor == 2 {
+			// One HTTP/2 connection can carry many requests at once, so each counts against the
+			// client's memory limit. streamBytes is the fixed cost of a request, and covers headers
+			// of up to smallBytes.
 			cost := streamBytes + max(0, headerSize(r)-smallBytes)
 			if !conn.TryReserveBytes(cost) {
 				refuseStream(w, r)

@@ -83,8 +83,9 @@ func (x *watchIndex) skipIrrelevantRevisions(streamWaker *waker, watches []*watc
 	}
 	x.mu.Unlock()
 	for _, w := range watches {
-		// The index knows nothing about the revisions before the watch was added, so a watch that
-		// still needs them is not advanced.
+		// A watch needs the revisions from nextRev on. The index knows nothing about the revisions
+		// up to indexedRev, when the watch was added, so a watch that still needs them is not
+		// advanced.
 		if w.nextRev > w.indexedRev {
 			w.nextRev = max(w.nextRev, next)
 		}

@@ -113,6 +113,7 @@ func (s *inProcessStream) SendMsg(m any) error {
 	case s.out.messages <- m:
 		return nil
 	case <-s.ctx.Done():
+		// A reservedResponse counts against the client's memory limit until Put is called.
 		if h, ok := m.(*reservedResponse); ok {
 			h.Put(nil)
 		}

@@ -118,6 +118,8 @@ func (k *kvService) executeWrite(ctx context.Context, txn kv.TxnRequest) (res kv
 	if err := txn.Validate(kv.DefaultLimits); err != nil {
 		return res, toStatus(err)
 	}
+	// A key outside the configured clusters counts against the quota that all clients share, and
+	// against the caller's own part of that quota.
 	if k.usesSharedQuota(&txn) && (k.isKeyspaceFull() || !k.fitsStorageShare(accountOf(ctx), &txn)) {
 		return res, rpctypes.ErrGRPCNoSpace
 	}

@@ -76,7 +76,9 @@ func (l *leaderMonitor) isPollOverdue(now time.Time) bool {
 }
 
 // mayHaveDelayedRequests reports whether a request that is being handled now may have waited for a
-// long time, because the witness was paused or had no leader a moment ago.
+// long time, because the witness was paused or had no leader a moment ago. That moment is
+// cluster.ReleaseTimeout, the time within which a primary's release of its leader key must be
+// committed to count as prompt.
 func (l *leaderMonitor) mayHaveDelayedRequests(now time.Time) bool {
 	if !l.backend.Status().HasLeader {
 		return true

@@ -23,7 +23,8 @@ type leaseService struct {
 }
 
 // LeaseGrant creates a lease that the caller owns, if the caller's lease quota allows that. The
-// request of a JSON client (Patroni) also needs a slot of the overload limiter.
+// request of a JSON client (Patroni) also needs a slot of the overload limiter, which limits how
+// many low-priority requests run at once, so that lease renewals stay fast.
 func (l *leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if !l.hasLeaseQuota(accountOf(ctx)) {
 		l.reportRejection(ctx, accountOf(ctx), "its lease quota is used up")
@@ -145,12 +146,17 @@ func (l *leaseService) renewLease(ctx context.Context, id int64) (*pb.LeaseKeepA
 	if err := l.awaitLeader(ctx); err != nil {
 		return nil, toStatus(err)
 	}
+	// If this renewal turns out to be slow under overload, Patroni's status updates are paused for
+	// a moment.
 	defer l.overload.recordRenewal(time.Now())
-	// authorizeRenewal may replace id.
+	// If the lease does not exist, authorizeRenewal replaces id with an ID that is never granted.
+	// The response must still have the ID that the client sent.
 	requestedID := id
 	if err := l.authorizeRenewal(ctx, &id); err != nil {
 		return nil, err
 	}
+	// Only the member itself may renew the lease of a Patroni member. Any other client is told that
+	// the lease is gone.
 	if refusal := l.admitRenewal(ctx, id); refusal != nil {
 		l.onDenied(accountOf(ctx).ownerName(), refusal.Msg, remoteIPOf(ctx))
 		if isFromGateway(ctx) {

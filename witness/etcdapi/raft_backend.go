@@ -72,6 +72,8 @@ type maybeDelayedKey struct{}
 func (e *RaftBackend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
 	arrived := time.Now()
 	ageKnown := ctx.Value(maybeDelayedKey{}) == nil
+	// Remote marks a request from a client, which may have stopped waiting for it. The source
+	// address and the allowed members let the state machine check for which member the client acts.
 	cmd := cluster.Txn{Req: t, Remote: true, SourceAddress: host.CanonicalAddress(remoteAddrOf(ctx))}
 	if acc := accountOf(ctx); acc != nil {
 		cmd.AllowedMembers = acc.allowedMembers

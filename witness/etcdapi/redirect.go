@@ -103,6 +103,7 @@ func (ws *watchStream) redirectIfNeeded() {
 	if misplaced == nil {
 		return
 	}
+	// Check again later even if no key changes, because the move may not be possible yet.
 	ws.recheck = time.After(recheckEvery)
 	if misplaced.Ready {
 		ws.sessions.redirectClient(ws.clientIP, misplaced.Reason)

@@ -72,6 +72,8 @@ func (l *leaseService) admitRenewal(ctx context.Context, id int64) *entry.Error 
 	if err := l.sources.checkAndRecord(registry, c, member, renewalSource{lease: id, address: from}); err != nil {
 		return err
 	}
+	// A renewal from the address of another host does not show that the member's host is alive. The
+	// second argument is the time within which the next renewal is due.
 	if l.onRenewal != nil && registry.OtherHostAt(c, member.Host, from) == "" {
 		l.onRenewal(member.Host, cluster.RenewalTimeout(c.Settings))
 	}

@@ -145,6 +145,7 @@ func (s *Server) newAPI(stopping <-chan struct{}) *api {
 	if a.onDenied == nil {
 		a.onDenied = func(_, _, _ string) {}
 	}
+	// By default, allow at least one watch for each authenticated connection.
 	if s.Limits.MaxWatches == 0 {
 		a.limits.MaxWatches = max(a.limits.MaxWatches, s.Limiter.MaxAuthenticated)
 	}

@@ -48,10 +48,12 @@ type (
 		stopped  bool
 		clientIP netip.Addr
 		// delayUsedUp is true once the stream has been delayed as long as allowed in the current
-		// switchover; see nextStore.
+		// switchover. The watch of a Patroni member that takes no part in a switchover is delayed,
+		// so that it does not see the cluster without a leader; see nextStore.
 		delayUsedUp bool
 
-		// recheck wakes the stream to check again for a redirect; see redirectIfNeeded.
+		// recheck wakes the stream to check again whether its client should move to another
+		// witness; see redirectIfNeeded.
 		recheck <-chan time.Time
 	}
 )
@@ -246,7 +248,9 @@ func (ws *watchStream) cancelWatch(id int64) error {
 // sendPendingEvents sends every watch its events up to the current store, and returns that store. A
 // watch whose next revision has been compacted is canceled.
 func (ws *watchStream) sendPendingEvents() (*kv.Store, error) {
+	// Skip the revisions that the index has found to change none of the watched keys.
 	ws.index.skipIrrelevantRevisions(&ws.waker, ws.watches)
+	// This may wait briefly for a switchover to finish.
 	store := ws.nextStore()
 	for i := 0; i < len(ws.watches); {
 		w := ws.watches[i]
@@ -309,6 +313,7 @@ func (ws *watchStream) flushBatch(w *watch, b *eventBatch, rev int64) error {
 	res := &pb.WatchResponse{Header: ws.headerAt(rev), WatchId: w.id, Events: b.events}
 	*b = eventBatch{}
 	ws.quotas.forAccount(acc).chargeResponse(res)
+	// A client that accepts fragments gets a large response in several messages.
 	if !w.fragment {
 		return ws.sendResponse(res)
 	}

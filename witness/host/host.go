@@ -316,5 +316,6 @@ func (tx Tx) MarkPoweredOn(host string) {
 	}
 	h.Fenced = false
 	tx.SetHost(&h)
+	// DNSIndex is the last entry that changed a DNS answer.
 	tx.State.DNSIndex = tx.Entry.Index
 }

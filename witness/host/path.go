@@ -21,7 +21,7 @@ type FencePath struct {
 	Index   uint64     `json:"index"` // Index is the index of the log entry that recorded the change.
 	Detail  string     `json:"detail,omitempty"`
 	// FromAttempt is true if a real power-off failed at a step that routine checks do not exercise.
-	// See Observation.FromAttempt.
+	// The path then stays unready until a power-off or an operator's test succeeds.
 	FromAttempt bool `json:"tried,omitempty"`
 }
 
@@ -85,8 +85,10 @@ func (tx Tx) ObservePath(witness string, item Observation) {
 	tx.emitPathEvent(witness, item, readyBefore, changed)
 }
 
-// RecordFenceAttempt records what the executor of a power-off observed about the host's fence
-// devices. Observations about other hosts are ignored.
+// RecordFenceAttempt records what the executor of a power-off (the witness that performed it)
+// observed about the host's fence devices: whether each device worked (SignalFence), and whether
+// its reading matched the host's signs of life (SignalPower). Observations about other hosts are
+// ignored.
 func (tx Tx) RecordFenceAttempt(host, executor string, paths []Observation) {
 	for _, item := range paths {
 		switch {

@@ -116,6 +116,8 @@ func (tx Tx) ObservePower(witness string, item Observation) {
 	h := *old
 	h.Trust = slices.DeleteFunc(slices.Clone(old.Trust), func(t DeviceTrust) bool { return t.Device == item.Device })
 	h.Trust = append(h.Trust, updated)
+	// The device that may have confirmed the power-off is wrong. Recording a sign of life makes
+	// IsOff false.
 	if updated.WrongReason != "" && h.IsOff() {
 		h.SignOfLife = message.Text(updated.WrongReason)
 		h.SignOfLifeIndex = tx.Entry.Index

@@ -69,6 +69,7 @@ func (v *Validator) Add(path, format string, args ...any) {
 }
 
 // AddMissing records an error about a reference to an undefined object of the given kind and name.
+// If the name is empty or only a dot, the error names no missing object.
 func (v *Validator) AddMissing(kind, name, path, format string, args ...any) {
 	v.Add(path, format, args...)
 	if name != "" && name != "." {

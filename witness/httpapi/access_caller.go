@@ -199,6 +199,7 @@ func (a *API) hasLostReadAccess(ctx context.Context, s *witness.State) bool {
 	if a.wasAdmittedTooEarly(ctx, s) || a.hasCredentialLapsed(callerOf(ctx)) {
 		return true
 	}
+	// With AllowPartial, a role for any one cluster or host is enough.
 	return !s.Authorize(who, access.PermissionRead, access.Target{AllowPartial: true}).Allowed
 }
 
@@ -270,6 +271,9 @@ func (a *API) OperationIDs() map[string]string {
 //   - needs authentication and has no valid credential,
 //   - may be forged (see [API.admitBrowser]), or
 //   - exceeds the sender's rate limit.
+//
+// The role checks of load balancers (op.probe) and the operations marked as unlimited have no rate
+// limit. An urgent operation, which is one that is needed to end an outage, has a limit of its own.
 func (a *API) admitRequest(c *caller, r *http.Request) error {
 	_, pattern := a.mux.Handler(r)
 	op := a.routes[pattern]
@@ -282,8 +286,9 @@ func (a *API) admitRequest(c *caller, r *http.Request) error {
 			Reason: "the request was rejected, because a browser sent it from a page of another site. " +
 				"Use witnessctl or the witness's own web UI",
 		})
-		// The catch-all route "/" only returns "not found", so it needs no permission.
 	case !hasAccessRule && pattern != "/":
+		// The catch-all route "/" does not get here. It only returns "not found", so it needs no
+		// permission.
 		return a.denyAccess(c, access.Decision{
 			Rule: "access.undecided",
 			Reason: "the request was rejected, because no permission is defined for " + pattern +
@@ -300,6 +305,8 @@ func (a *API) admitRequest(c *caller, r *http.Request) error {
 		c.attribution.Accounts = a.backend.State().WithLinkedAccounts(c.identity.Accounts, c.identity.Name)
 	}
 	isPublic := a.isPublic(&op) || op.isPlaintextMetrics(r)
+	// A starting witness cannot know that access control is disabled until it has applied its Raft
+	// log.
 	if c.identity.AuthDisabled && !isPublic && a.opts.CheckReplayed != nil {
 		err = a.opts.CheckReplayed(r.Context())
 	}
@@ -338,6 +345,8 @@ func (a *API) confirmAccessControlDisabled(ctx context.Context, permission acces
 	// Some of these operations do not go through propose, so they always wait for a quorum here.
 	changesWitnessesOrAccess := permission == access.PermissionWitnesses || permission == access.PermissionAccess
 	needsQuorum := changesWitnessesOrAccess || callerOf(ctx).op.id == "rotate-secrets"
+	// If its second argument is true, readState confirms the state with a quorum. It fails if the
+	// state has principals.
 	_, err := a.readState(ctx, needsQuorum || a.backend.NodeInfo().HasQuorum)
 	return err
 }

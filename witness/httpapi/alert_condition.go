@@ -67,7 +67,8 @@ func urgencyRank(c *alert.Condition) int {
 // depends on them.
 func isConditionVisible(c *alert.Condition, canRead func(cluster, host string) bool) bool {
 	switch {
-	// The scope of an unconfigured cluster may equal the name of another cluster.
+	// An unconfigured cluster is known only by its Patroni scope (its name in Patroni), which may
+	// equal the name of a configured cluster that the caller may read.
 	case c.Kind == alert.ClusterNotConfigured:
 		return false
 	case c.Host != "" && c.Subject == alert.Subject(alert.Unfenceable, c.Host) && canRead("", c.Host):
@@ -127,6 +128,7 @@ type runbookInput struct {
 // no token.
 func getRunbook(_ context.Context, in *runbookInput) (*file, error) {
 	k := alert.KindOf(in.Kind)
+	// An unknown kind has no description of its impact.
 	if k.Impact == "" {
 		return nil, errorf(entry.CodeNotFound, "unknown alert kind %q. List the kinds with `witnessctl alert kinds`",
 			in.Kind)

@@ -72,6 +72,8 @@ func viewQnetdCluster(v witness.View, c *cluster.Cluster, contactTimeout float64
 		out.Phase = "idle"
 	}
 	nodes := quorum.ConnectedNodes()
+	// corosync's keep_active_partition tie breaker applies only to the ffsplit algorithm, and is
+	// shown only if all connected nodes request it.
 	out.KeepActivePartition = quorum.Algorithm == vote.FFSplit && len(nodes) > 0
 	slices.SortFunc(nodes, func(a, b *corosync.QuorumNode) int { return int(int64(a.ID) - int64(b.ID)) })
 	for _, n := range nodes {

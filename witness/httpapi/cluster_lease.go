@@ -76,6 +76,7 @@ func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseReques
 	}
 	m.Release = true
 	m.Epoch = b.Epoch
+	// Unused states that the service accepted no write in the released epoch.
 	m.Unused = b.Unused
 	m.Leave = b.EndSession
 	return a.respondToMember(ctx, m)
@@ -115,6 +116,8 @@ func (a *API) processMemberUpdate(ctx context.Context, update lease.MemberUpdate
 	if refusal == nil {
 		refusal = update.CheckOrigin(&s.Registry, c, now) // The state may have been stale before the renewal.
 	}
+	// The expired lease of a primary that has kept running in failsafe mode can be reinstated. Such
+	// a call, like a release, skips the check that its session is still valid.
 	if refusal == nil && !update.Release && !update.ReinstatesLease(&s.Registry, c, now) {
 		refusal = update.CheckSession(c)
 		if refusal != nil && update.ContradictsOff(&s.Registry, c, now) {
@@ -169,7 +172,9 @@ func (a *API) failsafeSecret() []byte {
 	return secret
 }
 
-// checkUptime refuses a call from a resumed snapshot of the member's machine. See [uptimeTracker].
+// checkUptime refuses a call from a resumed snapshot of the member's machine, which reports a lower
+// uptime than the previous call of the same session. It checks only calls that report an uptime and
+// appear to come from the machine and the boot that started the session. See [uptimeTracker].
 func (a *API) checkUptime(m *lease.MemberUpdate) *entry.Error {
 	s := a.backend.State()
 	c, notFound := m.FindCluster(&s.Registry)

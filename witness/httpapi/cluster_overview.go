@@ -97,6 +97,8 @@ func viewFencePath(v witness.View, name string, step host.FenceStep) api.FencePa
 		case p.Device != step.Device:
 		case !p.Ready:
 			errs = append(errs, p.Witness+": "+p.Detail)
+			// Without a quorum, the last check of a witness counts whether or not that witness is
+			// available.
 		case v.NoQuorumFor > 0 || slices.Contains(v.Available(), p.Witness):
 			ready = append(ready, p.Witness)
 		default:

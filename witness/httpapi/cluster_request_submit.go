@@ -81,8 +81,12 @@ func (a *API) submitRequest(
 		req.IdempotencyKey = bare
 	}
 	c.hasNoIdempotencyKey = req.IdempotencyKey == ""
+	// A key from the header is private to the caller's principal. A key in the body applies to the
+	// whole cluster.
 	req.KeyPerPrincipal = in.IdempotencyKey != ""
 	cmd := cluster.RequestCmd{Request: req}
+	// The timeout of the request runs from its arrival. The value is at least 1, because 0 would
+	// mean no deadline.
 	cmd.ArrivedAt = max(a.backend.ElapsedAt(c.arrived), 1)
 	if req.IdempotencyKey == "" {
 		// A generated key lets the client look the request up if the result of the proposal is
@@ -142,7 +146,8 @@ func (a *API) explainSubmitError(
 	return out
 }
 
-// checkOverrides keeps a request with an unknown override out of the Raft log.
+// checkOverrides keeps a request with an unknown override out of the Raft log. An override names a
+// rule or a change freeze that must not block the request.
 func (a *API) checkOverrides(ctx context.Context, r *cluster.Request) error {
 	if len(a.backend.State().OverrideErrors(r)) == 0 {
 		return nil
@@ -161,7 +166,8 @@ func (a *API) checkOverrides(ctx context.Context, r *cluster.Request) error {
 var errReadOnly = errors.New("read-only")
 
 // wasNotProposed reports whether an error of [API.propose] leaves no doubt that the command had no
-// effect.
+// effect. That is so if the sender exceeded its quota of commands or its rate of log entries, or if
+// the command reached no Raft leader.
 func wasNotProposed(err error) bool {
 	if e, ok := errors.AsType[*entry.Error](err); ok && (e.Rule == witness.RuleQuota || e.Rule == ruleEntryRate) {
 		return true

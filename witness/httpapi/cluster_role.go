@@ -131,6 +131,8 @@ func newRoleMatcher(
 		}
 		return m.Lag != nil && (m.Name == c.Primary || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
 	}
+	// In a cluster without a single primary, such as a corosync cluster, every serving member has
+	// the role primary.
 	if !c.Traits().SinglePrimary {
 		isUnavailable := h.Status == health.Failover || h.Status == health.Down
 		return func(m *api.MemberView) bool {

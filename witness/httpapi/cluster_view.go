@@ -84,6 +84,7 @@ func viewMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 			mv.Role = api.RolePrimary
 			mv.Promoted = m.ReportsPrimary()
 		}
+		// A position of 0 is unknown, so the lag is shown only if both positions are known.
 		if c.Position > 0 && m.Position > 0 {
 			lag := c.MinLag(m, s.Now)
 			if m.Name == c.Primary {
@@ -112,6 +113,8 @@ func ineligibleReason(s *witness.State, c *cluster.Cluster, m *cluster.Member) s
 		return "not a configured member"
 	case s.Host(m.Host).Fenced:
 		return "its host is fenced"
+		// If an agent on the host reports for the member, prefer the more specific reason that a
+		// replica would get.
 	case !m.Healthy() && c.Traits().AgentSessions:
 		return cmp.Or(s.IneligibleReason(c, m), "its state is "+m.State)
 	case !m.Healthy():
@@ -136,6 +139,7 @@ func viewVotingMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 		}
 		if s.IsServing(c, spec.Name) {
 			mv.Role = api.RolePrimary
+			// Nothing shows that the member's host is on.
 		} else if link.SignOfLife == message.None {
 			mv.Role = api.RoleAbsent
 		}

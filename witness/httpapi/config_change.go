@@ -70,6 +70,8 @@ func (a *API) tryChangeConfig(
 			Errors:  errs,
 		}
 	}
+	// A change that is based on an old version is always refused. If it confirms losses, the
+	// refusal comes below, where it can list the current losses.
 	stale := in.BaseVersion != 0 && in.BaseVersion != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {
 		return adminapi.ConfigApplyResponse{}, errorf(entry.CodeConflict,
@@ -93,6 +95,8 @@ func (a *API) tryChangeConfig(
 		}
 	}
 	out.Losses = cloneNonNil(s.ConfigLosses(cfg))
+	// If no configuration was ever applied (version 0), even a change without differences is
+	// committed.
 	if in.DryRun || len(out.Changes) == 0 && s.ConfigVersion != 0 {
 		return out, nil
 	}
@@ -104,6 +108,8 @@ func (a *API) tryChangeConfig(
 			"nothing was applied, because the configuration has changed since you reviewed the change. "+
 				"Affected services", nil)
 	}
+	// Without a quorum, skip this check. The commit below then fails with the error for a read-only
+	// witness.
 	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
 			"nothing was applied, because the change disrupts running services. Services that you must confirm by name",

@@ -31,8 +31,15 @@ func (a *API) updateZoneKey(ctx context.Context, in *zoneKeyInput) (api.ZoneKeys
 
 // buildZoneKeyCommand translates a DNSSEC request into a command. By default, the command adds a
 // new key. If the request confirms that the DS record is published, it activates the key-signing
-// key that waits for that record. If the request is a step in disabling DNSSEC, it moves the zone's
-// key-signing key to the stage for that step.
+// key that waits for that record.
+//
+// If the request is a step in disabling DNSSEC, the command moves the zone's key-signing key to the
+// stage for that step:
+//
+//   - "start" leads to KeyEnding, in which the parent zone must delete its DS records.
+//   - "ds-withdrawn" leads to KeyLeaving, in which the key stays published while resolvers may
+//     still cache the DS record.
+//   - "cancel" leads back to KeyIncoming, in which the key is published and signs.
 func (a *API) buildZoneKeyCommand(ctx context.Context, in *zoneKeyInput) (entry.Command, error) {
 	by := resolveAuthor(ctx, in.Body.By, "").by
 	dsTTL := 24 * time.Hour
@@ -61,8 +68,9 @@ func (a *API) buildZoneKeyCommand(ctx context.Context, in *zoneKeyInput) (entry.
 	switch {
 	case at < 0 && in.Body.Disable != "":
 		return nil, errorf(entry.CodeNotFound, "the witnesses manage no DNSSEC key for zone %s", in.Zone)
-		// Only the Raft leader may restart the process of disabling DNSSEC.
 	case in.Body.Disable == "start" && keys[at].OrphanedAt == 0 && a.backend.State().IsDisablingDNSSEC(keys[at].Zone):
+		// Only the Raft leader may restart the process of disabling DNSSEC. The key of a zone that
+		// is no longer configured (OrphanedAt is not 0) is exempt, because "start" then deletes it.
 		return nil, errorf(entry.CodeConflict,
 			"DNSSEC is already being disabled for zone %s. See `witnessctl dns key list`",
 			strings.TrimSuffix(keys[at].Zone, "."))

@@ -105,6 +105,8 @@ func (a *API) listFenceHistory(
 		if !matchesFilter(in.Kind, act.Kind) || !matchesFilter(in.State, act.Outcome) {
 			continue
 		}
+		// PlannedAt excludes the periods without a Raft leader. Adding them gives the elapsed time
+		// that wallAt expects.
 		plannedAt := wallAt(s, act.PlannedAt.Add(act.Leaderless))
 		if in.matchesScope(s, act.Cluster, act.Host) && in.matchesTime(plannedAt) {
 			request := s.Request(act.Request)
@@ -161,6 +163,8 @@ func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot
 	}
+	// With a failover target, the power-off is refused unless the host runs that primary and a
+	// replica can be promoted.
 	if o.Failover != nil {
 		if o.Op != api.OpOff {
 			return r, errorf(entry.CodeInvalid, "`failover` is allowed only if `op` is off")

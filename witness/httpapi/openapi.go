@@ -135,6 +135,7 @@ func (n *annotations) completeOperation(o object, op *operation) {
 		delete(objectAt(p, "schema"), "description") // The parameter has the same description.
 	}
 	errorStatuses, headers := []string{"default", "429", "500"}, []string{"X-Request-Id", "Traceparent"}
+	// A read that is exempt from rate limits is described without these errors.
 	if !op.unlimited || !strings.HasPrefix(op.route, "GET") {
 		errorStatuses = append(errorStatuses, "400", "401", "403", "404", "503")
 	}

@@ -42,8 +42,9 @@ func schemaName(t reflect.Type, hint string) string {
 }
 
 // completeSchemas adds what the framework cannot derive from the registered Go types: the schema of
-// the fencing evidence, long descriptions, the values of enums, and the units of times and
-// durations.
+// the fencing evidence, long descriptions, enum values, and the units of times and durations. The
+// enums (n.Words) and the units come from description.yaml. An open enum may gain values, so it is
+// written as x-extensible-enum, which does not restrict the value.
 func (n *annotations) completeSchemas(schemas object, known huma.Registry) {
 	more := huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer)
 	more.Schema(reflect.TypeFor[fencing.Evidence](), true, "")

@@ -226,6 +226,8 @@ func (a *API) startExecution(
 		return a.acceptedExecutionOutput(ctx, old.ID), nil
 	}
 	view := a.recoveryView(s)
+	// If a precondition fails, BuildExecution returns both the execution and the refusal, so that a
+	// dry run can still show the execution.
 	e, refused := view.BuildExecution(start)
 	if e == nil {
 		return nil, refused
@@ -241,6 +243,8 @@ func (a *API) startExecution(
 		return nil, errorf(entry.CodeConflict, "nothing was started, because the dry run is out of date. "+
 			"The plan, a current primary or a member to be promoted has changed since the dry run. Repeat the dry run")
 	}
+	// The state machine rejects the command if it reaches the Raft log much later than this time.
+	// The value is at least 1, because 0 would disable that check.
 	arrivedAt := max(a.backend.ElapsedAt(callerOf(ctx).arrived), 1)
 	res, err := a.propose(ctx, recovery.StartCommand{Execution: *e, BuiltAt: arrivedAt})
 	// HTTP libraries retry a 503 automatically, which could start a second execution if there is no

@@ -67,6 +67,7 @@ func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionI
 func canApproveStep(ctx context.Context, s *witness.State, e *recovery.Execution, step *recovery.Step) bool {
 	who := callerOf(ctx).identity
 	if who.AuthDisabled {
+		// The step AlertAckStepID is approved by acknowledging a test alert instead.
 		return step.ID != recovery.AlertAckStepID
 	}
 	c := recovery.SubmitApproval{Roles: s.RolesAllowing(who, access.PermissionApprove, s.ClustersAffectedBy(e))}

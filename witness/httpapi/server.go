@@ -304,8 +304,9 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(ctx)
 	}
 	if err := a.admitRequest(c, r); err != nil {
-		// Report a rate-limited renewal, so that its host is not fenced for a miss that the witness
-		// caused.
+		// The routine operations are those that agents repeat every few seconds, such as lease
+		// renewals. Report a rate-limited one, so that its host is not fenced for a miss that the
+		// witness caused.
 		isRateLimitedRenewal := c.op.routine && entry.ErrorCode(err) == entry.CodeExhausted
 		if isRateLimitedRenewal && c.isAuthenticated() && a.opts.OnRenewalRejected != nil {
 			a.opts.OnRenewalRejected(r.RemoteAddr, c.identity.Name, "too many requests")

@@ -149,6 +149,7 @@ func (e *Error) GetStatus() int {
 // than by the request, so that a later attempt or another witness may succeed.
 func (e *Error) isTransient() bool {
 	if e.Code == entry.CodeExhausted {
+		// The quota of idempotency keys is not transient, because the keys are stored for a day.
 		return e.Rule != api.RuleRequestKeys
 	}
 	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal
@@ -195,6 +196,7 @@ func errorf(code entry.Code, format string, args ...any) error {
 
 // prepareProblem wraps an error in a [Problem], and sets the response headers that go with it. If
 // the error does not yet state whether the request had an effect, it adds that where possible.
+// createsRequest marks the operations that submit a fencing or switchover request.
 func (c *caller) prepareProblem(e *Error) *Problem {
 	// A request with an idempotency key may be a retry, and its sender sees only the last response.
 	// That response may claim "no effect" only if this is true for all attempts.

@@ -21,7 +21,9 @@ type targetedInput interface {
 }
 
 // accessTargetOf returns the target for the permission check of a call. An input without its own
-// target requires the permission for everything, or for anything if the operation is partial.
+// target requires the permission for everything. If the operation is partial, which means that its
+// handler omits what the caller may not access, the permission for any one cluster or host is
+// enough.
 func (op *operation) accessTargetOf(s *witness.State, in any) access.Target {
 	if in, ok := in.(targetedInput); ok {
 		return in.accessTarget(s)

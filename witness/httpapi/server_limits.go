@@ -75,8 +75,9 @@ func (a *API) acquireSlotFromPool(ctx context.Context, forRequestStatus bool) (r
 }
 
 // usesRequestSlots reports whether a call waits in the separate slots for the status of requests.
-// That applies to urgent operations by operators, fencers and admins. They are recognized by the
-// permission to test fence devices, which exactly these roles have.
+// That applies to urgent operations, which are those needed to end an outage, by operators, fencers
+// and admins. These callers are recognized by the permission to test fence devices, which exactly
+// these roles have.
 func (a *API) usesRequestSlots(c *caller) bool {
 	if c.identity.AuthDisabled || !c.op.urgent {
 		return false

@@ -32,6 +32,7 @@ func isOverQuota(err error) bool {
 // admitEntry refuses a command that exceeds its sender's quota or rate, before it enters the log.
 func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
 	s, c := a.backend.State(), callerOf(ctx)
+	// The quota is measured in cluster time, which excludes the periods without a Raft leader.
 	refusal := s.CheckQuota(c.attribution.Principal, cmd, a.backend.ElapsedAt(time.Now()).Add(-s.Leaderless))
 	if sender := a.entrySender(c, cmd); refusal == nil && sender != "" && !a.entryLimiter.Allow(sender) {
 		refusal = &entry.Error{

@@ -81,6 +81,8 @@ func viewStepApproval(ctx context.Context, v witness.View, e *recovery.Execution
 	}
 	text := fmt.Sprintf("%s is waiting for approval at step %s%s%s",
 		executionName(e), id, note, requestReason(e.Who.Reason))
+	// The start of the step includes the periods without a Raft leader, and v.Now does not, so they
+	// are subtracted.
 	remaining := step.Started.Add(step.EffectiveTimeout()).Sub(v.Now) - v.State.Leaderless
 	return api.PendingApproval{
 		Execution:   e.ID,

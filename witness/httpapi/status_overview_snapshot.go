@@ -123,6 +123,7 @@ func mergeWorstFirst(some []*alert.Condition, more []alert.Condition) []*alert.C
 	for i := range more {
 		some = append(some, &more[i])
 	}
+	// The factor 100 exceeds every rank, so the urgency counts first.
 	return sortHighestFirst(some, func(c **alert.Condition) int { return 100*urgencyRank(*c) + (*c).Rank() })
 }
 

@@ -29,6 +29,7 @@ func (a *API) forecastScenarios(
 		if len(out) == limit || ctx.Err() != nil {
 			break
 		}
+		// Only a running cluster has outcomes for the failure scenarios.
 		if h.Scenarios != (health.ScenarioOutcomes{}) {
 			out = append(out, adminapi.ClusterScenarios{Cluster: h.Cluster, Scenarios: a.cachedScenarios(v, h)})
 		}

@@ -125,7 +125,8 @@ func (a *API) serveWatch(w http.ResponseWriter, r *http.Request, serve http.Hand
 	opts, err := parseWatchOptions(r, query, &c.op)
 	if err == nil && opts.wait > 0 {
 		var release func()
-		// This is a role check. Unauthenticated clients must not use up the slots of others.
+		// Only public operations, such as the role checks of load balancers, get here without
+		// authentication. Such clients must not use up the slots of others.
 		if !c.isAuthenticated() {
 			err = errorf(entry.CodeUnauthenticated, "waiting for a change requires authentication. "+
 				"Use a client certificate or a token, or omit `index` and `wait`")

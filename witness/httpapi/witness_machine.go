@@ -85,8 +85,11 @@ func (a *API) getApplianceSettings(ctx context.Context, _ *struct{}) (adminapi.A
 
 // changeSettings starts a trial of new appliance settings. It previews the change, and refuses it
 // if it could cost the witnesses their quorum. It then records the trial in the Raft log, hands
-// over the Raft leadership if the change may disconnect this witness, and applies the settings. The
-// machine records the outcome of the trial later.
+// over the Raft leadership if the change is risky, and applies the settings. The machine records
+// the outcome of the trial later.
+//
+// A change is risky if it can disconnect this witness from the network. Only one witness at a time
+// may try such a change, which RiskDuration in the record ensures.
 func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.Trial, error) {
 	c := hw.SettingsChange{
 		Named:  in.Settings,

@@ -40,7 +40,8 @@ const (
 // recorded in the state.
 type Core struct {
 	Name string // Name is the name of this witness.
-	// SinceRenewal returns how long ago a lease was renewed or armed. See [witness.Node].
+	// SinceRenewal returns how long ago a lease was renewed or its timer was started. Only the
+	// leader knows that. See [witness.Node].
 	SinceRenewal func(lease int64) (time.Duration, bool)
 	// LastRenewal is like SinceRenewal, but counts only renewals by a client under this leader.
 	LastRenewal func(lease int64) (time.Duration, bool)
@@ -117,8 +118,9 @@ func (c *Core) runIsolated(part func()) {
 }
 
 // collectSignals returns the commands that result from the passage of time. They end expired
-// preparations for a planned change, confirm watchdogs, and report primaries whose lease renewal
-// has become late or is on time again.
+// preparations for a planned change (which lower the DNS TTL of a cluster), confirm the watchdogs
+// of Patroni primaries, and report primaries whose lease renewal has become late or is on time
+// again.
 //
 // It checks only the clusters that have changed or whose scheduled time has come. In a new Raft
 // term, it checks all clusters.
@@ -146,6 +148,8 @@ func (c *Core) collectSignals(v witness.View) []entry.Command {
 		if end, over := cl.ExpiredPreparation(v.Now); over {
 			commands = append(commands, end)
 		}
+		// Only a primary that holds a lease has renewals to check. A pending fence means that its
+		// lease has already ended.
 		if cl.Primary == "" || cl.PendingFence != nil || !cl.Traits().SinglePrimary {
 			continue
 		}

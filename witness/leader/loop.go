@@ -85,6 +85,8 @@ func (l *Loop) Run(ctx context.Context) error {
 			wait := 10 * time.Second
 			if l.Node.IsLeader() {
 				wait = idleInterval
+				// The pending work is such that a decision can become due merely because time
+				// passes.
 				if l.Node.State().HasPendingWork() {
 					wait = busyInterval
 				}
@@ -246,9 +248,9 @@ func (l *Loop) executeAction(ctx context.Context, action *cluster.Action) bool {
 	l.Log.Info("starting a power action",
 		"action", action.ID, "kind", action.Kind, "host", action.Host, "cluster", action.Cluster)
 	l.wg.Go(func() { l.stopWhenNotPending(actionCtx, action.ID, cancel) })
-	// The executor calls begin just before its first command to a device. A cancelable action first
-	// commits its start. An automatic action (one without a request) is checked once more. If begin
-	// fails, it sets err and cancels actionCtx.
+	// The executor calls begin just before its first command to a device. A cancelable action, for
+	// which no device has received a command yet, first commits its start. An automatic action (one
+	// without a request) is checked once more. If begin fails, it sets err and cancels actionCtx.
 	var begin func() error
 	isCancelable := state.Action(action.ID).Cancelable
 	if isCancelable || action.Request == 0 {

@@ -45,6 +45,7 @@ func (d *Manifest) MergeInto(current *witness.Config, checks Checks) (*witness.C
 // masked secrets from the configuration secrets, unless that is nil. It returns either the merged
 // configuration, or nil and all errors with their file positions.
 func (d *Manifest) mergeAndValidate(base, secrets *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
+	// If a file could not be read at all, report only the errors from reading.
 	if d.unreadable {
 		return nil, d.sortAndLimitErrors(slices.Clone(d.errs))
 	}
@@ -67,6 +68,8 @@ func (d *Manifest) mergeAndValidate(base, secrets *witness.Config, checks Checks
 		found = append(found, checks.Records(view)...)
 	}
 	errs = append(errs, d.locateInFiles(found, keptCounts)...)
+	// A probable attempt to rename a cluster gets one error that explains how to do that, instead
+	// of its conflicts with the old cluster.
 	if errs = d.reportRenamedClusters(base, errs); len(errs) > 0 {
 		return nil, d.sortAndLimitErrors(errs)
 	}
@@ -228,7 +231,9 @@ func (d *Manifest) ValidateStandalone(checks Checks) api.ConfigErrors {
 }
 
 // LocateErrors maps errors that a server has reported to positions in the original files. sent is
-// the serialized Config that the server received, to which the lines in errs refer.
+// the serialized Config that the server received, to which the lines in errs refer. An error within
+// a multi-line YAML block, such as the records of a zone, keeps its offset from the first line of
+// that block.
 func (d *Manifest) LocateErrors(errs api.ConfigErrors, sent []byte) api.ConfigErrors {
 	sentManifest := Read(Source{Raw: sent})
 	out := api.ConfigErrors{}

@@ -48,6 +48,8 @@ type Manifest struct {
 	errs        api.ConfigErrors
 	unreadable  bool // unreadable means that a file could not be read at all.
 
+	// used counts the YAML nodes, text and errors of all documents so far, against the limits that
+	// keep a malicious file from exhausting the memory.
 	used budget
 }
 
@@ -73,6 +75,8 @@ func ReadWithLimits(limits Limits, files ...Source) *Manifest {
 		objectIndex: map[[2]string]int{},
 		fields:      map[reflect.Type][]string{},
 	}
+	// Errors about objects that no file defines have the file name existingConfigFile. They sort
+	// after the errors of all files.
 	d.fileOrder[existingConfigFile] = len(files)
 	d.used.Limits = limits
 	size := 0
@@ -171,8 +175,9 @@ func parseSyntaxError(err error) (line int, msg string) {
 }
 
 // addDocument adds the configuration cfg of one document to the manifest, along with the positions
-// and errors that dec has recorded. An object or a section that an earlier document has defined
-// differently is an error.
+// and errors that dec has recorded. Lists of named objects, such as hosts, are merged object by
+// object, and any other section is copied as a whole. An object or a section that an earlier
+// document has defined differently is an error.
 func (d *Manifest) addDocument(cfg *witness.Config, dec *decoder) {
 	combined := reflect.ValueOf(d.Config).Elem()
 	document := reflect.ValueOf(cfg).Elem()
@@ -194,6 +199,7 @@ func (d *Manifest) addDocument(cfg *witness.Config, dec *decoder) {
 // combined configuration, if the document has that section. If an earlier document has defined the
 // section differently, it records an error in dec instead.
 func (d *Manifest) addSection(key string, to, from reflect.Value, dec *decoder) {
+	// dec.lines has the line of every path that appears in the document.
 	if dec.lines[key] == 0 {
 		return
 	}

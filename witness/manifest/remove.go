@@ -49,6 +49,7 @@ func RemoveObjects(current *witness.Config, names []string, checks Checks) (*wit
 		return nil, errs
 	}
 	found := next.Validate(checks.Drivers)
+	// The DNS checks require a configuration that is otherwise valid.
 	if len(found) == 0 && checks.Zones != nil {
 		found = checks.Zones(next.Indexed())
 	}
@@ -80,6 +81,7 @@ func removeObject(cfg reflect.Value, kind, name string) bool {
 		for j := range list.Len() {
 			item := list.Index(j)
 			hasName := item.FieldByName("Name").String() == name
+			// A zone also matches another spelling of its name. nameOf returns the canonical one.
 			if hasName || kind == "zone" && nameOf(item) == zone.CanonicalName(name) {
 				found = true
 			} else {

@@ -41,6 +41,8 @@ func (c ApplianceSettingsChange) Requester() (by string, what message.Message) {
 }
 
 // settingsSteps gives the severity and the message of the event for each step of a settings change.
+// A change is first applied on trial ("tried"), and is then either confirmed ("kept") or reverted
+// ("returned"). "found" reports settings that were written directly to the appliance's disk.
 var settingsSteps = map[string]struct {
 	level string
 	text  message.Message

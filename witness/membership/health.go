@@ -11,14 +11,16 @@ import (
 )
 
 // WitnessHealth returns the health of the witness cluster itself: it has no quorum, would lose its
-// quorum with one more failure, or is ready. A witness that is impaired counts as down, even if it
-// responds. The result includes the next steps for the operator.
+// quorum with one more failure, or is ready. A witness that is impaired, which means that it is
+// known to be unhealthy, counts as down even if it responds. The result includes the next steps for
+// the operator.
 func (v View) WitnessHealth() health.Health {
 	unreachable, impaired := v.Unavailable()
 	voters := len(v.Voters)
 	alive := voters - len(unreachable) - len(impaired)
 	spare := alive - (voters/2 + 1)
 	switch {
+	// This witness itself has had no contact with a quorum for that long.
 	case v.NoQuorumFor > 0:
 		// A witness that has withdrawn for safety, for example after a rollback of its disk, still
 		// runs and responds. The message names it, because an operator could not guess why there is

@@ -168,7 +168,8 @@ func (s *Roster) PendingEnrollments() []Enroll {
 // Certificates returns all certificate records, ordered by serial number.
 func (s *Roster) Certificates() []*Certificate { return textutil.CollectValues(s.certificates.All()) }
 
-// CertificateAccounts returns the accounts that could have requested a certificate.
+// CertificateAccounts returns the identity provider accounts that could have requested a
+// certificate, and so may have its private key. The result is empty for an unknown serial number.
 func (s *Roster) CertificateAccounts(serial string) entry.Accounts {
 	if c, known := s.certificates.Get(serial); known {
 		return c.Accounts
@@ -202,7 +203,9 @@ func (tx Tx) applyCA(c CA) {
 	c.Replace = false
 	c.inheritHistory(old)
 	tx.State.authority = &c
+	// The key is in no event, so it is added to the state digest explicitly.
 	tx.DigestExtra = []byte(c.Key)
+	// An old data key, which encrypts secrets, is dropped if nothing uses it anymore.
 	tx.Hooks.SecretsResealed()
 }
 
@@ -371,6 +374,7 @@ func (tx Tx) applyCertificate(cert Certificate) {
 		return
 	}
 	old, known := tx.State.certificates.Get(cert.Serial)
+	// These identity provider accounts could have sent this command.
 	cert.Accounts = tx.Accounts()
 	if known {
 		cert.Accounts = old.Accounts

@@ -39,6 +39,8 @@ func (s *Roster) PendingWitnesses(members []string, now int64) []PendingWitness 
 		}
 	}
 	for _, invitation := range s.invites.All() {
+		// The lifetime of an invitation is measured in cluster time. s.Now and s.Wall are the same
+		// moment in cluster time and in wall time, which allows the conversion.
 		expiresAt := s.Wall + invitation.CreatedAt.Add(invitation.TTL).Sub(s.Now).Milliseconds()
 		pending := PendingWitness{
 			Name:       invitation.Name,

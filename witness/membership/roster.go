@@ -54,10 +54,11 @@ type View struct {
 	host.Presence
 }
 
-// Restore adjusts the Roster when the witness cluster is restored. It retires the names and the
-// addresses of the witnesses in lost. If lost is nil, a new witness cluster starts instead, whose
-// only witness has the name node and the public key public. All invitations, other keys and former
-// addresses are then discarded.
+// Restore adjusts the Roster when the witness cluster is restored. If a surviving witness continues
+// without the others, lost names those others, and Restore retires their names and addresses.
+//
+// If lost is nil, a new witness cluster starts instead, whose only witness has the name node and
+// the public key public. All invitations, other keys and former addresses are then discarded.
 func (tx Tx) Restore(lost []string, node, public string) {
 	tx.State.UnreachableWitnesses = nil
 	for _, name := range lost {

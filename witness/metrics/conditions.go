@@ -26,6 +26,7 @@ func NewConditionCollector(all func() []alert.Condition) prometheus.Collector {
 		list := all()
 		shown := map[[2]string]bool{}
 		count := map[[2]string]float64{}
+		// alert.Severities is in ascending order, so this puts the most severe conditions first.
 		slices.SortStableFunc(list, func(a, b alert.Condition) int {
 			return slices.Index(alert.Severities, b.Severity) - slices.Index(alert.Severities, a.Severity)
 		})

@@ -17,6 +17,7 @@ func putDrills(put sink, s *witness.State) {
 	}
 	for _, spec := range s.Config.Drills {
 		put("drill_last_success_timestamp_seconds", float64(passed[spec.Name]), spec.Name, spec.Kind)
+		// From is 0 until a start time has been chosen. Until is the latest start time.
 		if t := s.Drills.NextOccurrence(spec.Name); t != nil && t.From != 0 {
 			put("drill_deadline_timestamp_seconds", float64(t.Until/1000), spec.Name)
 		}

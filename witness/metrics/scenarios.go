@@ -21,8 +21,8 @@ const (
 	forecastMinAge = 10 * time.Second
 )
 
-// clusterForecast holds the forecast of a cluster that fails over automatically in at least one
-// failure scenario.
+// clusterForecast holds the forecast of a cluster that would fail over automatically if its
+// primary's host failed. age is the age of the cached scenarios.
 type clusterForecast struct {
 	cluster   *cluster.Cluster
 	health    health.Health
@@ -42,6 +42,7 @@ func putFailoverReadiness(put sink, v witness.View, c *cluster.Cluster, h *healt
 		}
 	}
 	for _, e := range v.State.Evidence(c) {
+		// An assumption that the primary has stopped is not a proof that could be lost.
 		if e.Kind != host.EvidenceAssumed {
 			put("cluster_evidence_lost", boolToFloat(e.Lost), c.Name, string(e.Kind))
 		}
@@ -76,7 +77,9 @@ func putForecasts(put sink, v witness.View, cache *forecast.Cache, all []cluster
 }
 
 // putScenario exports the estimates for one failure scenario of the named cluster, if the failover
-// is automatic.
+// is automatic. s.Loss is the expected loss in seconds of writes, which is 0 with synchronous
+// replication. s.Lag is the expected loss in bytes of WAL, or in the position unit of a lease
+// cluster. Each is nil if it is unknown.
 func putScenario(put sink, name string, s *forecast.Scenario) {
 	if s.Outcome != forecast.Automatic {
 		return

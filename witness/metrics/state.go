@@ -185,6 +185,7 @@ func putHosts(put sink, s *witness.State) {
 		for device := range switchableDevices(&s.Config.Hosts[i], h) {
 			trust := s.DeviceTrust(name, device)
 			put("fence_device_wrong", boolToFloat(trust.WrongReason != ""), name, device)
+			// FollowsHost means that the device was seen to power this host off.
 			put("fence_device_tested", boolToFloat(trust.FollowsHost), name, device)
 		}
 		canFence := len(s.ReadyWitnesses(name)) > 0

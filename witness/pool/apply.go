@@ -70,7 +70,9 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 		Since:   tx.State.Now,
 		Detail:  textutil.TruncateName(item.Detail),
 	}
+	// This invalidates any decision that was made without the new result.
 	p.Version = tx.Entry.Index
+	// The result causes no event, so it is added to the state digest explicitly.
 	tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	tx.unfenceIfReturned(p.Spec.Target(t.Name), t.Results)
@@ -121,10 +123,13 @@ func (tx Tx) DropProbeResults(isRemoved func(witness string) bool) {
 	}
 }
 
-// applyDecision stores the Raft leader's decision for a pool, and removes expired overrides. It
-// refuses a decision that was made for an older version of the pool, or that chooses a target that
-// must not be in DNS, such as one on a fenced host. It advances DNSIndex only if the DNS responses
-// can change.
+// applyDecision stores the Raft leader's decision for a pool: which targets are healthy (Up), and
+// which DNS returns (Chosen). It also removes expired overrides. It refuses a decision that was
+// made for an older version of the pool, or that chooses a target that must not be in DNS, such as
+// one on a fenced host.
+//
+// It advances DNSIndex, the log index of the last change to a DNS response, only if the responses
+// can change. That includes the pool's first decision, before which Pool.Index is 0.
 func (tx Tx) applyDecision(decision Decision) {
 	old := tx.State.Pool(decision.Pool)
 	if old == nil || old.Version != decision.BaseVersion {
@@ -181,6 +186,7 @@ func (tx Tx) applyDecision(decision Decision) {
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	if chosenChanged || healthChanged {
 		level := entry.SeverityInfo
+		// DNS returns no target, or so few are healthy that the pool ignores its health checks.
 		if len(p.Chosen) == 0 || p.Spec.failsOpen(len(decision.Up)) {
 			level = entry.SeverityAlert
 		} else if len(decision.Up) < len(p.Targets) {
@@ -231,7 +237,8 @@ func (tx Tx) applyOverride(req OverrideRequest) {
 	})
 }
 
-// supersedes reports whether the request ends or replaces an existing override.
+// supersedes reports whether the request ends or replaces an existing override. A release ends a
+// hold, which freezes the pool's DNS responses. A clear without a target ends all overrides.
 func (c OverrideRequest) supersedes(existing entry.Override) bool {
 	switch {
 	case c.State == entry.OverrideRelease:

@@ -112,6 +112,9 @@ func evaluateTarget(v View, p *Pool, t *TargetState) (up bool, reason string) {
 	case 2*downVotes < votes:
 		up = true
 	}
+	// A target that an earlier decision marked as down must stay down for the time HoldDown. That
+	// does not apply if it is down only because of its initial state, in which case Evaluated is
+	// false.
 	isRecovering := up && !t.Up && t.Evaluated
 	if isRecovering && v.Now.Sub(t.Since) < time.Duration(p.Spec.HoldDown) {
 		return false, fmt.Sprintf(
@@ -206,6 +209,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 			isCurrentHealthy = true
 		}
 	}
+	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
 		return best, fmt.Sprintf(" (priority %d, the best priority with healthy targets)", best)
 	}

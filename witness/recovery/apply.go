@@ -46,6 +46,8 @@ func (tx Tx) Start(cmd StartCommand) uint64 {
 	if tx.Err = state.validateStart(&cmd); tx.Err != nil {
 		return 0
 	}
+	// coveredEpochs holds, for each cluster, the epoch up to which an execution handles the changes
+	// of primary. Raising it prevents a second follow-up execution for the same change.
 	if execution.Mode == ModeAfterFailover {
 		state.coveredEpochs = state.coveredEpochs.Set(execution.Targets[0].Cluster, execution.Targets[0].Epoch+1)
 	}
@@ -79,6 +81,7 @@ func (tx Tx) Start(cmd StartCommand) uint64 {
 	for _, step := range cmd.Execution.Steps {
 		execution.Steps = append(execution.Steps, &Step{StepSpec: step.StepSpec, State: Pending})
 	}
+	// Record the present primaries, so that an unexpected change of primary stops the execution.
 	execution.ExpectedEpochs = state.currentPrimaries(&execution)
 	tx.emitEvent(&execution, nil, "execution-started", entry.SeverityInfo, "", message.New("execution.started",
 		"by", execution.Who.String(), "plan", execution.Plan, "mode", execution.Mode, "target", execution.To, "steps",
@@ -86,14 +89,17 @@ func (tx Tx) Start(cmd StartCommand) uint64 {
 		"reason", execution.Who.Reason, "ticket", execution.Who.Ticket))
 	execution.FirstEvent = execution.LastEvent
 	tx.emitOverrideEvents(&execution, nil, execution.Preconditions)
+	// This stores the execution.
 	tx.advanceExecution(&execution)
 	tx.pruneExecutions()
 	tx.ID = execution.ID
 	return execution.ID
 }
 
-// supersedes reports whether starting e makes an open execution obsolete. That applies to the
-// follow-up steps of an earlier failover, if their primary has been replaced or soon will be.
+// supersedes reports whether starting e makes an open execution obsolete. That applies only to a
+// follow-up execution (ModeAfterFailover), which redirects clients, verifies the data and takes a
+// backup after a change of primary that no plan has made. It is obsolete if its primary has been
+// replaced again, or soon will be.
 func (e *Execution) supersedes(old *Execution) bool {
 	if old.Mode != ModeAfterFailover || old.State != Running {
 		return false
@@ -224,6 +230,7 @@ func (tx Tx) startStep(cmd StartStep) {
 	if execution == nil {
 		return
 	}
+	// An execution is stale if a permission was lost or a primary has changed unexpectedly.
 	if tx.stopIfStale(execution) != nil {
 		return
 	}
@@ -242,6 +249,7 @@ func (tx Tx) startStep(cmd StartStep) {
 	step.Target = textutil.TruncateName(cmd.Target)
 	step.Agent = textutil.TruncateName(cmd.Agent)
 	step.Preconditions = truncateFindings(cmd.Findings)
+	// Dispatched distinguishes a step that has started from one that failed its preconditions.
 	step.Dispatched = true
 	if cl != nil {
 		step.From = tx.State.knownPrimary(execution, cl)
@@ -249,6 +257,7 @@ func (tx Tx) startStep(cmd StartStep) {
 			step.From = cmp.Or(cl.Primary, cl.LastPrimary)
 		}
 	}
+	// With EscalateAfter, the approvers are notified one at a time, starting with the first.
 	if step.Kind == StepApprove {
 		toNotify := len(step.Approvers)
 		if step.EscalateAfter > 0 {
@@ -263,8 +272,11 @@ func (tx Tx) startStep(cmd StartStep) {
 	if err := tx.applyStepEffect(execution, step, cl, cmd.FenceHost); err != nil {
 		tx.finishStep(execution, step, Outcome{Rule: err.Rule, Cause: err.Cause()})
 	} else {
+		// The promotions that the step causes must not count as unexpected and stop the execution.
 		tx.State.expectEffect(execution, step)
 	}
+	// This stores the execution. If all steps have ended, it adds the undo steps or finishes the
+	// execution.
 	tx.advanceExecution(execution)
 	tx.ID = execution.ID
 }
@@ -275,6 +287,7 @@ func (tx Tx) startStep(cmd StartStep) {
 func (tx Tx) applyStepEffect(
 	execution *Execution, step *Step, c *cluster.Cluster, fenceHost string,
 ) (err *entry.Error) {
+	// Remember a running host that this step powers off, so that it can be powered on again later.
 	if host := cmp.Or(fenceHost, step.Host); step.IsDisruptive() && host != "" && !tx.State.clusters.Host(host).Fenced {
 		step.FencedHost = textutil.TruncateName(host)
 	}
@@ -321,6 +334,7 @@ func (tx Tx) endStep(c EndStep) {
 	case s.Kind == StepApprove && c.Outcome.OK:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an approval step can be completed only by a user's approval")
 	default:
+		// Only the state machine itself may set Cause, which replaces the outcome's text.
 		c.Outcome.Cause = message.None
 		tx.finishStep(e, s, c.Outcome)
 		tx.advanceExecution(e)
@@ -357,6 +371,7 @@ func (tx Tx) finishStep(execution *Execution, step *Step, outcome Outcome) {
 	if !outcome.OK {
 		tx.CancelRequest(step.Request, message.New("step.over", "step", step.ID, "execution", execution.ID))
 	}
+	// Correct the promotions that the execution expects, now that the step's effect is known.
 	tx.State.expectOutcome(execution, step)
 	if !outcome.OK {
 		tx.handleStepFailure(execution, step)
@@ -377,7 +392,9 @@ func (o *Outcome) severity() string {
 // handleStepFailure stops, rolls back or continues an execution after a step has failed, as the
 // step's on_failure setting demands.
 func (tx Tx) handleStepFailure(execution *Execution, step *Step) {
-	// If the primary changes after all, this step was not the cause. Allow a follow-up execution.
+	// Starting the step may have marked the next change of primary as handled by this execution. If
+	// the primary changes after all, this step was not the cause, so the mark is removed to allow a
+	// follow-up execution.
 	coveredEpoch, _ := tx.State.coveredEpochs.Get(step.Cluster)
 	if step.ChangesPrimary() && coveredEpoch == step.Epoch+1 {
 		tx.State.coveredEpochs = tx.State.coveredEpochs.Set(step.Cluster, step.Epoch)
@@ -406,6 +423,7 @@ func (tx Tx) Abort(cmd Abort) {
 	switch {
 	case execution == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", cmd.Execution)
+		// An execution is finalizing when it only has to wait for standbys and take backups.
 	case cmd.Rollback && execution.IsFinalizing():
 		tx.Err = entry.Errorf(entry.CodeConflict,
 			"it is too late to roll back execution %d, because the change of primary is complete. "+

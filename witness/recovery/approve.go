@@ -129,6 +129,8 @@ func (b *State) checkApprover(execution *Execution, step *Step, cmd SubmitApprov
 	if err := b.clusters.AccessChecker.CheckPrincipalExists(execution.Who.Principal); err != nil {
 		return err
 	}
+	// IsSelfApproval compares the author of a cluster request with its approver. The users are
+	// converted to those types, so that the same two-person check applies here.
 	approver := &cluster.Approve{
 		By:         approval.Who.By,
 		Principal:  approval.Who.Principal,
@@ -195,7 +197,8 @@ func (e *Execution) AwaitsAlertAck() bool {
 
 // checkEnoughApprovers returns a refusal if too few configured users, other than the author of the
 // execution, could approve a step. Users who are known only to an identity provider cannot be
-// counted, so the refusal can be overridden.
+// counted, so the refusal can be overridden. There is no refusal if callers are not authenticated,
+// because anyone may then approve.
 func (b *State) checkEnoughApprovers(step *StepSpec, execution *Execution) []health.Finding {
 	eligible, anyoneMayApprove := b.approvers.EligibleApprovers(b.ClustersAffectedBy(execution))
 	users := map[string]bool{}

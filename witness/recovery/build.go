@@ -140,6 +140,7 @@ func (v View) resolveTargets(execution *Execution, request StartRequest) (PlanSp
 			target.Destination = original.Target(name).From
 		}
 		execution.Targets = append(execution.Targets, target)
+		// If every step that changes this primary names its own target, no member has to be chosen.
 		if !plan.usesExecutionTarget(name) {
 			continue
 		}
@@ -213,6 +214,7 @@ func (b *State) initialApprovalSteps(execution *Execution) (steps []StepSpec) {
 		}
 	}
 	// Switchover and fence requests obtain their own approval for the rules that they override.
+	// These are RuleBehind, which accepts data loss in a switchover, and the rules of a power-off.
 	planOverrides := slices.DeleteFunc(slices.Clone(execution.Override), func(rule string) bool {
 		return rule == cluster.RuleBehind || slices.Contains(cluster.OverridableRules, rule)
 	})
@@ -242,6 +244,8 @@ func (b *State) setStepsAndHash(execution *Execution, approvals, steps []StepSpe
 		if n := len(approvals); len(step.Needs) == 0 && n > 0 && i >= n {
 			step.Needs = []string{approvals[n-1].ID}
 		}
+		// A check or verify step without an endpoint uses the cluster's synthetic client, which
+		// makes test writes as an application would.
 		isClientStep := step.Kind == StepCheck || step.Kind == StepVerify
 		needsEndpoint := isClientStep && step.Endpoint == "" && !step.isAgentCheck()
 		clients := b.config.RecoveryConfig().EndpointsOf(step.Cluster, clientDrivers...)
@@ -289,6 +293,8 @@ func (b *State) fenceApprovalWait(e *Execution, s *StepSpec) time.Duration {
 // refused before it changes its first cluster, rather than failing at its last one.
 func (v View) checkStartPreconditions(execution *Execution) (out []health.Finding) {
 	state := v.State
+	// The projection is the state after all work in progress. Each checked step is added to it, so
+	// that the freezes and rules for a later step take the earlier ones into account.
 	projected := v.projectState(execution)
 	disrupted := map[string]bool{} // These clusters are affected by an earlier step.
 	for _, clusterTarget := range execution.Targets {

@@ -31,11 +31,14 @@ func (v View) DueCommands() (commands []entry.Command) {
 			commands = append(commands, abort)
 			continue
 		}
-		// A drill ends itself when a real failure occurs, and records that as the reason.
+		// A drill ends itself when a real failure occurs, and records that as the reason. Any other
+		// execution is stopped here if a permission was lost or a primary changed unexpectedly.
 		if execution.Drill == "" && v.State.checkCanContinue(execution) != nil {
 			commands = append(commands, Stop{Execution: execution.ID})
 			continue
 		}
+		// The projection is the state after all work in progress. Freezes and rules are checked
+		// against it.
 		projected := v.projectState(execution)
 		for _, step := range starting {
 			projected.addOtherStep(step, step.Target)
@@ -64,7 +67,8 @@ func (v View) DueCommands() (commands []entry.Command) {
 const maxStepDelay = maxPreconditionWait + entry.MaxLeaderlessDelay
 
 // timerAbort returns the command that aborts an execution whose deadline has passed, or whose pause
-// can no longer be resumed. isDue is false if neither is the case.
+// can no longer be resumed. isDue is false if neither is the case. A finalizing execution, which
+// only has to wait for standbys and take backups, is never rolled back.
 func (v View) timerAbort(execution *Execution) (abort Abort, isDue bool) {
 	if execution.State == Running && execution.Deadline != 0 && v.Elapsed > execution.Deadline {
 		// A late rollback could change a primary at a time when that is not allowed.
@@ -123,6 +127,7 @@ func (w *projection) decideStepStart(step *Step, waited time.Duration) entry.Com
 		return failWith(Outcome{Text: step.Cluster + " is no longer configured"})
 	}
 	affectsService := step.IsDisruptive() || step.hasAction(StepDrain, DrainBegin) || step.Kind == StepHook
+	// An undo step (Undoes is set) cleans up after an earlier step, so it runs however late it is.
 	if step.Undoes == "" && waited > maxStepDelay && affectsService {
 		return failWith(Outcome{
 			Rule: "step.late",
@@ -285,6 +290,7 @@ func (v View) StepProgress(execution *Execution, step *Step) (o Outcome, over bo
 		return stepWaiting("%d of %d required approvals received. "+
 			"To approve, run `witnessctl execution approve %d --reason TEXT`",
 			len(step.Approvals), max(step.RequiredApprovals, 1), execution.ID)
+		// PreparedChange is set for as long as the cluster's DNS names have their low TTL.
 	case step.hasAction(StepDNS, DNSLowerTTL) && c.PreparedChange == nil:
 		return Outcome{Text: "the DNS TTL of " + c.Name + " was reset to its normal value too early. " +
 			"This step was still waiting for cached DNS responses to expire. Run the plan again"}, true
@@ -510,7 +516,8 @@ func (v View) PostFailoverCommand(name string) (StartCommand, bool) {
 }
 
 // needsFollowUp reports whether the live primary of a cluster has recently replaced another member,
-// in a failover or switchover that no execution covers.
+// in a failover or switchover that no execution handles. The epoch increases with every promotion,
+// and coveredEpochs holds the epoch up to which executions handle the cluster's changes of primary.
 func (v View) needsFollowUp(c *cluster.Cluster) bool {
 	if !c.Traits().SinglePrimary || c.LacksLivePrimary() || len(c.Transitions) == 0 {
 		return false

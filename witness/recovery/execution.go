@@ -195,8 +195,9 @@ type Outcome struct {
 // IsOpen reports whether the execution has not ended yet.
 func (e *Execution) IsOpen() bool { return e.State == Running || e.State == Undoing }
 
-// IsFinalizing reports whether a running execution only has to wait for standbys and take backups.
-// It then no longer blocks other executions, and can no longer be rolled back.
+// IsFinalizing reports whether a running execution has no active drain, and only has to wait for
+// standbys and take backups. It then no longer blocks other executions, and can no longer be rolled
+// back.
 func (e *Execution) IsFinalizing() bool {
 	if e.State != Running || len(e.StepsToUndo(StepDrain, DrainBegin)) > 0 {
 		return false
@@ -205,7 +206,8 @@ func (e *Execution) IsFinalizing() bool {
 }
 
 // blocksOtherExecutions reports whether an open execution prevents others from starting on its
-// clusters. It returns false if e is nil.
+// clusters. A follow-up execution (ModeAfterFailover) does not, because it changes no primary. The
+// result is false if e is nil.
 func (e *Execution) blocksOtherExecutions() bool {
 	return e != nil && e.Mode != ModeAfterFailover && !e.IsFinalizing()
 }

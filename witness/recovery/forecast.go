@@ -22,7 +22,8 @@ type Forecast struct {
 const lastTimes = 3
 
 // Forecasts returns a forecast for each cluster of an execution. It also returns how long the last
-// comparable executions of the same plan took, newest first and without manual time.
+// comparable executions of the same plan took, newest first and without the time spent waiting for
+// operators. An execution that has not been started has the ID 0.
 func (v View) Forecasts(execution *Execution) (out []Forecast, took []time.Duration) {
 	var before []*Execution
 	for id, old := range v.State.Executions() {
@@ -79,8 +80,8 @@ func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bo
 			if m == nil || s.Cluster != c.Name {
 				continue
 			}
-			// A lower bound is the only figure for a corosync cluster, whose history records no
-			// writes.
+			// A measurement with a caveat is only a lower bound. It is used only for a corosync
+			// cluster, which has no other figure, because its history records no writes.
 			if m.Caveat == "" || !c.Traits().SinglePrimary {
 				outages = append(outages, m.RecoveryTime)
 			}

@@ -88,6 +88,8 @@ func GenerateSteps(cfg Config, clusters []string) []StepSpec {
 			Cluster: name,
 			When:    plannedOnly,
 		})...)
+		// In a corosync cluster, an agent moves the resources through Pacemaker, so that agent is
+		// checked.
 		if !cfg.Traits(cfg.Cluster(name)).SinglePrimary {
 			checks = append(checks, StepSpec{
 				ID:      "agent",

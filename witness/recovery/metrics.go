@@ -69,7 +69,8 @@ func (e *Execution) Metrics() (metrics Metrics, missed []message.Message) {
 		}
 	}
 	metrics.ManualTime = coveredTime(waits, e.Started)
-	// The recovery time is only a lower bound, which would make the trend look better than it is.
+	// A measurement with a caveat gives only a lower bound for the recovery time, which would make
+	// the trend look better than it is.
 	if hasCaveat {
 		metrics.Measured = false
 		metrics.RecoveryTime = 0
@@ -119,7 +120,8 @@ func (s *Step) hasChangedPrimary() bool {
 }
 
 // unmeasuredReason returns why the measurements of the execution do not show whether a cluster met
-// its objectives, or message.None if they do.
+// its objectives, or message.None if they do. A measurement with a caveat shows nothing, because
+// its recovery time is only a lower bound.
 func (e *Execution) unmeasuredReason(target ClusterTarget) message.Message {
 	isMeasured := false
 	for _, step := range e.Steps {

@@ -62,9 +62,12 @@ func (b *State) canAcceptLoss(name string) bool {
 }
 
 // Refusals returns the freezes and rules that forbid a switchover or a power-off now. It implements
-// [cluster.Policy]. For a request that is already planned, only freezes are checked: the rules
-// would count the request's own effect against it.
+// [cluster.Policy]. For a request that the Raft leader has already decided, and whose status is
+// therefore no longer pending, only freezes are checked: the rules would count the request's own
+// effect against it.
 func (b *State) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
+	// Estimate the current wall time from that of the last log entry and the cluster time since
+	// then.
 	wall := time.UnixMilli(b.clusters.Wall).Add(max(p.Now.Sub(b.clusters.Now), 0))
 	v := View{State: b, Presence: p, Wall: wall}
 	switch {
@@ -90,9 +93,11 @@ func (v View) stepRefusals(request *cluster.Request) []health.Finding {
 		return nil
 	}
 	step := execution.Steps[i]
+	// Check against the state after all work in progress, except for this step itself.
 	projected := v.projectStateWithout(execution, step)
 	affected := projected.affectedClusters(&step.StepSpec, step.Target)
 	out := projected.checkFreezes(affected)
+	// Once the request has been decided, the rules would count its own effect against it.
 	if request.Status != cluster.StatusPending {
 		return filterRefusals(out)
 	}
@@ -145,6 +150,7 @@ func (v View) directPowerOffRefusals(request *cluster.Request) []health.Finding 
 			affected = append(affected, c.Name)
 		}
 	}
+	// Check against the state after all work in progress. The request belongs to no execution.
 	projected := v.projectState(&Execution{})
 	out := projected.checkFreezes(affected)
 	if request.Status == cluster.StatusPending {

@@ -54,8 +54,8 @@ func (b *State) RecheckExecution(id uint64) *entry.Error {
 }
 
 // checkCanContinue returns an error if an execution must not continue, because a permission was
-// lost or a primary changed unexpectedly. An execution that only has to route clients, verify data
-// or clean up always continues.
+// lost or a primary changed unexpectedly. It applies to an execution that is running or rolling
+// back. An execution that only has to route clients, verify data or clean up always continues.
 func (b *State) checkCanContinue(e *Execution) *entry.Error {
 	continues := e.State == Running || e.FinalState == RolledBack
 	if !continues || e.Mode == ModeAfterFailover || !slices.ContainsFunc(e.Steps, b.mayStillDisrupt) {
@@ -72,7 +72,9 @@ func (b *State) checkCanContinue(e *Execution) *entry.Error {
 	return nil
 }
 
-// mayStillDisrupt reports whether a step can still start something that affects a service.
+// mayStillDisrupt reports whether a step can still start something that affects a service: a hook,
+// a change of primary, a drain, or a power action that is not an undo step. A step that has started
+// still counts while its request waits and has had no effect yet.
 func (b *State) mayStillDisrupt(s *Step) bool {
 	if s.Kind == StepHook { // A running hook may be waiting for its agent.
 		return !s.HasEnded() && !s.isFinalization()
@@ -118,6 +120,7 @@ func (b *State) ExecutionPermissions(e *Execution) (needs []entry.RequiredPermis
 	}
 	for _, a := range e.Targets {
 		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionSwitchover, Cluster: a.Cluster})
+		// Overriding RuleBehind accepts data loss, which is as serious as confirming a power-off.
 		if slices.Contains(e.Override, cluster.RuleBehind) {
 			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionConfirmOff, Cluster: a.Cluster})
 		}
@@ -175,7 +178,8 @@ func (b *State) ClustersAffectedBy(e *Execution) []string {
 }
 
 // currentPrimaries returns the value for Execution.ExpectedEpochs that accepts the present
-// situation.
+// situation. For each affected cluster with a single primary, it has the epoch, and whether the
+// primary is working or has failed.
 func (b *State) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 	for _, name := range b.ClustersAffectedBy(e) {
 		if c := b.clusters.Cluster(name); c != nil && c.Traits().SinglePrimary {
@@ -211,7 +215,8 @@ func (b *State) unexpectedPrimary(execution *Execution) message.Message {
 }
 
 // wouldAcceptUnseenLoss reports whether a pending step would accept the data loss of a failure that
-// happened after the execution started.
+// happened after the execution started. An execution accepts data loss by overriding
+// cluster.RuleBehind. want is the cluster's epoch and role as the execution last saw them.
 func (e *Execution) wouldAcceptUnseenLoss(c *cluster.Cluster, want cluster.Precondition) bool {
 	failedSince := want.Role == cluster.RolePrimary && c.Epoch == want.Epoch && c.LacksLivePrimary()
 	if !failedSince || !slices.Contains(e.Override, cluster.RuleBehind) {
@@ -289,7 +294,9 @@ func (e *Execution) expectEpoch(name string, epoch uint64) {
 }
 
 // expectEffect updates the expected epochs when a step starts, so that the promotions that the step
-// causes do not stop its own execution.
+// causes do not stop its own execution. One promotion is expected for each cluster whose primary's
+// host the step powers off. The same holds for the step's cluster and those that move with it, if
+// the step has submitted a request or their primary is down.
 func (b *State) expectEffect(e *Execution, s *Step) {
 	if !s.IsDisruptive() {
 		return

@@ -60,7 +60,9 @@ func (tx Tx) pruneExecutions() {
 	}
 }
 
-// isMinor reports whether an execution disrupted nothing, and is too old to count as a fresh check.
+// isMinor reports whether an execution is among the first to be pruned. That requires that it
+// disrupted nothing and, if it is a drill, had only check steps. It must also have ended at least
+// recentPeriod ago, unless it merely followed up on a failover.
 func (tx Tx) isMinor(e *Execution) bool {
 	matters := func(s *Step) bool { return s.IsDisruptive() || e.Drill != "" && s.Kind != StepCheck }
 	recent := tx.now().Sub(e.Ended) < recentPeriod && e.Mode != ModeAfterFailover

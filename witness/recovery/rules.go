@@ -60,6 +60,7 @@ func filterRefusals(all []health.Finding) []health.Finding {
 // projection, which is the state after all work in progress has finished. The rule is checked for
 // a step, and target is the member that this step promotes, or "".
 func (w *projection) evaluateRule(rule *RuleSpec, step *StepSpec, target string) health.Finding {
+	// An at-site rule without a site refers to the site of the step's target.
 	site := rule.Site
 	if spec := w.State.config.Cluster(step.Cluster); site == "" && spec != nil {
 		site = w.State.LocateMember(spec, target).Site
@@ -121,6 +122,8 @@ func (w *projection) meetsCondition(
 	switch rule.condition() {
 	case ConditionProtected:
 		clusterStatus := w.clusterView().Health(c.Name).Status
+		// An invariant is checked for the state after the step, so a switchover in progress does
+		// not violate it.
 		toleratesSwitchover := clusterStatus == health.Switchover && rule.Invariant != ""
 		return clusterStatus.OK() || toleratesSwitchover, "is " + string(clusterStatus)
 	case ConditionHasReplica:
@@ -144,6 +147,8 @@ func (w *projection) meetsCondition(
 // availableStandbys returns the standbys of a cluster that count for a rule: the eligible members,
 // other than the projected primary, whose hosts stay on.
 func (w *projection) availableStandbys(rule *RuleSpec, c *cluster.Cluster, successor string) (standbys []StandbyLag) {
+	// The primary is the target of a switchover that is in progress elsewhere, or else the member
+	// that will be the primary after this execution's steps so far.
 	primary := w.movingTo(c)
 	if primary == "" {
 		primary = w.projectedPrimary(c)

@@ -181,7 +181,9 @@ func (e *Execution) filterOverrides(rules ...string) []string {
 	return slices.DeleteFunc(slices.Clone(e.Override), func(rule string) bool { return !slices.Contains(rules, rule) })
 }
 
-// switchoverRequest returns the request for a switchover of a cluster to the member named to.
+// switchoverRequest returns the request for a switchover of a cluster to the member named to. If
+// the execution overrides cluster.RuleBehind, the request does too, which allows the promotion of a
+// replica that lacks data.
 func (e *Execution) switchoverRequest(c *cluster.Cluster, to string) cluster.Request {
 	r := e.baseRequest()
 	r.Kind = cluster.RequestSwitchover

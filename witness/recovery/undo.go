@@ -71,6 +71,7 @@ func (tx Tx) finishExecution(execution *Execution) {
 		if step.State != Failed {
 			continue
 		}
+		// A failed undo step leaves work for an operator, unless it only waited or began a drain.
 		needsManualUndo := step.Undoes != "" && step.Kind != StepWait && !step.hasAction(StepDrain, DrainBegin)
 		cause := step.Outcome.Summary()
 		if needsManualUndo {
@@ -105,10 +106,13 @@ func (tx Tx) finishExecution(execution *Execution) {
 		"next_steps", execution.Remediation))
 }
 
-// delegateFollowUp allows a follow-up execution (ModeAfterFailover) for each change of primary that
-// e has started but will not see through. That is the case if e does not direct the clients to the
-// new primary, or ends before its backup. It resets the cluster's covered epoch, so that the change
-// counts as one that no execution handles.
+// delegateFollowUp allows a follow-up execution (ModeAfterFailover), which redirects clients and
+// takes a backup, for each change of primary that e has started but will not see through. That is
+// the case if e does not direct the clients to the new primary, or ends before its backup.
+//
+// coveredEpochs holds, for each cluster, the epoch up to which executions handle its changes of
+// primary. Starting a step raised it by one. Resetting it makes the change count as one that no
+// execution handles.
 func (tx Tx) delegateFollowUp(e *Execution) {
 	b := tx.State
 	for i, s := range e.Steps {
@@ -192,8 +196,9 @@ func (tx Tx) buildUndoSteps(execution *Execution) []*Step {
 }
 
 // shouldPowerOn reports whether the undo steps power on the host of a fence step. A host that was
-// off before the step stays off. A rollback powers on a host that is confirmed off. A drill leaves
-// no host off, however it ends, and even if the power-off is unconfirmed.
+// off before the step, in which case s.FencedHost is empty, stays off. A rollback powers on a host
+// that is confirmed off. A drill leaves no host off, however it ends, and even if the power-off is
+// unconfirmed.
 func (b *State) shouldPowerOn(e *Execution, s *Step) bool {
 	if s.FencedHost == "" {
 		return false
@@ -298,6 +303,7 @@ func (b *State) isAwayFromOrigin(e *Execution, name string) bool {
 		return false
 	}
 	hasTried := slices.ContainsFunc(e.Steps, func(s *Step) bool {
+		// The step has submitted a switchover or fence request, or has succeeded without one.
 		mayHaveActed := s.Request != 0 || s.State == Done
 		return s.ChangesPrimary() && s.Cluster == name && mayHaveActed
 	})

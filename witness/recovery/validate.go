@@ -81,8 +81,8 @@ func (c checker) checkClusterList(path string, names []string) {
 	}
 }
 
-// checkChoice adds an error unless got is one of the allowed values. It replaces OneOf for settings
-// that have no default.
+// checkChoice adds an error unless got is one of the allowed values. It is used instead of the
+// Validator's OneOf for settings that have no default.
 func (c checker) checkChoice(path, got string, allowed ...string) {
 	if !slices.Contains(allowed, got) {
 		c.Add(path, "%q is not one of %s", got, strings.Join(allowed, ", "))

@@ -181,7 +181,7 @@ func (w *stepGraph) checkDrain(begin *StepSpec) {
 // the same cluster must not run in parallel. If the plan also changes a cluster that this one
 // depends on, that change must come first.
 func (w *stepGraph) checkPrimaryChangeOrder(step *StepSpec) {
-	changedBefore := map[string]bool{} // These clusters get their new primary before s starts.
+	changedBefore := map[string]bool{} // These clusters get their new primary before step starts.
 	for i := range w.steps {
 		if other := &w.steps[i]; other.ChangesPrimary() && w.runsAfter(step, other) {
 			changedBefore[other.Cluster] = true
@@ -227,9 +227,9 @@ func (w *stepGraph) checkHostMajority(s *StepSpec) {
 	}
 }
 
-// hostsOffAfter returns the hosts of a cluster that may be off when step s has ended. It counts
-// each power-off that does not certainly come later, unless a power-on certainly reverses it before
-// s. The host that a failover powers off is not known in advance, so a description stands in for
+// hostsOffAfter returns the hosts of a cluster that may be off when step has ended. It counts each
+// power-off that does not certainly come later, unless a power-on certainly reverses it before
+// step. The host that a failover powers off is not known in advance, so a description stands in for
 // it.
 func (w *stepGraph) hostsOffAfter(step *StepSpec, spec *cluster.ClusterSpec) map[string]bool {
 	var earlierPowerOns []*StepSpec

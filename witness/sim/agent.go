@@ -131,9 +131,11 @@ func (a *agent) setRole(role driver.Role) {
 }
 
 // runCoreStep asks the agent's core for its next step and starts the work in that step, as the loop
-// of the real agent does. It then schedules the next wake-up.
+// of the real agent does. The work may be to arm the guard, to call the lease API, to send failsafe
+// requests, or to run a job on the service. It then schedules the next wake-up.
 func (a *agent) runCoreStep() {
 	w := a.w
+	// An agent that cannot save its failsafe promises must not be promoted.
 	a.core.LocalErr = a.core.SavePromises(a.now(), a.savePromises)
 	step := a.core.Next(a.now())
 	a.savedRecord = a.core.Record()
@@ -326,6 +328,8 @@ func (n *witnessNode) serveLeaseCall(update lease.MemberUpdate, reply func(api.L
 		if refusal == nil {
 			refusal = update.CheckOrigin(&n.state.Registry, c, n.clusterTime())
 		}
+		// A call that gets an expired lease back for a primary in failsafe mode skips the session
+		// check.
 		if refusal == nil && !update.Release && !update.ReinstatesLease(&n.state.Registry, c, n.clusterTime()) {
 			refusal = update.CheckSession(c)
 		}
@@ -333,6 +337,7 @@ func (n *witnessNode) serveLeaseCall(update lease.MemberUpdate, reply func(api.L
 			reply(api.LeaseResponse{}, refusal)
 			return
 		}
+		// Most renewals need no log entry before the response.
 		if update.Urgency(&n.state.Registry, c, n.clusterTime()) != lease.UrgencyImmediate {
 			respond(ttl)
 			return
@@ -341,6 +346,7 @@ func (n *witnessNode) serveLeaseCall(update lease.MemberUpdate, reply func(api.L
 			switch {
 			case res.Err != nil:
 				reply(api.LeaseResponse{}, res.Err)
+				// The session had no lease before this entry, so its TTL is only known now.
 			case ttl == 0 && !update.Release:
 				n.renewLease(update.Session, respond)
 			default:

@@ -101,10 +101,14 @@ func (w *world) checkExpiry(prev *witness.State, e *logEntry, cmd cluster.LeaseE
 		if !ok {
 			continue
 		}
+		// Clients may reuse a lease ID, so an expiry also names the epoch, which identifies one
+		// grant.
 		isOtherIncarnation := i < len(cmd.Epochs) && cmd.Epochs[i] != lease.Epoch
 		if isOtherIncarnation {
 			continue
 		}
+		// A dead lease has already ended. It is checked only if it was revoked early, in which case
+		// its deadline still has to be recorded.
 		if lease.Dead && !prev.AwaitsExpiry(id) {
 			continue
 		}
@@ -170,7 +174,8 @@ func (w *world) checkCluster(c *patroniCluster, old, next *cluster.Cluster) {
 }
 
 // checkReleased checks that a primary whose leader key was released no longer accepts writes,
-// because a replica can now be promoted. It also counts the releases that followed a power-off.
+// because a replica can now be promoted. It also counts the releases that followed a power-off, and
+// separately those that the outlets of a power distribution unit (PDU) have confirmed.
 func (w *world) checkReleased(c *patroniCluster, r *cluster.Release) {
 	if r.Evidence == host.EvidenceObservedOff || r.Evidence == host.EvidenceFeedsOff {
 		w.report.Fences++
@@ -237,6 +242,8 @@ func (w *world) isSettled() bool {
 			if m.name == state.Primary && !m.writing {
 				return false
 			}
+			// With site failures, a former primary may keep running after its successor's
+			// promotion. It must have stopped too.
 			if c.sites != nil && m.name != state.Primary && m.writing {
 				return false
 			}

@@ -145,8 +145,9 @@ func (w *world) setUpFailsafe() witness.Config {
 	return cfg
 }
 
-// miswireDevices connects the fence devices to running machines outside the cluster. Only the time
-// that the witnesses wait for an untested device prevents two primaries.
+// miswireDevices connects the fence devices to running machines outside the cluster, if this
+// failsafe run has chosen wrong devices. Only the time that the witnesses wait for an untested
+// device then prevents two primaries.
 func (w *world) miswireDevices() {
 	if w.opt.Failsafe && w.services[0].wrongDevices {
 		for _, h := range w.hosts {
@@ -310,6 +311,7 @@ func (w *world) checkFailsafe(prev, next *witness.State) {
 	if old == nil || old.Primary == "" {
 		return
 	}
+	// The primary had lost its lease, and has got it back.
 	if old.PendingFence != nil && !c.LacksLivePrimary() {
 		w.report.Reinstated++
 	}

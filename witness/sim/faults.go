@@ -13,7 +13,9 @@ import (
 func (w *world) scheduleFault() {
 	longest := 9 * time.Second
 	if w.opt.Sites || w.opt.Failsafe {
-		longest = 45 * time.Second // The cluster has to regain its evidence between some of the faults.
+		// Between some of the faults, the cluster needs time to regain its means of proving that a
+		// failed primary has stopped.
+		longest = 45 * time.Second
 	}
 	w.schedule(w.randomDuration(time.Second, longest), nil, func() {
 		if w.faultsDisabled {
@@ -268,6 +270,8 @@ func (w *world) proposeRequest(r cluster.Request) {
 		r.Reason = "simulated"
 		w.tracef("anna asks for %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
 		cmd := cluster.RequestCmd{Request: r}
+		// The request's timeout runs from its arrival, on the clock that includes the time without
+		// a Raft leader.
 		cmd.ArrivedAt = raftLeader.buildView().Now.Add(raftLeader.state.Leaderless)
 		if w.oneIn(3) {
 			w.schedule(w.randomDuration(0, 100*time.Millisecond), nil, w.cancelOpenRequests)
@@ -313,6 +317,7 @@ func (w *world) pressPowerButton() {
 // been recorded, because the confirmation would then be false.
 func (w *world) confirmAwaitedPowerOff() {
 	for _, h := range w.hosts {
+		// With the injected bug, the operator confirms without looking.
 		looksOff := !h.on || w.opt.Bugs.ConfirmOffUnchecked
 		if !looksOff || h.confirmationPending || w.pendingFenceOf(h) == nil {
 			continue

@@ -44,7 +44,9 @@ func (h *machine) switchFeed(i int, on bool) {
 }
 
 // commandOutlet sends a command from witness n to outlet i, and reports whether the outlet's state
-// can be read afterwards. Depending on the PDU's mode, the outlet switches soon, late or never.
+// can be read afterwards. Depending on the PDU's mode, the outlet switches soon, late or never. A
+// PDU that vanishes stops responding after the command, which may have worked. One that ignores
+// commands stays readable and does not switch.
 func (h *machine) commandOutlet(n *witnessNode, i int, on bool) (readable bool) {
 	w, f := h.w, h.feeds[i]
 	mode := f.mode
@@ -85,6 +87,7 @@ func (h *machine) powerOffByPDU(n *witnessNode, report func(cluster.ActionResult
 			allOff = allOff && off
 			anyOff = anyOff || off
 		}
+		// The injected bug accepts one outlet as proof.
 		if allOff || anyOff && w.opt.Bugs.TrustSingleFeed {
 			report(cluster.ActionResult{
 				Outcome:      cluster.OutcomeConfirmed,
@@ -133,6 +136,8 @@ func (h *machine) runPowerAction(n *witnessNode, on bool, report func(cluster.Ac
 // the findings that are not yet in the state to items, and returns the result.
 func (n *witnessNode) observeFencePaths(items []host.Observation) []host.Observation {
 	for _, h := range n.w.hosts {
+		// In these runs, a BMC may belong to another machine, so its power reading is compared with
+		// the host.
 		if n.w.hasWrongDevices() {
 			items = n.observePowerState(h, items)
 		}
@@ -245,6 +250,7 @@ func (w *world) cancelOpenRequests() {
 func (w *world) checkEffects(s *witness.State) {
 	for id, action := range w.commandedActions {
 		r := s.Request(id)
+		// Only a request with a deadline records whether it has started.
 		if r == nil || r.Deadline == 0 {
 			continue
 		}
@@ -262,6 +268,7 @@ func (w *world) checkEffects(s *witness.State) {
 //   - A reboot powers the host on only after its power-off was confirmed.
 func (w *world) checkDecision(prev *witness.State, decision *cluster.Decision) {
 	r := prev.Request(decision.Request)
+	// An action that takes over a pending one is not checked again.
 	if r == nil || len(decision.Actions) == 0 || decision.Actions[0].Replaces != "" {
 		return
 	}

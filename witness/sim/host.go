@@ -143,6 +143,7 @@ func (h *machine) switchByBMC(n *witnessNode, on bool, report func(cluster.Actio
 	if w.net.cutBMC[n.id][h.place] || !h.hasPower() { // The BMC depends on the machine's own power supply.
 		mode = bmcDead
 	}
+	// With a misconfigured device, the BMC switches another machine than h.
 	target := h.bmcTarget
 	turn := func(d time.Duration) {
 		w.schedule(d, nil, func() { target.setPower(on) })

@@ -39,6 +39,10 @@ func (a *agent) acceptsWrites() bool { return a.role == driver.RolePrimary }
 // checkServicePromotion runs when a service starts to accept writes. It checks that no other agent
 // of the service accepts writes (split-brain), and that plans have not moved all services under the
 // placement rule away from the home site.
+//
+// That rule requires that one of its services stays at the home site. plannedExit is the machine to
+// which a plan has last moved a service from there. A service that leaves in a failover does not
+// break the rule.
 func (w *world) checkServicePromotion(promoted *agent) {
 	w.report.Promotions++
 	s := promoted.service
@@ -67,6 +71,7 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 	}
 	switch cmd := e.cmd.(type) {
 	case cluster.StartAction:
+		// A cancelable action has not sent a command to a device yet, and this entry allows it to.
 		if a := prev.Action(cmd.Action); a.Cancelable && a.Kind == cluster.ActionFenceOff {
 			w.checkRequestedPowerOff(next, a)
 		}
@@ -155,7 +160,8 @@ func (w *world) checkPowerOffJustified(state *witness.State, h *machine, r *clus
 	return nil
 }
 
-// servicesSettled reports whether each service accepts writes on the host that the witnesses name.
+// servicesSettled reports whether each service accepts writes on the host that the witnesses name,
+// and no running host is still being falsely reported as off (see fakePowerOff).
 func (w *world) servicesSettled() bool {
 	for _, s := range w.services {
 		c, writer := w.state.Cluster(s.name), s.findWriter()

@@ -210,6 +210,9 @@ func (w *world) noteSignOfLife(prev *witness.State, report host.Observe) {
 		return
 	}
 	for _, item := range report.Items {
+		// The host counts as running if the witness had reported it unreachable and has reached it
+		// since this fencing, or if the witness reports that the device reads as off while the host
+		// responds.
 		wasUnreachable := isReportedDown(state, host.SignalReach, report.Witness)
 		answersAgain := item.AfterFencedIndex == state.FencedIndex && wasUnreachable
 		contradictsDevice := item.Kind == host.SignalPower && item.Down && len(prev.WrongDevices(state.Name)) == 0

@@ -31,6 +31,7 @@ func (n *witnessNode) leaseClock() time.Time {
 // startLessor creates the lessor of a new Raft leader, which starts all lease deadlines again.
 func (n *witnessNode) startLessor() {
 	since := n.leaseClock()
+	// The injected bug gives the leases only a guessed remaining time instead of a full TTL.
 	if n.w.opt.Bugs.InheritDeadlines {
 		since = since.Add(-ttl*2/3 - electionTimeout)
 	}
@@ -109,8 +110,11 @@ func (n *witnessNode) renewLease(id int64, reply func(ttl int64)) {
 			return
 		}
 		switch renewal := deadlines.Renew(n.leaseClock(), n.state, id); {
+		// An expiry or a checkpoint of the lease is being committed, so the renewal has to wait.
 		case renewal.Wait != nil:
 			n.w.schedule(lessor.TickInterval, &n.actor, retry)
+			// A checkpoint in the log has a shorter remaining TTL. It must be reset before the
+			// reply, or a new leader could shorten the renewed lease.
 		case renewal.CheckpointReset != nil && !n.w.opt.Bugs.RenewDespiteCheckpoint:
 			n.propose(cluster.LeaseCheckpoint{
 				Term:      n.term,

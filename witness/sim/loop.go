@@ -103,6 +103,7 @@ func (n *witnessNode) executeAction(action *cluster.Action) {
 	h := n.w.hostNamed(action.Host)
 	n.w.schedule(n.w.randomLatency(), &n.actor, func() {
 		switch execute, instead := n.core.AdmitAction(n.state, action); {
+		// The action has become obsolete, and this result is recorded instead.
 		case instead != nil:
 			n.reportResult(*instead)
 			return
@@ -118,6 +119,7 @@ func (n *witnessNode) executeAction(action *cluster.Action) {
 			n.w.schedule(50*time.Millisecond, &n.actor, func() { n.executeAction(action) })
 			return
 		}
+		// The action asks the executor to hold off while the device or the host responds.
 		if n.shouldDefer(action, h) {
 			n.reportResult(cluster.ActionResult{
 				Action:       action.ID,
@@ -132,6 +134,7 @@ func (n *witnessNode) executeAction(action *cluster.Action) {
 		n.w.tracef("%s executes %s of %s, BMC %s", n.name, action.Kind, action.Host, h.bmc)
 		wasReachable := n.isHostReachable(h)
 		h.runPowerAction(n, action.Kind == cluster.ActionFenceOn, func(result cluster.ActionResult) {
+			// The device may belong to another machine, so check that the host has really stopped.
 			if n.w.hasWrongDevices() && action.Kind == cluster.ActionFenceOff {
 				result = n.verifyPowerOff(h, result, wasReachable)
 			}

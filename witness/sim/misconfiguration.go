@@ -74,8 +74,9 @@ func (w *world) misconfigureDevice() {
 }
 
 // runWithoutFaults runs until faultFreeTime, and checks what the witnesses know about the wrong
-// device by then. They must have detected a device that reads as off while its host is running, and
-// must never consider the wrong device tested.
+// device by then. They must have detected a device that reads as off while its host is running,
+// which sets WrongReason. They must never consider the wrong device tested, which FollowsHost would
+// show.
 func (w *world) runWithoutFaults() {
 	for w.now < faultFreeTime && !w.hasViolations() && w.runNextEvent() {
 	}

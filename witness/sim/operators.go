@@ -130,6 +130,8 @@ func (w *world) submitRequest(o *operator, r cluster.Request) {
 	}
 	w.tracef("%s requests %s of %s%s %v", o.name, r.Kind, r.Host, r.Cluster, r.Override)
 	in := w.newIntent(raftLeader, o, r.Override)
+	// The request's timeout runs from its arrival, on the clock that includes the time without a
+	// Raft leader.
 	cmd := cluster.RequestCmd{Request: r, ArrivedAt: raftLeader.clusterTime().Add(raftLeader.state.Leaderless)}
 	raftLeader.proposeThen(cmd, func(res witness.Result) { w.intents[res.ID] = in })
 }

@@ -55,7 +55,8 @@ func (w *world) sendHostileBurst() {
 }
 
 // checkTenantIsolation checks that an entry of the hostile tenant harms no other cluster, and that
-// no other entry is refused because a quota or a rate limit is exhausted.
+// no other entry is refused because a quota or a rate limit is exhausted. The rule "budget.answers"
+// is the rate limit for changes of DNS answers.
 func (w *world) checkTenantIsolation(prev, next *witness.State, e *logEntry) {
 	if e.fromHostileTenant {
 		if fault := w.hostileTenant.CheckHarm(prev, next, e.cmd); fault != "" {

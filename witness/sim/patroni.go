@@ -92,6 +92,8 @@ func (m *patroniMember) setWriting(on bool, reason string) {
 		m.w.tracef("%s writes: %v (%s)", m.name, on, reason)
 	}
 	switch {
+	// With site failures, a former primary may keep running, so only its ability to acknowledge
+	// commits is checked.
 	case m.cluster().sites == nil:
 		m.w.checkWriters(m.cluster())
 	case on:
@@ -169,6 +171,7 @@ func (m *patroniMember) updateMemberKey(sent time.Duration) {
 		value = fmt.Sprintf(`{"role":%q,"state":"running","version":"4.0.7","xlog_location":%d,"tags":{%s}}`, role,
 			m.walPosition, t)
 	}
+	// A cluster that is spread over sites reports its replicated rows and its watchdog instead.
 	if m.cluster().sites != nil {
 		value = string(m.memberKey())
 	}
@@ -411,6 +414,8 @@ func (m *patroniMember) callWithRetries(tries int, serve handler, then func(rpcR
 			then(a, true)
 		})
 	}
+	// An overloaded witness rejects the request. It remembers that for as long as the resulting
+	// missed renewal could count against the host.
 	w.send(m.host.place, n.place(), &n.actor, func() {
 		if m.host.rejected {
 			m.host.rejectedUntil = w.now +

@@ -44,6 +44,8 @@ func (n *witnessNode) isProbing(h *machine) bool {
 // hosts, and sends the new observations to the Raft leader. A signal that stays down is refreshed
 // regularly.
 func (n *witnessNode) probeHosts() {
+	// Start the periodic failover probes once for each incarnation of the witness, which is each
+	// start of its process.
 	if n.w.opt.Sites && n.probesIncarnation != n.incarnation+1 {
 		n.probesIncarnation = n.incarnation + 1
 		n.probeFailovers()
@@ -64,6 +66,8 @@ func (n *witnessNode) probeHosts() {
 			}
 			signal.reportedAt = n.w.now
 			item := host.Observation{Host: h.name, Kind: kind, Down: down}
+			// The host responds although it counts as off. The index names the fencing that this
+			// contradicts.
 			if kind == host.SignalReach && !down && state.Fenced {
 				item.AfterFencedIndex = state.FencedIndex
 			}

@@ -120,7 +120,8 @@ func (n *witnessNode) dropStaleConns() {
 }
 
 // acceptConn handles a new connection, and commits its INIT message. When the client has received
-// the reply, it sends its options, its configured nodes and its membership.
+// the reply, it sends its options, its configured nodes and its membership. A reply with a code
+// other than 0 refuses the client.
 func (n *witnessNode) acceptConn(c *qnetdConn) {
 	if !n.hasLeaderContact() {
 		n.dropConn(c, corosync.EndDropped)
@@ -276,6 +277,7 @@ func (n *witnessNode) sendVotes() {
 		return
 	}
 	for _, c := range slices.Clone(n.qnetd.conns) {
+		// This witness's state does not have the session yet.
 		if !c.committed || n.state.Index < c.initIndex {
 			continue
 		}
@@ -357,7 +359,8 @@ func (n *witnessNode) scheduleSessionExpiry(term uint64) {
 }
 
 // expireSessions proposes the expiry of the sessions and votes whose timers have run out, and any
-// alert that is due. The injected bugs shorten those timers.
+// alert that is due. The injected bugs shorten those timers. A timer without an owner tracks the
+// vote (ACK) of a session that has ended.
 func (n *witnessNode) expireSessions() {
 	w, o := n.w, n.qnetd
 	if !w.opt.Bugs.IgnorePauses {

@@ -83,6 +83,8 @@ func (n *witnessNode) serveRelease(req kv.TxnRequest, isOpen func() bool, respon
 			})
 		})
 	}
+	// The state machine answers the first entry with the error RuleReleaseAnnounced. Any other
+	// result is final.
 	propose(cluster.Txn{Req: req, Remote: true}, func(first rpcResponse) {
 		if first.res.Err == nil || first.res.Err.Rule != cluster.RuleReleaseAnnounced {
 			respond(first)

@@ -210,7 +210,9 @@ func (m *patroniMember) updateFailsafe(next func()) {
 		})
 }
 
-// staysByFailsafe calls every member in the /failsafe key, and reports whether all have accepted.
+// staysByFailsafe models Patroni's failsafe_mode, in which a primary keeps running without the
+// witnesses. It calls every member in the /failsafe key, and reports whether all have accepted. A
+// member that accepts stays out of the leader race for one TTL.
 func (m *patroniMember) staysByFailsafe() bool {
 	if !m.writing || !slices.Contains(m.failsafeList, m) {
 		return false
@@ -233,7 +235,9 @@ func (m *patroniMember) staysByFailsafe() bool {
 }
 
 // updateSync keeps /sync and synchronous_standby_names in step with the standbys that stream. A
-// standby leaves the key before it leaves the setting, and enters the setting before the key.
+// standby leaves the key before it leaves the setting, and enters the setting before the key. The
+// mode "on" has one synchronous standby, and in the mode "quorum", any one of the streaming
+// standbys must confirm a commit.
 func (m *patroniMember) updateSync() {
 	setup := m.cluster().sites
 	if !setup.isSynchronous() {

@@ -96,8 +96,9 @@ func (w *world) writeRows(c *patroniCluster) {
 	}
 }
 
-// commitRow writes a row, streams it, and acknowledges it if enough standbys have received it. It
-// reports split-brain if a primary that was promoted later has already acknowledged a commit.
+// commitRow writes a row, streams it, and acknowledges it if enough standbys have received it,
+// which means m.required of the members in m.waitsFor. It reports split-brain if a primary that was
+// promoted later has already acknowledged a commit.
 func (m *patroniMember) commitRow() {
 	setup := m.cluster().sites
 	setup.rows++
@@ -135,7 +136,9 @@ func (m *patroniMember) streamingStandbys() []*patroniMember {
 	return slices.DeleteFunc(slices.Clone(m.cluster().members), isNotStreaming)
 }
 
-// couldAcknowledge reports whether a host could acknowledge a commit if the network were repaired.
+// couldAcknowledge reports whether a member could acknowledge a commit if the network were
+// repaired. It must accept writes, and enough of the standbys that it waits for must still have it
+// as their replication source.
 func (m *patroniMember) couldAcknowledge() bool {
 	attached := 0
 	for _, standby := range m.waitsFor {
@@ -283,6 +286,7 @@ func (w *world) restartStandby() {
 	lease := m.lease
 	m.kill()
 	m.start()
+	// A new Patroni process gets a new lease, which shows the restart. The injected bug hides that.
 	if w.opt.Bugs.HideRestarts {
 		m.lease = lease
 	}
@@ -346,7 +350,8 @@ func (n *witnessNode) probeFailovers() {
 }
 
 // shouldDefer reports whether the action's DeferIf condition is met, in which case this witness
-// does not power the host off now.
+// does not power the host off now. After a site failure, a host and its fence device come back
+// together, and a retry must not power off a healthy host before it can report.
 func (n *witnessNode) shouldDefer(a *cluster.Action, h *machine) bool {
 	deviceAnswers := h.bmc != bmcDead && h.hasPower() && !n.w.net.cutBMC[n.id][h.place]
 	switch a.DeferIf {

@@ -60,7 +60,8 @@ func (g *grid) draw(summary string) Shape {
 func (k *card) height() int { return cardHead + len(k.lines)*lineHeight }
 
 // height returns the height of the row's label or of its tallest stack of cards, whichever is
-// greater.
+// greater. The label has a line for each note and each single point of failure, and one more for
+// the warning above those points.
 func (r *row) height() int {
 	most := cardHead + (len(r.notes)+len(r.singlePoints)+min(len(r.singlePoints), 1))*lineHeight
 	for _, cards := range r.cards {

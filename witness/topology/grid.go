@@ -205,6 +205,7 @@ func (sc *scene) addColumns(g *grid, counts *row) {
 	}
 	for _, site := range sc.Config.Sites {
 		note := ""
+		// CanView is nil only for a user who may view everything.
 		if len(site.Networks) > 0 && sc.CanView == nil {
 			note = "clients in " + strings.Join(site.Networks, ", ")
 		}

@@ -169,6 +169,8 @@ func (sc *scene) findPoints() {
 	}
 	fencing := func(host string, clusters ...string) {
 		for _, r := range sc.fencingRisks[host] {
+			// A restricted user must be allowed to view the host, and sees no risk whose text names
+			// another host or a witness.
 			if sc.CanView == nil || r.Other == "" && sc.CanView("", host) {
 				add(component{r.Kind, r.Name}, StopsFencing, r.Text, host, clusters...)
 			}

@@ -30,8 +30,8 @@ var (
 // SVG returns the markup of the drawing, for a file or an HTML page. It omits links, and all
 // elements and attributes that a map does not use.
 //
-// The verification of reports in format 2 depends on this output, so the bytes must not change for
-// the shapes that those reports contain.
+// The markup is part of the HTML of a signed report, so every witness must produce the same bytes
+// for the same shape.
 func (s *Shape) SVG() string {
 	var b strings.Builder
 	s.writeSVG(&b)

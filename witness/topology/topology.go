@@ -205,6 +205,8 @@ func (sc *scene) chooseRows() {
 	}
 	for _, wanted := range []func(name string) bool{
 		func(name string) bool { return slices.Contains(sc.Clusters, name) },
+		// All members of such a cluster depend on one component, which is a single point of
+		// failure.
 		func(name string) bool { return len(sc.sharedComponents[name]) > 0 },
 		func(string) bool { return true },
 	} {

@@ -96,6 +96,8 @@ func (s *Zones) setDynamicRecords(w DynamicRecords) (before DynamicRecords) {
 
 // writeRecords applies a dynamic update. It rejects the update if the zone is not configured, if
 // any DNS answer has changed since the prerequisites were checked, or if the key exceeds its quota.
+// DNSIndex is the log index of the last change to a DNS answer. The events do not contain the
+// records, so these are added to the state digest explicitly.
 func (tx Tx) writeRecords(c WriteRecords) {
 	switch {
 	case !tx.State.Config.HasZone(c.Zone):

@@ -185,6 +185,7 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	case at >= 0:
 		tx.State.zoneKeys = slices.Clone(tx.State.zoneKeys)
 		tx.State.zoneKeys[at].Private = key.Private
+		// An old data key, which encrypts secrets, is dropped if nothing uses it anymore.
 		tx.Hooks.SecretsResealed()
 		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "zone-key %s %s %s;", key.Zone, key.ID, key.Private)
 	default:

@@ -87,8 +87,8 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 }
 
 // registerCluster adds a discovered cluster to the configuration of the witnesses. It first asks
-// for missing sites and BMCs, and afterward tests the BMCs. If bmcsOptional is set, a host may be
-// left without a BMC.
+// for missing sites and BMCs (baseboard management controllers), and afterward tests the BMCs. If
+// bmcsOptional is set, a host may be left without a BMC. A cluster with `fencing: self` needs none.
 //
 // It returns the IP addresses of the witnesses, which the cluster's hosts need.
 func (a *app) registerCluster(
@@ -356,6 +356,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 			continue
 		}
 		tests := a.runFenceTests(ctx, h.Name)
+		// One witness that can use all devices of one fencing level is enough.
 		if slices.ContainsFunc(tests, func(t fenceTestResult) bool { return t.hasReadyLevel() }) {
 			continue
 		}

@@ -104,8 +104,9 @@ func (a *app) promptSiteFailover(name string) (adopt.SiteFailover, error) {
 	}
 }
 
-// updatePolicy applies the choices of this run to a cluster that was configured before. All other
-// settings of that cluster are kept.
+// updatePolicy applies the site failover and the fencing mode that this run has chosen to a cluster
+// that was configured before. All other settings of that cluster are kept. If fast failover is not
+// enabled there, it adds a note to found.
 func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
 	current, err := a.fetchConfig(ctx)
 	if err != nil {

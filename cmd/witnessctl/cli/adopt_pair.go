@@ -245,6 +245,7 @@ func (p *pairAdoption) planAdoption(ctx context.Context) error {
 		}
 		servers[i] = h.server
 	}
+	// A host without a supported server has already recorded its problem in the report.
 	if slices.Contains(servers[:], nil) {
 		return nil
 	}
@@ -259,6 +260,7 @@ func (p *pairAdoption) planAdoption(ctx context.Context) error {
 	}
 	p.found = adopt.PairCluster(p.options.pair.name, servers)
 	p.found.Config.Clusters[0].Fencing = p.options.fencing
+	// Hosts that are already configured keep their fence devices, unless --bmc names a new one.
 	keepFenceDevices(p.found, p.before.Hosts, p.options.bmcs)
 	for _, s := range servers {
 		if err := pki.CheckName("principal", pairPrincipal(p.report.Cluster, s.Name)); err != nil {
@@ -341,7 +343,8 @@ func (p *pairAdoption) updatePeerDescriptions() {
 // pairPrincipal returns the name under which the agent of a member authenticates.
 func pairPrincipal(cluster, member string) string { return "agent-" + cluster + "-" + member }
 
-// confirmPlan shows the plan on the error output and requires the operator's consent.
+// confirmPlan shows the plan on the error output, so that standard output holds only the final
+// report. It returns an error unless --yes was given or the operator types the name of the cluster.
 func (p *pairAdoption) confirmPlan() error {
 	progress := *p.app
 	progress.out = p.app.err

@@ -67,6 +67,8 @@ func (p *pairAdoption) rollBackInterrupted(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		// Unfinished is the state that the agent has saved on a host whose adoption was
+		// interrupted. It is nil if the adoption has not changed that host.
 		saved := response.Unfinished
 		if saved == nil {
 			continue
@@ -120,8 +122,10 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 	return nil
 }
 
-// rollBack restores the hosts that were changed, and then the configuration of the witnesses. It
-// ignores the cancellation of ctx, so that it also runs after the command was interrupted.
+// rollBack restores the hosts that were changed (isPrepared), and then the configuration of the
+// witnesses. If the primary's agent was started, a failover has become possible, so it rules that
+// out first. It ignores the cancellation of ctx, so that it also runs after the command was
+// interrupted.
 func (p *pairAdoption) rollBack(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
@@ -208,6 +212,8 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 	added, changed := p.listAdditions(&current.Config)
 	if len(changed) > 0 {
 		restored := &witness.Config{Hosts: changed}
+		// Passing the cluster's name as "confirm" confirms the change, which the witnesses would
+		// otherwise refuse as disruptive.
 		params := buildQuery("by", p.app.by, "confirm", name)
 		if _, err := p.app.patchConfig(ctx, restored, current.Version, params); err != nil {
 			return err
@@ -218,7 +224,9 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 }
 
 // listAdditions returns the objects that this run has added, as KIND/NAME, and the previous
-// configuration of the hosts that it has changed.
+// configuration of the hosts that it has changed. It compares the discovered cluster (p.found) with
+// the configuration from before the adoption (p.before). With --rollback, nothing was discovered,
+// so only the cluster is listed.
 func (p *pairAdoption) listAdditions(current *witness.Config) (added []string, changed []host.Host) {
 	added = []string{"cluster/" + p.report.Cluster}
 	if p.found == nil {

@@ -34,6 +34,8 @@ func (p *pairAdoption) executePlan(ctx context.Context) error {
 	}
 	replicaFirst := []*pairHost{p.replica, p.primary}
 	for _, h := range replicaFirst {
+		// The flag is set before the step, so that a rollback also restores a host on which the
+		// step fails halfway.
 		h.isPrepared = true
 		if err := p.runStep(ctx, h, pairproto.StepPrepare, "Configuring"); err != nil {
 			return err
@@ -128,6 +130,7 @@ func (p *pairAdoption) queryCluster(ctx context.Context) (*adminapi.ClusterView,
 
 // startAgent starts an agent and waits until the witnesses' view of the cluster passes a check.
 func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*adminapi.ClusterView) error) error {
+	// The flag is set first, so that a rollback assumes a running agent even if the step fails.
 	h.isAgentStarted = true
 	if err := p.runStep(ctx, h, pairproto.StepStartAgent, "Starting the agent on"); err != nil {
 		return err
@@ -195,7 +198,9 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	return nil
 }
 
-// isSteady reports whether the primary is serving, and an automatic failover lacks at most fencing.
+// isSteady reports whether the primary is serving, and the cluster would survive the failure of its
+// host. Full protection is not required, because the fence devices of a new cluster are still
+// untested.
 func isSteady(h health.Health) bool {
 	return h.Status == health.Protected || h.Status == health.Partial
 }

@@ -91,6 +91,8 @@ func writeAlerts(w io.Writer, body *api.AlertsBody, includesResolved bool) {
 	t := &table{head: []string{"ID", "Since", "Severity", "State", "Notified", "Summary"}}
 	for _, al := range body.Alerts {
 		receiverLabels := mapSlice(al.Deliveries, func(d api.AlertDelivery) string {
+			// The notifications of an alert are numbered. The receiver has not accepted the latest
+			// one yet.
 			if d.LastDelivered < d.LastDue {
 				return d.Receiver + " (pending)"
 			}
@@ -173,6 +175,8 @@ func writeAlertHistory(w io.Writer, al *api.Alert) {
 		lines = append(lines, line{s.Time, fmt.Sprintf("%s as %s, with severity %s", verb, s.Kind, s.Severity)})
 	}
 	for _, d := range al.Deliveries {
+		// LastDelivered is the number of the latest notification that the receiver has accepted, or
+		// 0 if there is none.
 		if d.LastDelivered > 0 {
 			lines = append(lines, line{d.FirstDeliveredAt, d.Receiver + " was notified"})
 		}

@@ -84,7 +84,8 @@ func formatPreciseSeconds(seconds float64) string {
 	return d.Round(100 * time.Millisecond).String()
 }
 
-// formatCheckVerdict returns the verdict of a check as it is shown in a table.
+// formatCheckVerdict returns the verdict of a check as it is shown in a table. The verdict "path"
+// means that the check fails from some witnesses and passes from others.
 func formatCheckVerdict(verdict string) string {
 	if verdict == "path" {
 		return "partly failing"

@@ -34,7 +34,7 @@ type apiCall struct {
 	method string
 	path   string
 	query  url.Values
-	// json, if not nil, is encoded as JSON and replaces body.
+	// jsonBody, if not nil, is encoded as JSON and replaces body.
 	jsonBody any
 	body     []byte
 	// contentType is the media type of body.

@@ -38,9 +38,8 @@ type command struct {
 type action func(ctx context.Context, args []string) error
 
 // changeKind specifies whether a command changes the replicated state, and whether it needs a
-// reason. The zero value is for commands that change nothing. All others have the flags --by,
-// --reason and
-// --ticket.
+// reason. The zero value is for commands that change nothing. All others have the flags `--by`,
+// `--reason` and `--ticket`.
 type changeKind int
 
 const (

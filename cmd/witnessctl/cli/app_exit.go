@@ -77,6 +77,7 @@ func (a *app) reportError(err error) int {
 	switch {
 	case err == nil:
 	case errors.As(err, &apiErr):
+		// A command wraps its error in alreadyPrintedError if it has printed its own document.
 		if a.format != formatTable && !errors.As(err, new(*alreadyPrintedError)) {
 			document := *apiErr
 			if err.Error() != apiErr.Error() {

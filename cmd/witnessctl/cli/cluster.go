@@ -217,6 +217,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	writePrimaryAndPolicy(w, c)
 	if body.Lease != nil {
 		state := ""
+		// PendingFence is set if the primary has lost its lease and is not fenced yet.
 		if c.PendingFence != nil {
 			state = ", expired or revoked"
 		}
@@ -245,7 +246,8 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 }
 
 // writeClusterMembers prints the table of a cluster's members, followed by their warnings. The
-// fifth column has the PostgreSQL timeline (TL), or the replication position under witness-agent.
+// fifth column has the PostgreSQL timeline (TL), or the replication position if the cluster runs
+// under witness-agent (AgentSessions).
 func writeClusterMembers(w io.Writer, c *adminapi.ClusterView) {
 	t := &table{head: []string{"Member", "Host", "Role", "State", "TL", "Lag", "Ready"}}
 	if witness.Traits(&c.Policy).AgentSessions {
@@ -312,6 +314,8 @@ func writePrimaryAndPolicy(w io.Writer, c *adminapi.ClusterView) {
 	} else if f != nil {
 		fmt.Fprintf(w, "failsafe    unavailable: %s\n", f.Reason)
 	}
+	// The accepted evidence only applies to a cluster whose failover waits for proof that the old
+	// primary has stopped. That excludes corosync clusters and `fencing: none`.
 	if witness.AllKinds.Of(&policy).ProtectsLeaderKey(&policy) {
 		evidence := mapSlice(policy.EffectiveEvidence(), func(e host.Evidence) string { return string(e) })
 		fmt.Fprintf(w, "evidence    %s (a failover accepts any of these as proof that the old primary has stopped)\n"+

@@ -160,8 +160,10 @@ func (a *app) getEpoch(c *cobra.Command) action {
 // tokenRetryInterval is the time between two requests for a token.
 const tokenRetryInterval = 500 * time.Millisecond
 
-// fetchToken requests a token that names member as the primary. While the member is not the primary
-// or the witnesses have no quorum, it retries for up to wait.
+// fetchToken requests a token that names member as the primary. It returns a receipt, which holds
+// the token together with the nonce and the time of the request, so that the age of the token can
+// be checked later. While the member is not the primary or the witnesses have no quorum, it retries
+// for up to wait.
 func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.Duration) (*epoch.Receipt, error) {
 	until := time.Now().Add(wait)
 	for {

@@ -173,6 +173,7 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 }
 
 // hasActivePrimary reports whether a primary has a valid lease and is not being fenced already.
+// PendingFence is set from the loss of the lease until the primary is fenced.
 func hasActivePrimary(c *adminapi.ClusterView) bool {
 	return c.Primary != "" && c.PendingFence == nil && c.Health.Status != health.Failover
 }
@@ -286,6 +287,7 @@ func (f *failoverRun) fencePrimary(ctx context.Context, view *adminapi.ClusterOv
 	}
 	f.report.Host = current.PrimaryHost
 	f.report.Candidates = view.Forecast.Candidates
+	// The first scenario is the failure of the primary's host, which is what this command causes.
 	if scenarios := view.Forecast.Scenarios; len(scenarios) > 0 {
 		f.report.DataLoss = scenarios[0].LossText
 	}
@@ -470,11 +472,13 @@ func (f *failoverRun) awaitPromotion(ctx context.Context) error {
 // member is the primary and is ready. In that case the new primary is recorded in the report.
 func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err error) {
 	r := &f.report
+	// Promoted marks the primary once it has reported that its promotion is complete.
 	isReady := slices.ContainsFunc(c.Members, func(m api.MemberView) bool { return m.Promoted && m.Ready })
 	if c.Primary != r.PreviousPrimary || c.Epoch != r.Epoch {
 		f.leaseDeadline = time.Time{} // The old epoch has ended, so the power-off is no longer in question.
 	}
 	switch {
+	// The primary has lost its lease and is not fenced, but no failover is making progress.
 	case c.PendingFence != nil && c.Health.Status != health.Failover:
 		return true, f.blockedError(c)
 	case hasActivePrimary(c) && !f.leaseDeadline.IsZero():

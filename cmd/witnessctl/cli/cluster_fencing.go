@@ -270,6 +270,8 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	if err := t.app.submitRequest(ctx, options, "/v1/fences", request); err != nil {
 		if apiErr, ok := errors.AsType[*api.Error](err); ok && exitCodes[apiErr.Code] == ExitUnconfirmed {
 			h.Result = fencingFailed
+			// ExitUnconfirmed stands for a power-off that failed or timed out, as opposed to one
+			// that was refused.
 			t.app.printProgress("The test of %s failed. "+
 				"Its fence device may have powered off another machine, so check the other hosts.", h.Host)
 		}

@@ -32,7 +32,7 @@ const timePerMiB = 10 * time.Second
 type changeOptions struct {
 	// confirmed names the clusters and DNS zones for which a disruptive change is confirmed.
 	confirmed []string
-	// base, if not 0, is the configuration version that must still be current.
+	// baseVersion, if not 0, is the configuration version that must still be current.
 	baseVersion uint64
 	dryRun      bool
 	// cmd is the running command, from which formatApplyCommand rebuilds the command line.
@@ -71,6 +71,8 @@ func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) 
 			}
 		}
 	})
+	// The losses are what the change would take away from running clusters and zones. Each affected
+	// name must be confirmed.
 	for _, name := range host.UnconfirmedLosses(plan.Losses, nil) {
 		words = append(words, "--yes", name)
 	}

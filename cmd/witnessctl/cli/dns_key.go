@@ -210,6 +210,8 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 			"ending":   "delete the DS record from the parent zone",
 			"idle":     "removed in " + formatSeconds(k.SecondsLeft) + ", unless the zone is configured again",
 		}[k.Stage]
+		// A zone signing key, which signs only the records, has no DS record. It needs no step in
+		// the parent zone.
 		if k.Signs == "records" && k.Stage == "incoming" {
 			next = "starts signing in " + formatSeconds(k.SecondsLeft)
 		}

@@ -95,6 +95,7 @@ func testLocalLookup(ctx context.Context, answer authoritativeAnswer) resolverRe
 			returned = append(returned, addr)
 		}
 	}
+	// The stale addresses are those that the witnesses do not return for the name.
 	r.Stale = answer.filterStale(slices.Clone(returned))
 	switch {
 	case errors.As(err, new(*exec.ExitError)):

@@ -42,6 +42,7 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 			switch {
 			case !target.Up:
 				health = "down"
+				// No health check has decided yet, so Up is only an assumption.
 			case !target.Evaluated:
 				health = "unknown"
 			}

@@ -183,6 +183,7 @@ func writeAuditKeys(w io.Writer, body *api.AuditKeysBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Witness", "Key", "In use", "Ed25519"}}
 	for _, k := range body.Keys {
+		// Until is the Raft log index at which the key was retired, or 0 while it is in use.
 		t.add(k.Witness, k.ID, yesNo(k.Until == 0), k.Public)
 	}
 	t.write(w)

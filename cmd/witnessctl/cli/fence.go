@@ -310,6 +310,8 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 		h := &b.Hosts[i]
 		var unusable groupedMessages
 		for _, p := range h.Paths {
+			// PathPassive marks a manual or watchdog device, which is never ready. That is not a
+			// problem.
 			if !p.Ready && p.Detail != host.PathPassive {
 				unusable.add(p.Witness,
 					fmt.Sprintf("cannot use %s to fence %s: %s", p.Device, h.Name, orDash(p.Detail)))

@@ -199,8 +199,7 @@ func (o *requestOptions) idempotencyKey() string {
 }
 
 // submitRequest posts a request, such as a power-off, and waits for its result unless it is a dry
-// run or
-// --wait is off.
+// run or `--wait` is off.
 //
 // The request must contain an idempotency key. The key makes it safe to send the request to another
 // witness if the first one does not respond.

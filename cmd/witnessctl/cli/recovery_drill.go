@@ -199,6 +199,8 @@ func writeDrillHistory(w io.Writer, body *api.DrillHistoryBody, limit int) {
 	first := max(0, len(body.Results)-max(limit, 0))
 	for _, r := range body.Results[first:] {
 		outcome := r.Outcome
+		// Repeats counts earlier dry runs of the same month that had the same result and are not
+		// stored separately.
 		if r.Repeats != 0 {
 			outcome += fmt.Sprintf(" %d times", r.Repeats+1)
 		}

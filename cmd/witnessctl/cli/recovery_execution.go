@@ -133,7 +133,8 @@ func (a *app) listExecutions(c *cobra.Command) action {
 	}
 }
 
-// formatExecutionState returns the state of an execution as it is shown to an operator.
+// formatExecutionState returns the state of an execution as it is shown to an operator. A completed
+// execution has a Reason only if some of its steps have failed.
 func formatExecutionState(e *api.Execution) string {
 	if e.Paused != nil {
 		return "paused"
@@ -209,6 +210,7 @@ func writeStepTable(w io.Writer, body *api.ExecutionBody) {
 	t := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}}
 	for _, s := range body.Execution.Steps {
 		start, duration := "-", "-"
+		// Dispatched is false for a step that has not started, or that a precondition has refused.
 		if s.Dispatched {
 			start = "+" + textutil.FormatAge(s.Started.Sub(body.Execution.Started))
 		}
@@ -310,6 +312,7 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 		})
 	}
 	err := a.followExecution(ctx, options, &body, false)
+	// A rollback step names the step that it reverses in Undoes.
 	isFailedRollback := func(s *api.ExecutionStep) bool { return s.Undoes != "" && s.State == recovery.Failed }
 	if expectAbort && !body.Execution.IsOpen() && !slices.ContainsFunc(body.Execution.Steps, isFailedRollback) {
 		return nil
@@ -453,6 +456,8 @@ func (a *app) reportExecutionResult(body *api.ExecutionBody, mayContinue bool) e
 	if i := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.State == recovery.Failed }); i >= 0 {
 		failedStep = e.Steps[i]
 	}
+	// Reason says why an execution did not complete, or what failed in it. It is empty after a
+	// success.
 	hasSucceeded := !e.IsOpen() && e.Reason == ""
 	isRunningAsExpected := e.State == recovery.Running && mayContinue && failedStep == nil
 	hasEndedEarly := e.State != recovery.Completed && !e.IsOpen()

@@ -188,8 +188,9 @@ func (a *app) runPlan(c *cobra.Command) action {
 }
 
 // runSwitchover defines the flags of `witnessctl switchover` and returns its action, which normally
-// runs the cluster's generated recovery plan. With exactly --override lease.behind, it requests the
-// switchover directly.
+// runs the cluster's generated recovery plan. With exactly `--override lease.behind`, it requests
+// the switchover directly. That override accepts the loss of writes in a cluster that has no
+// primary, because no member has all the writes of the last one.
 func (a *app) runSwitchover(c *cobra.Command) action {
 	o := addStartFlags(c)
 	o.addToFlag(c)
@@ -252,9 +253,8 @@ func (a *app) startExecution(ctx context.Context, options *startOptions, target 
 }
 
 // previewAndConfirm prints the result of a dry run, and asks for confirmation on a terminal unless
-// --yes or
-// --dry-run is set. It returns an error if the execution must not start: it would be refused, the
-// operator has declined, or it powers hosts off and cannot be confirmed.
+// `--yes` or `--dry-run` is set. It returns an error if the execution must not start: it would be
+// refused, the operator has declined, or it powers hosts off and cannot be confirmed.
 func (a *app) previewAndConfirm(options *startOptions, body *api.ExecutionBody) error {
 	refused := dryRunRefusal(body)
 	shouldPrompt := !options.yes && !options.DryRun && isTerminal(a.stdin)
@@ -271,6 +271,7 @@ func (a *app) previewAndConfirm(options *startOptions, body *api.ExecutionBody) 
 	case shouldPrompt:
 		writeExecutionForecast(newEscapingWriter(a.err), body)
 	}
+	// A disruptive step either changes a primary gracefully (a switchover) or powers a host off.
 	powersOff := slices.ContainsFunc(body.Execution.Steps, func(s *api.ExecutionStep) bool {
 		return s.Disruptive && s.Kind != recovery.StepSwitchover
 	})
@@ -290,8 +291,7 @@ func (a *app) previewAndConfirm(options *startOptions, body *api.ExecutionBody) 
 
 // dryRunRefusal returns an error that lists every unmet precondition and every failing step of a
 // dry run, or nil if the execution could start. For change freezes and user-defined rules, it adds
-// the
-// --override flag that would skip them.
+// the `--override` flag that would skip them.
 func dryRunRefusal(body *api.ExecutionBody) *api.Error {
 	var texts, rules []string
 	for _, f := range body.Execution.Preconditions {

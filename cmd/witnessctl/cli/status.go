@@ -73,6 +73,7 @@ func (a *app) showStatus(c *cobra.Command) action {
 			return err
 		}
 		switch status := s.Health.Status; {
+		// OK is true for the statuses protected, partial and unfenced.
 		case strict && status.OK() && status != health.Protected:
 			return &exitError{code: exitNotProtected}
 		case strict || useExitCode:
@@ -145,6 +146,8 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 		fmt.Fprintf(w, "hardware of %s: %s\n", s.Node, s.Machine)
 	}
 	writeScenarios(w, s.Forecasts)
+	// Only clusters with one of these statuses have a forecast. The response includes a limited
+	// number of forecasts.
 	running := 0
 	for _, status := range []health.Status{health.Protected, health.Partial, health.Unfenced, health.Unprotected} {
 		running += s.StatusCounts[string(status)]
@@ -193,7 +196,8 @@ func writeStatusSummary(w io.Writer, s *adminapi.StatusBody) {
 }
 
 // isInHeadline reports whether the first line of the status, which shows h, already describes the
-// condition.
+// condition. That is the case for the partial protection of the cluster in that line, and for a
+// severe condition of that cluster whose text starts with the same status.
 func isInHeadline(h *health.Health, condition *api.Condition) bool {
 	if condition.Kind == alert.Partial {
 		return condition.Cluster == h.Cluster && h.Status == health.Partial
@@ -261,6 +265,7 @@ func (a *app) explainTerm(_ context.Context, args []string) error {
 		}
 		known = append(known, string(c.Status))
 	}
+	// For an unknown kind of alert, the result has no Impact.
 	kind := alert.KindOf(args[0])
 	switch {
 	case len(found) == 0 && kind.Impact == "":

@@ -66,11 +66,15 @@ func (w *statusWatcher) refreshSnapshot(ctx context.Context) error {
 	read := func(path string, query url.Values, wait time.Duration, out any) error {
 		c := getCall(path, query)
 		c.wait = wait
+		// failFast gives up on an unresponsive witness early, and keeps using the one that
+		// responds.
 		c.failFast = true
 		return w.app.send(ctx, c, out)
 	}
 	next := statusSnapshot{Events: w.Events}
 	wait := min(w.interval, time.Minute)
+	// The parameter "index" is the Raft log index of the current snapshot. The witness waits for a
+	// later one.
 	params := buildQuery(append(w.filter, "index", fmt.Sprint(w.Index), "wait", wait.String())...)
 	if err := read("/v1/overview", params, wait, &next.Overview); err != nil {
 		return err

@@ -232,6 +232,8 @@ func (a *app) moveLeader(ctx context.Context, args []string) error {
 // change.
 func (a *app) printMembershipResult(body *adminapi.WitnessesBody, dryRun bool) error {
 	evaluation := body.Verdict
+	// The verdict lists the steps of the change and its effect on the quorum. Its Rule is set if a
+	// rule would refuse the change.
 	if !dryRun || evaluation == nil {
 		if evaluation != nil && a.format == formatTable {
 			for _, w := range evaluation.Warnings {

@@ -62,7 +62,7 @@ func (a *app) forwardKernelLog(ctx context.Context, args []string) error {
 	}).run(ctx, a.stdin)
 }
 
-// forwardKernelLog sends the records of the kernel log to a syslog server.
+// logForwarder sends the records of the kernel log to a syslog server.
 type logForwarder struct {
 	server *settings.SyslogServer
 	host   string

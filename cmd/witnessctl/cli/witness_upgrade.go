@@ -192,7 +192,9 @@ func isNonAPIError(err error) bool { return err != nil && apiErrorCode(err) == "
 // permanentError marks an error that did not come from a witness, but that a retry cannot fix.
 type permanentError struct{ error }
 
-// isTransient reports whether an error may disappear after an election or a restart.
+// isTransient reports whether an error may disappear after an election or a restart. That includes
+// network failures, and errors from a witness without a quorum (ReadOnly), whose data may be
+// outdated, unless a rule has refused the request.
 func isTransient(err error) bool {
 	if apiErr, ok := errors.AsType[*api.Error](err); ok {
 		return apiErr.Code == api.CodeNoQuorum || apiErr.ReadOnly && apiErr.Code != api.CodeRefused

@@ -195,6 +195,10 @@ func (p *PDU) get(oid []int, next bool) (at []int, kind, value string) {
 
 // integerValue returns the current value of a numeric object of an outlet. The caller must hold
 // p.mu.
+//
+// o.kind is the object's role: "watts" is the power meter, "number" and "unit" identify the outlet,
+// "off" and "on" are separate command columns, and "command" is one column for both commands. Any
+// other object, unless it is an extra column, holds the status.
 func (p *PDU) integerValue(o *mibObject) int {
 	outlet := p.state.Outlets[o.outlet]
 	// Shortly after a restart, the PDU has not queried its relays, and reports every outlet as off.
@@ -224,6 +228,8 @@ func (p *PDU) integerValue(o *mibObject) int {
 		// pending.
 		return -1
 	case o.kind == "command" && p.Profile.TwoPhaseCommands:
+		// On a product with two-phase commands, the column shows the action that is marked for the
+		// outlet.
 		return outlet.Mark
 	case o.kind == "command":
 		if view.on {
@@ -305,6 +311,8 @@ func (p *PDU) set(oid []int, kind string, value int) (result string, responseDel
 	case !strings.EqualFold(kind, "integer"):
 		result, record.ForbiddenReason = resultWrongType, "it is of type "+kind
 	case o.standalone != nil:
+		// A standalone object belongs to no outlet. It is, for example, a threshold or the firmware
+		// name.
 		result, record.ForbiddenReason = resultNotWritable, "it is not an outlet's command"
 		if o.standalone.Writable {
 			o.standalone.Value, result = strconv.Itoa(value), resultDone
@@ -328,6 +336,7 @@ func (p *PDU) applyCommand(o *mibObject, value int) (result, forbiddenReason str
 	outlet, isFaulty := p.state.Outlets[o.outlet], o.outlet == p.settings.FaultyOutlet
 	on, ok := p.decodeCommand(o, value)
 	switch {
+	// Only command columns are writable. The kind "both" is a column that also reports the status.
 	case !slices.Contains([]string{"off", "on", "command", "both"}, o.kind):
 		return resultNotWritable, "it is read-only"
 	case p.hasFault(OutletNotWritable) && isFaulty:

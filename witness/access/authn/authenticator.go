@@ -163,6 +163,8 @@ func (g *Authenticator) Authenticate(r *http.Request) (access.Caller, error) {
 func (g *Authenticator) AuthenticateCertificate(cert *x509.Certificate, from string) (access.Caller, error) {
 	isStale := g.opts.IsStale()
 	s := g.opts.Node.State()
+	// A certificate is rejected if a removed witness could have forged it: that witness still has
+	// the CA key, and there is no record of issuing the certificate.
 	if err := pki.CheckRecorded(cert, s); err != nil && isStale {
 		return access.Caller{}, g.rejectAsStale(from, "certificate", "")
 	} else if err != nil {
@@ -188,6 +190,8 @@ func (g *Authenticator) AuthenticateCertificate(cert *x509.Certificate, from str
 		}
 		return access.Caller{}, g.rejectAsStale(from, "certificate", reason)
 	}
+	// The break-glass principal is reserved for emergency codes, so no certificate may authenticate
+	// as it.
 	if p == nil || name == access.BreakGlassName {
 		return access.Caller{}, g.rejectUnauthenticated("access.certificate", from, "",
 			"the client certificate is for %q, which is not a principal. "+
@@ -195,6 +199,8 @@ func (g *Authenticator) AuthenticateCertificate(cert *x509.Certificate, from str
 	}
 	caller := access.Caller{Name: p.Name, Kind: p.Kind, AuthMethod: access.AuthCertificate}
 	if hasQuorateURI {
+		// Record the identity provider accounts that created the certificate, so that their owner
+		// does not count as a second person for an approval.
 		caller.Accounts = s.CertificateAccounts(cert.SerialNumber.Text(16))
 	}
 	g.recordLogin(caller, "certificate", from)

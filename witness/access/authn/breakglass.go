@@ -40,6 +40,8 @@ func (g *Authenticator) UseBreakGlassCode(
 ) (token string, expires time.Time, readOnly bool, err error) {
 	from := stripPort(address)
 	id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, strings.TrimSpace(code))
+	// This must be checked before the state is read. A witness that is behind may not know a new
+	// code, and then tells the user to try another witness.
 	isStale := g.opts.IsStale()
 	codes := g.opts.Node.State().BreakGlassCodes()
 	i := slices.IndexFunc(codes, func(c access.BreakGlassCode) bool { return c.ID == id })

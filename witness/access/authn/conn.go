@@ -28,8 +28,8 @@ func (g ConnAuthenticator) Authenticate(r *http.Request) (access.Caller, error) 
 		// Zero shares means that the caller has no connection quota of its own.
 		shares := 0
 		if prefixes, admin := g.opts.Node.State().WritableKeyPrefixes(caller); !admin && !caller.AuthDisabled {
-			// The caller gets one share (connlimit.ConnsPerShare connections) for each key prefix.
-			// The minimum of two shares allows twice as many connections as may be waiting.
+			// The caller gets one share (connlimit.ConnsPerShare connections) for each etcd key
+			// prefix that it may write, but at least two shares.
 			shares = max(2, len(prefixes))
 		}
 		g.Limiter.IdentifyWithShares(r.RemoteAddr, caller.Name, shares)

@@ -154,7 +154,8 @@ func (p *Provider) callerForAccount(account oidcAccount, s *witness.State) (acce
 	caller.Name = access.LoginPrefix + account.String()
 	caller.Kind = access.KindUser
 	// The account may belong to a principal that uses a token and has never signed in. Record that
-	// possibility, so that the two do not count as two people for an approval.
+	// possibility, so that the two do not count as two people for an approval. These additional
+	// elements of Accounts grant no access.
 	for _, hint := range account.UnverifiedNames {
 		for _, named := range []*access.Principal{s.PrincipalByLogin(hint), s.Principal(s.UserOf(hint))} {
 			if named != nil && len(named.LinkedLogins) == 0 {

@@ -184,6 +184,8 @@ func (g *Authenticator) resumeSession(cookie, from string) (caller access.Caller
 	if !ok {
 		return access.Caller{}, false
 	}
+	// A break-glass session that this witness started without a quorum has no principal, so no
+	// login is recorded for it.
 	if caller.Name != isolatedCallerName {
 		g.recordLogin(caller, method, from)
 	}

@@ -93,6 +93,8 @@ func (g *Authenticator) authenticateQuorateToken(id, hash, from string) (access.
 		return access.Caller{}, g.rejectUnauthenticated("access.expired", from, id,
 			"the token has expired. Ask an admin for a new token")
 	case caller.Name != isolatedCallerName:
+		// A break-glass session that this witness started without a quorum is excluded here,
+		// because it has no principal whose login could be recorded.
 		g.recordLogin(caller, "token", from)
 	}
 	return caller, nil

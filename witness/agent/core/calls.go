@@ -28,6 +28,10 @@ type Call struct {
 
 // chooseCall returns the call to send now, or nil. A call is due at c.nextCallAt. It is sent
 // earlier if it has new information, unless the last call failed.
+//
+// A member without a term, or one that is being adopted, tries to acquire the lease. Any other
+// member renews until its service is known to accept no writes, and then releases the lease. Only a
+// session that the witnesses know (c.sessionKnown) can be renewed.
 func (c *Core) chooseCall(now time.Duration) *Call {
 	t := c.term
 	if t != nil && t.hasFailedToStop(now) {
@@ -38,7 +42,9 @@ func (c *Core) chooseCall(now time.Duration) *Call {
 	hasNews := reportsDiffer(call.Body.Report, c.lastReport)
 	switch {
 	case t == nil && c.sessionKnown && c.status.Idle:
-		call.Verb = "renew" // An idle member keeps its session, but does not want the lease.
+		// An idle member keeps its session, but does not want the lease. It is idle if another
+		// program, such as Pacemaker, has not chosen this machine for the service.
+		call.Verb = "renew"
 	case t == nil:
 		// The member tries to acquire the lease.
 	case c.mayRelease():
@@ -48,7 +54,9 @@ func (c *Core) chooseCall(now time.Duration) *Call {
 		call.Body.EndSession = t.endsSession
 		hasNews = !t.releaseSent
 	case t.otherBoot:
-		return nil // The witnesses would report a renewal as the call of a copy of this machine.
+		// The session began before the machine restarted, and can only be released. The witnesses
+		// would report a renewal as the call of a copy of this machine.
+		return nil
 	case t.epoch != 0 || t.phase >= phaseClosing:
 		call.Verb = "renew"
 	}
@@ -60,6 +68,7 @@ func (c *Core) chooseCall(now time.Duration) *Call {
 		return nil
 	}
 	if reportsDiffer(call.Body.Report, c.lastReport) {
+		// The witnesses ignore a report with a lower Seq as outdated.
 		call.Body.Report.Seq++
 	}
 	if call.Verb == "release" {
@@ -103,7 +112,8 @@ func (c *Core) buildReport(now time.Duration) api.MemberReport {
 	if t := c.term; t != nil {
 		report.Primary = t.phase == phaseServing
 		report.Mode = t.mode
-		// In a release, Ready means that the position includes everything that was written.
+		// In a release, Ready means that the position includes everything that was written. That is
+		// so if a check after the demotion (statusFresh) has found a replica.
 		wasDemoted := t.phase == phaseClosed && t.mayHaveWritten && t.epoch != 0
 		isVerifiedReplica := c.statusFresh && c.status.Role == driver.RoleReplica
 		if wasDemoted && isVerifiedReplica {
@@ -149,7 +159,9 @@ func (c *Core) checkReady(now time.Duration) error {
 	return c.checkReadyToAcquire(now)
 }
 
-// checkReadyInTerm returns an error if a member that has a term is not a healthy primary.
+// checkReadyInTerm returns an error if a member that has a term is not a healthy primary: it is
+// stepping down, it is being adopted and self-fencing has not confirmed a deadline yet, too many
+// checks in a row have failed, or an administrator has made it read-only.
 func (c *Core) checkReadyInTerm(t *term) error {
 	switch {
 	case t.phase >= phaseClosing:
@@ -169,7 +181,8 @@ func (c *Core) checkReadyInTerm(t *term) error {
 }
 
 // checkReadyToAcquire returns an error unless the service is a healthy replica that may be
-// promoted.
+// promoted. A problem of the agent itself (c.LocalErr), such as an unwritable state file, also
+// counts.
 func (c *Core) checkReadyToAcquire(now time.Duration) error {
 	switch {
 	case c.LocalErr != nil:
@@ -192,8 +205,8 @@ func (c *Core) checkReadyToAcquire(now time.Duration) error {
 }
 
 // HandleCallError records that the pending call has failed, and schedules a retry. rule is the rule
-// by which the witnesses refused the call, or "" for any other failure. If the session has ended or
-// the member has another session, the agent steps down.
+// by which the witnesses refused the call, or "" for any other failure. If the session has ended
+// (RuleLeaseEnded) or the member has another session (RuleLeaseTaken), the agent steps down.
 func (c *Core) HandleCallError(now time.Duration, rule string) {
 	c.closeTermIfExpired(now)
 	call := c.pendingCall
@@ -201,7 +214,9 @@ func (c *Core) HandleCallError(now time.Duration, rule string) {
 	c.pendingCall = nil
 	c.lastCallFailed = true
 	c.nextCallAt = now + min(c.ttl/20, 250*time.Millisecond)
-	if rule == api.RuleLeaseDeferred || rule == api.RuleMemberAddress { // These refusals last for a while.
+	// These refusals last for a while: the session is from another boot and has not expired yet, or
+	// the call came from an address that is not the member's.
+	if rule == api.RuleLeaseDeferred || rule == api.RuleMemberAddress {
 		c.nextCallAt = now + min(c.ttl/4, time.Second)
 	}
 	if rule != api.RuleLeaseEnded && rule != api.RuleLeaseTaken {
@@ -253,12 +268,16 @@ func (c *Core) HandleResponse(now time.Duration, response api.LeaseResponse) {
 	c.lastCallFailed = false
 	c.contacted = true
 	if response.Maintenance {
+		// The effects of maintenance work are excused for one more TTL, because a check may show
+		// them only after maintenance mode has ended.
 		c.maintenanceUntil = now + c.ttl
 	}
 	if response.Epoch != c.lastResponse.Epoch {
+		// The reason why this member could not follow the previous primary is obsolete.
 		c.linkError = ""
 	}
 	if response.Action != api.LeaseActionFollow {
+		// No replication is required now, so the time for which it counts as broken starts again.
 		c.connectedAt = now
 	}
 	c.lastResponse = response
@@ -284,6 +303,8 @@ func (c *Core) HandleResponse(now time.Duration, response api.LeaseResponse) {
 	}
 	c.sessionKnown = true
 	if c.shuttingDown {
+		// The witnesses know the session now, so the shutdown must release it. A shutdown always
+		// has a term.
 		c.term.needsRelease = true
 	}
 	c.updateTerm(now, call, response)
@@ -313,7 +334,9 @@ func neverHadHolder(response api.LeaseResponse) bool {
 }
 
 // beginTermIfEntitled begins a term if the member has acquired the lease, or if its service is a
-// running primary that can be adopted. A member that is not ready releases the lease unused.
+// running primary that can be adopted. A member that is not ready releases the lease unused,
+// through a term that is closed from the start. A response that arrives when the demotion would
+// already be due (demoteAt) begins no open term.
 func (c *Core) beginTermIfEntitled(now time.Duration, response api.LeaseResponse, expiry time.Duration) {
 	if response.HoldsLease {
 		if err := c.checkReady(now); err != nil {
@@ -378,6 +401,8 @@ func (c *Core) stepDownOnRequest(now time.Duration, response api.LeaseResponse) 
 	case c.failedChecks >= maxFailedChecks:
 		c.failTerm(now, cmp.Or(c.status.IneligibleReason, c.serviceError))
 	case c.term.phase < phaseServing && response.RollBack:
+		// RollBack means that the promotion took too long, and that the former primary should get
+		// the lease back.
 		c.failTerm(now, response.Reason)
 	default:
 		c.closeTerm(now, "the witnesses requested the release of the lease: "+response.Reason)

@@ -45,8 +45,9 @@ func (c *Core) noteSignOfLife(now time.Duration, err error) {
 }
 
 // evaluatePrimaryCheck updates the term from a status check of the primary. A primary that hangs or
-// is ineligible only reports that it is not ready. The witnesses ask it to step down if another
-// member can take over, because stopping it gains nothing otherwise.
+// is ineligible only reports that it is not ready, once c.failedChecks has reached maxFailedChecks.
+// The witnesses ask it to step down if another member can take over, because stopping it gains
+// nothing otherwise.
 func (c *Core) evaluatePrimaryCheck(now time.Duration, t *term, checkSucceeded bool) {
 	status := c.status
 	isHealthy := checkSucceeded && status.IneligibleReason == ""
@@ -65,13 +66,18 @@ func (c *Core) evaluatePrimaryCheck(now time.Duration, t *term, checkSucceeded b
 		t.readOnly = false
 		t.instance = status.Instance
 		t.mode = c.replicationMode(now, t)
+		// The witnesses' permission to stop waiting for replicas lasts only while the primary
+		// reports ModeAlone.
 		t.aloneConfirmed = t.aloneConfirmed && t.mode == api.ModeAlone
 	}
 }
 
 // replicationMode returns what the primary can promise about the writes that it acknowledges. It
 // returns ModeSync only if a replica certainly has all of them, "" for an asynchronous service, and
-// ModeAlone otherwise.
+// ModeAlone otherwise, which keeps the witnesses from promoting another member.
+//
+// Until t.aloneUntil, a failed request to stop waiting for replicas may still take effect, so the
+// mode cannot be ModeSync.
 func (c *Core) replicationMode(now time.Duration, t *term) api.ReplicationMode {
 	hasLease := t.epoch != 0 // A primary that is being adopted has not been through Promote yet.
 	switch {
@@ -92,9 +98,14 @@ func (c *Core) losePrimaryRole(now time.Duration, t *term) {
 	isSameInstance := !isStopped && status.Instance != "" && status.Instance == t.instance
 	switch {
 	case c.lastResponse.Maintenance && isSameInstance:
+		// The member keeps the lease, but reports that it is not ready and not serving until a
+		// check finds it writable again.
 		t.phase = phasePromoted
 		t.readOnly = true
 	case now < c.maintenanceUntil:
+		// c.maintenanceUntil lasts one TTL beyond maintenance mode, because a check may show an
+		// administrator's work late. t.stopped keeps the demotion from killing a service that the
+		// administrator may be starting again.
 		t.stopped = isStopped
 		c.closeTerm(now, "the service was stopped or restarted in maintenance mode")
 	case isStopped:

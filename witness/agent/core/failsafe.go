@@ -59,6 +59,7 @@ func (c *Core) updateFailsafe(now time.Duration, call *Call, response api.LeaseR
 		return
 	}
 	f := &c.failsafe
+	// The lease counts from when the renewal was sent.
 	f.renewed = call.sent
 	f.active = false
 	isSame := func(p peer, q api.FailsafePeer) bool { return reflect.DeepEqual(p.FailsafePeer, q) }
@@ -120,6 +121,8 @@ func (c *Core) dueFailsafeRequests(now time.Duration) []FailsafeRequest {
 		p := &f.peers[i]
 		p.missed++
 		m := FailsafeMessage{Lease: c.Lease, Standby: p.Member, Sent: now}
+		// A promise must cover one TTL and the time that self-fencing needs to stop this primary
+		// afterwards.
 		if now >= c.renewalOverdueAt() {
 			m.Duration = c.ttl + c.selfFencingTime()
 		}
@@ -187,7 +190,9 @@ func (c *Core) InFailsafeMode() bool { return c.canExtendByPromises() && c.fails
 // reports whether all standbys reply.
 func (c *Core) failsafeReport() api.FailsafeReport {
 	report := api.FailsafeReport{Port: c.FailsafePort, Generation: c.failsafe.generation, Active: c.InFailsafeMode()}
-	// A key that is still on disk would let a restarted agent give promises again.
+	// A key that is still on disk would let a restarted agent give promises again. Stopped is the
+	// generation (a number that changes with the epoch and the members) in which this standby
+	// stopped promising.
 	if c.promiser.saved.Key == "" {
 		report.Stopped = c.promiser.stopped
 		report.Remaining = api.Duration(time.Duration(c.promiser.remaining) * time.Millisecond)

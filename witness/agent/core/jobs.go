@@ -80,6 +80,8 @@ func (c *Core) chooseJob(now time.Duration) *Job {
 			return nil
 		}
 		job := c.newJob(JobPromote)
+		// The term counts as having written before the driver is called, so that this is on disk if
+		// the agent crashes. hadWritten allows that to be undone.
 		job.hadWritten = t.mayHaveWritten
 		t.mayHaveWritten = true
 		return job
@@ -139,6 +141,8 @@ func (c *Core) newDemotionJob(now time.Duration, t *term) *Job {
 	job := c.newJob(JobDemote)
 	job.Reason = t.endReason
 	job.AlreadyStopped = t.stopped
+	// armedExpiry is the lease expiry that self-fencing has confirmed, and thus the one that it
+	// enforces.
 	expiry := cmp.Or(t.armedExpiry, t.expiry)
 	job.Timeout = c.selfFenceAt(expiry) - now
 	if t.mustKill {
@@ -149,6 +153,8 @@ func (c *Core) newDemotionJob(now time.Duration, t *term) *Job {
 
 // dueJob returns the kind of job that the last status check calls for, or "" if there is none.
 // Without a term, a stopped service is started and a replica is made to follow the lease holder.
+// The service is not started before the first call to the witnesses has ended (c.contacted),
+// because the cluster may be in maintenance mode.
 func (c *Core) dueJob(now time.Duration) JobKind {
 	if c.term != nil {
 		return c.dueReplicationModeJob(c.term)
@@ -165,16 +171,21 @@ func (c *Core) dueJob(now time.Duration) JobKind {
 	case response.Maintenance:
 		return ""
 	case status.Position != nil && now >= c.connectedAt+2*c.ttl:
-		// Broken replication is repaired only after two TTLs. If the primary has died, a replica
-		// that is set up again may drop the data that it has received.
+		// Broken replication is repaired only two TTLs after it was last seen working or was set up
+		// (c.connectedAt). If the primary has died, a replica that is set up again may drop the
+		// data that it has received. A service without a position has no data to replicate.
 		return JobFollow
 	}
 	return ""
 }
 
 // dueReplicationModeJob returns the job that turns synchronous replication off or on for a serving
-// primary, or "". The primary stops waiting for replicas only after the witnesses have recorded
-// that, because they could otherwise promote a replica that lacks acknowledged writes.
+// primary, or "". It is turned off if the primary waits but no replica responds (SyncStalled), and
+// on if the primary does not wait but a replica has nearly caught up (SyncRejoined).
+//
+// The primary stops waiting for replicas only after the witnesses have recorded that
+// (t.aloneConfirmed), because they could otherwise promote a replica that lacks acknowledged
+// writes.
 func (c *Core) dueReplicationModeJob(t *term) JobKind {
 	switch {
 	case t.phase != phaseServing || t.epoch == 0:
@@ -256,7 +267,9 @@ func (c *Core) HandleJobResult(now time.Duration, result JobResult) {
 	case JobDemote, JobDisarm:
 		c.handleDemotionResult(now, result)
 	case JobSetAlone:
-		if result.Err != nil { // The request may still take effect. No replica can take over meanwhile.
+		// The request may still take effect. Until aloneUntil, the primary therefore reports that
+		// it does not wait for replicas, so that no replica can take over.
+		if result.Err != nil {
 			c.term.aloneUntil = now + 6*c.ttl
 		}
 	case JobPromote:
@@ -265,7 +278,8 @@ func (c *Core) HandleJobResult(now time.Duration, result JobResult) {
 }
 
 // handleDemotionResult marks the term as closed after a successful demotion. After a failure, the
-// service may still accept writes, so the term stays closing and is neither extended nor released.
+// service may still accept writes, so the term stays closing and is neither extended (it is lapsed)
+// nor released.
 func (c *Core) handleDemotionResult(now time.Duration, result JobResult) {
 	t := c.term
 	t.stopErr = result.Err
@@ -279,6 +293,7 @@ func (c *Core) handleDemotionResult(now time.Duration, result JobResult) {
 	t.phase = phaseClosed
 	c.followedEpoch = 0
 	c.endedEpoch = max(c.endedEpoch, t.epoch)
+	// If the agent is shutting down, its wait for the release starts now.
 	c.giveUpAt = c.releaseDeadline(now)
 }
 
@@ -289,7 +304,9 @@ func (c *Core) handlePromotionResult(now time.Duration, job *Job, result JobResu
 	if result.DriverNotCalled { // The service is unchanged, so the other members have missed nothing.
 		t.mayHaveWritten = job.hadWritten
 	}
-	// Even with neverWritable, the service is demoted and checked before the lease is released.
+	// neverWritable records the driver's assurance that the service has accepted no write. The
+	// release then tells the witnesses that the epoch was unused, so that the former primary may be
+	// promoted again. Even so, the service is demoted and checked before the lease is released.
 	t.neverWritable = !job.hadWritten && errors.Is(result.Err, driver.ErrNotPromoted)
 	if result.Err != nil {
 		c.failTerm(now, "the promotion failed: "+result.Err.Error())
@@ -322,6 +339,7 @@ func (c *Core) handleStatusResult(now time.Duration, job *Job, result JobResult)
 		}
 	default:
 		c.serviceError = ""
+		// The report tells the witnesses which epoch had ended before this position was read.
 		c.statusAfterEpoch = job.endedEpoch
 		if previousInstance != c.status.Instance { // A restarted service has to be told to follow again.
 			c.followedEpoch = 0
@@ -334,6 +352,8 @@ func (c *Core) handleStatusResult(now time.Duration, job *Job, result JobResult)
 	}
 	if t := c.term; t != nil && (t.phase == phasePromoted || t.phase == phaseServing) {
 		c.evaluatePrimaryCheck(now, t, result.Err == nil)
+		// A check that began after maintenance mode has found a working primary. From now on, a
+		// stop or restart counts as a failure again.
 		isResumed := !job.inMaintenance && !c.lastResponse.Maintenance
 		if isResumed && result.Err == nil && t.phase == phaseServing {
 			c.maintenanceUntil = 0
@@ -358,6 +378,7 @@ func (c *Core) verifyDemotion(now time.Duration, closedTerm *term) {
 	retry.mode = closedTerm.mode
 	retry.needsRelease = closedTerm.needsRelease
 	retry.endsSession = closedTerm.endsSession
-	// A term without an endReason was closed from the start, so Demote has not been tried yet.
+	// mustKill makes the next job stop the service without trying Demote. A term without an
+	// endReason was closed from the start, so Demote has not been tried yet.
 	retry.mustKill = closedTerm.endReason != ""
 }

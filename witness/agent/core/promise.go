@@ -63,9 +63,11 @@ type promiser struct {
 	// The state in memory.
 	current Promises
 	// The state on disk.
-	saved     Promises
-	stopped   uint64 // See [api.FailsafeReport.Stopped].
-	remaining int64  // In milliseconds. See [api.FailsafeReport.Remaining].
+	saved Promises
+	// stopped is the generation in which the witnesses told this standby to stop promising, or 0.
+	// The generation changes with the epoch and with the members of the cluster.
+	stopped   uint64
+	remaining int64 // remaining is how long the last promise still lasted at that moment, in milliseconds.
 }
 
 // RestorePromises loads the state that an earlier agent has saved. Times from another boot cannot

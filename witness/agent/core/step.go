@@ -32,11 +32,14 @@ type ArmRequest struct {
 // or if the witnesses have not confirmed the release in time.
 func (c *Core) Next(now time.Duration) (step Step) {
 	c.closeTermIfExpired(now)
+	// A term whose service has been demoted, and of which the witnesses need not be told, is over.
 	if t := c.term; t != nil && t.phase == phaseClosed && !t.needsRelease {
 		c.term = nil
 		c.shutdownDone = c.shuttingDown
 	}
 	t := c.term
+	// mayRelease is true once the service is known to accept no writes. giveUpAt ends the wait for
+	// the release during a shutdown.
 	releaseTimedOut := c.mayRelease() && now >= c.giveUpAt
 	givesUp := c.StopError() != nil || releaseTimedOut
 	if c.shutdownDone || c.shuttingDown && givesUp {
@@ -91,6 +94,7 @@ func (c *Core) HandleArmResult(now time.Duration, request *ArmRequest, err error
 	}
 	if err != nil { // The arming flag stays set, so that the request is not repeated in this term.
 		c.failTerm(now, "self-fencing could not be armed: "+err.Error())
+		// A lapsed term is not extended by later responses.
 		t.lapsed = true
 		return
 	}

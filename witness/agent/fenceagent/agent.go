@@ -46,6 +46,7 @@ func (a *agent) runAction(ctx context.Context) (int, error) {
 		return exitOK, nil
 	case "monitor":
 		return exitOK, a.checkFencingReady(ctx, hosts)
+		// a.plug is the fence agent API's term for the node to act on.
 	}
 	host, err := a.findHost(hosts, a.plug)
 	if err != nil {

@@ -40,6 +40,7 @@ func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) 
 	// armed SBD watchdog. Without SBD there is nothing more to wait for, and Pacemaker may have
 	// another fencing level to try.
 	selfFences := host.SelfFencing != nil && host.SelfFencing.Armed
+	// a.interactive is set if an operator, and not Pacemaker, has called the agent.
 	if a.interactive || !selfFences {
 		cancel()
 	}

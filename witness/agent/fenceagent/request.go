@@ -113,6 +113,7 @@ func (a *agent) submitAndWait(ctx context.Context, hosts *hostList, host *api.Ho
 		if err := a.awaitResult(ctx, &body); err != nil {
 			return err
 		}
+		// A request that has not succeeded cannot be reused, so the next attempt gets a new number.
 		request = body.Request
 		if request.Status != api.StatusDone {
 			a.nextAttempt[op] = n + 1
@@ -200,6 +201,8 @@ func (a *agent) submitRequest(
 		}
 		body.Explain = apiErr.Explain
 		if apiErr.Code == api.CodeRefused {
+			// A refusal means that a rule has rejected the request. Any other error counts as a
+			// failure.
 			body.Request.Status = api.StatusRefused
 		}
 	case err != nil:

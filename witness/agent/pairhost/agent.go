@@ -34,7 +34,8 @@ const (
 	checkTimeout = 10 * time.Second
 )
 
-// agentConfig is the part of [agent.Config] that an adoption sets, in the order of the file.
+// agentConfig is the part of [agent.Config] that an adoption sets, in the order of the file. An
+// adoption is the process that puts a running database pair under the agent's control.
 type agentConfig struct {
 	Witnesses []string     `yaml:"witnesses"`
 	CA        string       `yaml:"ca"`
@@ -104,6 +105,8 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	startOrder := dropIn(agentUnit, "[Unit]\nAfter="+server.name+"\n")
 	p.files = append(p.files, startOrder)
 	p.addSecret(agentConfigPath, text.String()) // The names of renamed commands are secrets.
+	// A rollback also restores or removes the files in p.touched, although the plan does not write
+	// them itself.
 	p.touched = append(p.touched, filepath.Join(agentStateDir, request.Cluster+".json"))
 	p.addChange(nil, "Write %s and the agent's credentials, and enable and start the agent.", agentConfigPath)
 	return nil

@@ -79,7 +79,8 @@ func readFile(path string) (file, error) {
 	return f, err
 }
 
-// saveFiles records the present state of every file that a plan changes.
+// saveFiles records the present state of every file that a plan changes: those that it writes
+// (p.files), and those that its actions or the agent change (p.touched).
 func (j *journal) saveFiles(p *plan) error {
 	paths := p.touched
 	for _, f := range p.files {

@@ -72,6 +72,7 @@ func (s *mariadbServer) planChanges(ctx context.Context, p *plan) error {
 		return err
 	}
 	s.planDriver(p)
+	// The agent keeps its state in this file. Listing it makes a rollback restore or remove it.
 	p.touched = append(p.touched, filepath.Join(s.variables["datadir"], "quorate.json"))
 	if err := s.checkSessions(ctx, p); err != nil {
 		return err
@@ -128,6 +129,7 @@ func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
 		return err
 	}
 	acknowledging, _ := strconv.Atoi(rows[0]["Value"]) // The server wrote this number.
+	// The pair's own replica is not one of the other replicas.
 	if s.request.Peer.Settings["rpl_semi_sync_slave_enabled"] == "ON" {
 		acknowledging--
 	}

@@ -46,6 +46,7 @@ func (s *redisServer) planChanges(ctx context.Context, p *plan) error {
 	}
 	s.planUnit(p)
 	s.planDriver(p)
+	// The agent writes this file. Listing it makes a rollback restore or remove it.
 	p.touched = append(p.touched, filepath.Join(s.settings["dir"], valkey.CheckpointFile))
 	s.checkOtherReplicas(p)
 	return s.previewDriverChecks(ctx, p)

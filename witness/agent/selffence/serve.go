@@ -48,6 +48,7 @@ func Serve(prepare func(setup []byte) (Config, StopFunc, error), log *slog.Logge
 	// fit is dropped. The agent then misses the confirmation and steps down.
 	requests := make(chan numberedRequest)
 	replies := make(chan reply, 1<<14)
+	// The first reply tells the agent that the process has started, and what it guarantees.
 	replies <- reply{Promise: &host.guarantee}
 	go func() {
 		for r := range replies {
@@ -252,7 +253,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 			return
 		}
 	case request.Group != nil && *request.Group == 0:
-		// The command has exited. Its group is cleared even if the term has ended.
+		// The command that the agent ran for this term has exited. Its process group is cleared
+		// even if the term has ended.
 		term.group = 0
 	case term.ended || term.mayWrite && now >= term.Strike:
 		w.sendReply(request.ID, "the service is not allowed to accept writes. "+

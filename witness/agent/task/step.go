@@ -27,6 +27,7 @@ var errStepEnded = errors.New("the recovery plan step has already ended or was c
 // twice. If the journal already has the step, the function returns the recorded outcome, or reports
 // the step as interrupted if there is none.
 func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome {
+	// A hook step names its job. Every other step is a move of Pacemaker resources.
 	name := jobMove
 	if task.Step.Kind == api.StepHook {
 		name = task.Step.Command
@@ -60,6 +61,7 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	}
 	w.log.Info("starting a recovery plan step", "job", name, "execution", task.Execution, "step", task.Step.ID)
 	outcome, err := stepJob.run(hook.WithScope(ctx, w.buildHookScope(task)), task)
+	// This cause may contain secrets, so it is logged here and is not part of the outcome.
 	if p, ok := errors.AsType[errorWithPrivateCause](err); ok {
 		w.log.Warn("the command of a recovery plan step failed", "job", name, "err", p.PrivateCause())
 	}

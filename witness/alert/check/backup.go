@@ -78,7 +78,9 @@ func (c *Checker) newBackupProbe(s *settingsParser) probe {
 }
 
 // evaluateBackups finds the newest backup in the agents' reports, and describes it in result. It
-// returns an error if there is no backup, or if the newest one is older than maxAge.
+// returns an error if there is no backup, or if the newest one is older than maxAge. A report
+// without a Label names no backup, and Age is the age of the backup in seconds at the time of the
+// report.
 //
 // An agent that stops reporting is not an error in itself, because its last backup simply ages. But
 // if an agent that still reports finds no backup, the reports of unreachable agents are ignored.

@@ -123,6 +123,8 @@ func (c *Checker) applyConfig(ctx context.Context, s *witness.State) {
 	old := c.running
 	c.running = map[string]*runningCheck{}
 	c.lagLimits = map[string]lagLimits{}
+	// Ask the other witnesses for all their results again, because results for checks that this
+	// witness did not know yet were discarded.
 	c.peers = resetPeers(c.peers)
 	for _, spec := range s.Config.Checks {
 		raw, _ := json.Marshal(spec) // A Check holds only strings and numbers, so encoding cannot fail.

@@ -48,6 +48,11 @@ type lagFinding struct{ cluster, member, host, kind, text string }
 // evaluateLag records the replication positions that the members of a cluster report, and returns
 // the standbys that exceed the limits, are about to, or cannot be evaluated yet. The trend starts
 // again in each epoch, that is, after each promotion.
+//
+// The trend t remembers when the primary reached each position that some standby has not reached
+// yet. A standby's delay is derived from the oldest such position, minus reportDelay, the maximum
+// age of the standby's own report. A standby is undecided if it is behind, but has been observed
+// too briefly to know its delay and the growth of its lag.
 func (t *lagTrend) evaluateLag(c *cluster.Cluster, now entry.Time, limits lagLimits) (out []lagFinding) {
 	if t.epoch != c.Epoch || now < t.startedAt {
 		*t = lagTrend{epoch: c.Epoch, startedAt: now}
@@ -116,6 +121,9 @@ func (s *standbyLag) formatLag() string {
 // checkLimits classifies the lag of a standby. The kind is [alert.LagHigh] if the lag exceeds a
 // limit, [alert.LagRising] if it is expected to do so soon, and otherwise "". The text completes
 // the sentence that describes the lag.
+//
+// timeToReach extrapolates the recent growth of the lag in bytes. It reports soon only if that
+// growth has been steady, and never for a limit of zero.
 func (s *standbyLag) checkLimits(limits lagLimits) (kind, text string) {
 	if limits.bytes > 0 && s.bytes.current > limits.bytes {
 		return alert.LagHigh, fmt.Sprintf(" (the limit is %d bytes)", limits.bytes)

@@ -78,6 +78,8 @@ func (c *Checker) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, er
 	c.mu.Lock()
 	now := time.Now()
 	for name, w := range c.running {
+		// The attempt ended r.Duration seconds after it started. Send its result only if that end
+		// lies within the requested time.
 		if r, tried := w.results[c.Node.Name()]; tried && now.Sub(r.startedAt).Seconds()-r.Duration <= maxAgeSeconds {
 			out.Results = append(out.Results, peerResult{name, w.checksum, r.withAges(now)})
 		}
@@ -141,6 +143,7 @@ func (c *Checker) fetchFromPeer(ctx context.Context, name string, p *peer, maxAg
 	p.answeredAt = time.Now()
 	for _, received := range response.Results {
 		check := c.running[received.Check]
+		// Ignore a result that the peer obtained with a different configuration of the check.
 		if check == nil || check.checksum != received.Checksum {
 			continue
 		}

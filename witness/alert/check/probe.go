@@ -204,6 +204,7 @@ func limitingCertificate(s tls.ConnectionState) *x509.Certificate {
 	if len(earliestPerChain) == 0 {
 		return s.PeerCertificates[0]
 	}
+	// A client needs only one valid chain, so the chain that lasts longest decides.
 	return slices.MaxFunc(earliestPerChain, byExpiry)
 }
 
@@ -274,6 +275,9 @@ type database interface {
 
 // newDatabaseProbe returns a probe that commits a write in a new session and reads it back. Without
 // an address in the settings, the probe connects to the primary of the check's cluster.
+//
+// A failure is marked as refused if the database rejects the credentials, or lacks the table or the
+// privileges that the check needs.
 func newDatabaseProbe[D database](
 	c *Checker, s *settingsParser, open func(synthetic.Env, *recovery.EndpointSpec, map[string]string) (D, error),
 ) probe {

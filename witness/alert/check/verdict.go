@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// These are the values of [alert.CheckStatus.Verdict].
+// These are the values of [alert.CheckStatus.Verdict]. The verdict "path" means that the check
+// fails on a minority of the witnesses, which points to their network path and not to the service.
 const (
 	verdictPassing  = "passing"
 	verdictExpiring = "expiring"
@@ -51,7 +52,9 @@ func combineResults(results []alert.CheckResult, voters int) string {
 	return verdictPassing
 }
 
-// buildConditions returns the alert conditions for the given check statuses and lag findings.
+// buildConditions returns the alert conditions for the given check statuses and lag findings. A lag
+// finding describes a standby that is too far behind or soon will be. Its kind is "" if that is not
+// known yet.
 //
 // If a check or a lag cannot be evaluated, its condition is copied from the open alert, if there is
 // one. A witness that has just started, or that reaches too few others, therefore resolves no
@@ -132,6 +135,9 @@ func buildConditions(s *witness.State, statuses []alert.CheckStatus, lags []lagF
 // AddClusterContext returns the condition c with the context of the named cluster: its tier, the
 // site failures and the failover that could cause the condition, and any running plan or switchover
 // that suppresses it. If there is no such cluster, c is returned unchanged.
+//
+// The causes are only candidates. If one of them is a current problem, c is grouped into the alert
+// of that problem instead of raising its own.
 func AddClusterContext(s *witness.State, name string, c alert.Condition) alert.Condition {
 	cl := s.Cluster(name)
 	if cl == nil {

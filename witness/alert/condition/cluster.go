@@ -33,6 +33,10 @@ var kindByStatus = map[health.Status]string{
 
 // clusterConditions returns all conditions (current problems) of one cluster and its hosts. h is
 // the health of the cluster.
+//
+// The Causes of a condition identify other problems that could explain it, such as the failure of a
+// site. If one of them is present, the condition is grouped into the alert of that problem. A
+// condition with SuppressedBy is expected, and causes no notification.
 func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []alert.Condition {
 	state := v.State
 	out := serviceConditions(v, c, &h)
@@ -50,6 +54,8 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 		isAlreadyReported := func(condition alert.Condition) bool {
 			return condition.Subject == alert.Subject(alert.Unfenceable, m.Host)
 		}
+		// Several clusters may share a host. Placements names only one of them, so the fence
+		// devices of the host are reported once.
 		if state.Placements[m.Host].Cluster == c.Name && !slices.ContainsFunc(out, isAlreadyReported) {
 			out = append(out, fenceDeviceConditions(v, m.Host)...)
 		}
@@ -104,6 +110,7 @@ func serviceConditions(v witness.View, c *cluster.Cluster, h *health.Health) (ou
 	state := v.State
 	kind, name := kindByStatus[h.Status], c.Name
 	switch {
+	// A cluster in epoch 0 has never had a primary.
 	case h.Cause == health.CauseNoPrimaryYet, h.Cause == health.CauseNoVote && c.Epoch == 0:
 		kind = alert.NoPrimaryYet
 	case h.Cause == health.CauseWrongDevice:
@@ -127,11 +134,15 @@ func serviceConditions(v witness.View, c *cluster.Cluster, h *health.Health) (ou
 		}
 		out = append(out, condition)
 	}
+	// An unhealthy status about the fence devices says nothing about the standbys, so they are
+	// checked in that case too.
 	if h.Status.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
 		out = append(out, degradedConditions(v, c, h)...)
 	}
 	transition := recentlyCompletedTransition(v, c, failoverDisplayTime)
 	justFailedOver := transition != nil && !isGracefulTransition(c, transition) && transition.From != transition.To
+	// Keep reporting a completed failover for a while, so that even a fast one raises an alert. The
+	// statuses Failover and Down already have a condition.
 	if justFailedOver && h.Status.Rank() < health.Failover.Rank() {
 		condition := alert.NewCondition(alert.Failover, c.Name, "%s has replaced %s as primary",
 			transition.To, transition.From)
@@ -191,8 +202,9 @@ func recentlyCompletedTransition(v witness.View, c *cluster.Cluster, d time.Dura
 }
 
 // isGracefulTransition reports whether a change of primary happened without the loss of a member. A
-// switchover with patronictl is visible only as a clean handover by a member that stays in the
-// cluster.
+// switchover with patronictl is visible only as a handover with clean evidence, which means that
+// the primary released the leader key itself, by a member that stays in the cluster. In a cluster
+// without a single primary, such as a corosync cluster, every handover counts as graceful.
 func isGracefulTransition(c *cluster.Cluster, transition *cluster.Transition) bool {
 	switch transition.Kind {
 	case cluster.TransitionSwitchover:

@@ -68,6 +68,8 @@ func (r *clusterCache) appendConditions(out []alert.Condition, v witness.View) [
 	}
 	for i := range r.clusters {
 		cached := &r.clusters[i]
+		// The clusters are divided into batches of roundRobinBatch, and each poll evaluates the
+		// next batch.
 		if rounds := (len(r.clusters) + roundRobinBatch - 1) / roundRobinBatch; i/roundRobinBatch == r.polls%rounds {
 			r.evaluateCluster(cached)
 		}
@@ -127,8 +129,9 @@ func (r *clusterCache) evaluateChanges(old witness.View) {
 			r.evaluateCluster(r.byName[c.Name])
 		}
 	}
-	// Some keys, such as sync, are not reflected in any field of a cluster. If a compaction has
-	// removed their events, the round-robin evaluation finds the change later.
+	// Some keys, such as Patroni's sync key, are not reflected in any field of a cluster, so read
+	// the events of all keys (the range from "\x00" to "\x00") since the old view. If a compaction
+	// has removed the events, the round-robin evaluation finds the change later.
 	_ = s.KV.Events(old.State.KV.Revision()+1, "\x00", "\x00", func(_ int64, events []kv.Event) bool {
 		for i := range events {
 			key := string(events[i].KV.Key)
@@ -142,6 +145,7 @@ func (r *clusterCache) evaluateChanges(old witness.View) {
 		return true
 	})
 	available := v.Available()
+	// The rest applies only if the set of available witnesses, or their sites, have changed.
 	if slices.Equal(available, old.Available()) && maps.Equal(v.Sites, old.Sites) {
 		return
 	}

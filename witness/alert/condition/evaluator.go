@@ -26,7 +26,8 @@ type Observed struct {
 	Witnesses []membership.WitnessInfo
 	// HeartbeatTimeout is the time after which an unresponsive Raft leader counts as dead.
 	HeartbeatTimeout time.Duration
-	// SupportsAuth is true if the witness would authenticate its clients once a principal exists.
+	// SupportsAuth is true if the witness would authenticate its clients once a principal (a user
+	// or service account) exists.
 	SupportsAuth bool
 	// Drift holds the differences that the last comparison of the witnesses found.
 	Drift []drift.Difference
@@ -154,7 +155,8 @@ func (t *Evaluator) appendGlobalConditions(out []alert.Condition, v witness.View
 	return out
 }
 
-// elapsedTime is like State.Elapsed, but as of the view instead of the last Raft log entry.
+// elapsedTime returns the time since the first Raft log entry, including the periods without a Raft
+// leader. Unlike State.Elapsed, it is as of the view and not as of the last entry.
 func elapsedTime(v witness.View) entry.Time { return max(v.Now, v.State.Now).Add(v.State.Leaderless) }
 
 // healthCondition returns a severe condition that describes a health status as the status output

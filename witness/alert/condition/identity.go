@@ -31,6 +31,8 @@ func identityConditions(v witness.View, c *cluster.Cluster) (out []alert.Conditi
 			))
 		}
 	}
+	// A weak identity is reported only if the witnesses keep the cluster's leader key, which names
+	// the primary, until that primary is known to have stopped.
 	if len(weaknesses) > 0 && c.ProtectsLeaderKey() {
 		out = append(out, alert.NewCondition(alert.WeakIdentity, c.Name,
 			"a member of %s could be mistaken for another member: %s", c.Name, textutil.JoinFirst(weaknesses, 4)))

@@ -42,6 +42,8 @@ const witnessCertificatesName = "witnesses"
 func (o *LocalStatus) Conditions(wall time.Time) []alert.Condition {
 	name := o.Self.Node
 	out := QuotaConditions(name, o.QuotaUsage)
+	// With a single report, drift.Compare has nothing to compare, and returns only the problems of
+	// this witness, such as an expiring certificate.
 	for _, d := range drift.Compare([]drift.ReceivedReport{{WitnessReport: o.Self}}, wall) {
 		out = append(out, differenceCondition(&d))
 	}

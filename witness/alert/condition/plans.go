@@ -31,6 +31,8 @@ func requestConditions(s *witness.State) (out []alert.Condition) {
 			id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
 		c.Host = r.Host
 		c.NextSteps = health.ApprovalSteps(id)
+		// While the cluster has no primary, group the pending approval into the alert about that
+		// outage.
 		if name != "" && s.Cluster(name) != nil && s.Cluster(name).LacksLivePrimary() {
 			c.Causes = []string{alert.Subject(alert.ClusterDown, name)}
 		}
@@ -100,6 +102,8 @@ func drillConditions(s *witness.State, wall time.Time) (out []alert.Condition) {
 	for i := range s.Config.Drills {
 		spec := &s.Config.Drills[i]
 		next := s.Drills.NextOccurrence(spec.Name)
+		// From and Until are the earliest and the latest start time of the next run. From is 0 if
+		// no start time has been chosen.
 		isScheduled := next != nil && next.From != 0
 		if isScheduled && wall.Sub(time.UnixMilli(next.Until)) > time.Minute {
 			out = append(out, withCluster(s, spec.Cluster, alert.NewCondition(alert.DrillOverdue, spec.Name,
@@ -109,8 +113,10 @@ func drillConditions(s *witness.State, wall time.Time) (out []alert.Condition) {
 	return out
 }
 
-// clusterSubjects returns the subjects of the clusters' own conditions. With them as its causes, a
-// failed plan is notified in the same alert as the problems that it left in those clusters.
+// clusterSubjects returns the subjects (identifiers) of the clusters' own conditions. With them as
+// its causes, a failed plan is notified in the same alert as the problems that it left in those
+// clusters. The kind Degraded stands for any of these problems, because a degraded cluster, a
+// failover and an outage all have the same subject.
 func clusterSubjects(clusters []string) (causes []string) {
 	for _, name := range clusters {
 		causes = append(causes, alert.Subject(alert.Degraded, name))

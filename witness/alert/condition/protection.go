@@ -12,7 +12,8 @@ import (
 
 // protectionConditions returns the conditions about the failure scenarios that a running cluster
 // would not survive. known holds the other conditions of the cluster, so that no problem is
-// reported twice.
+// reported twice. The status Partial means that the cluster survives a host failure, but is not
+// fully protected.
 func protectionConditions(
 	s *witness.State, c *cluster.Cluster, h *health.Health, known []alert.Condition,
 ) (out []alert.Condition) {

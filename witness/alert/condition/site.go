@@ -55,6 +55,9 @@ func siteDownCauses(site string) []string {
 func hostReachability(v witness.View, name string) (unreachable, connected bool) {
 	downCount := 0
 	for _, sig := range v.State.Host(name).Signals {
+		// A reach signal is a witness's report on whether it can connect to the host. It counts if
+		// it says that the host is down and was repeated recently. Passing the signal's own term
+		// skips the check of the Raft term.
 		if sig.Kind == host.SignalReach && sig.IsEvidence(sig.Term, v.Now, 0) {
 			downCount++
 		}
@@ -72,6 +75,7 @@ func isHostUnresponsive(v witness.View, name string) bool {
 		return true
 	}
 	for c, member := range s.MembersOnHost(name) {
+		// A pending fence means that the lease of the primary has expired or was revoked.
 		hasLostLease := c.PendingFence != nil && c.Primary == member
 		if c.Kind().MemberStatus(&s.Registry, c, member).Connected && !hasLostLease {
 			return false
@@ -99,6 +103,8 @@ func siteConditions(v witness.View, o *Observed, hosts *hostIndex) (out []alert.
 			names = append(names, "witness "+m.Name)
 		}
 		names = append(names, hosts.bySite[site.Name]...)
+		// The outage counts as planned if the site has no witness, and a plan or a switchover
+		// explains the missing members of every affected cluster.
 		planned := len(siteWitnesses) == 0
 		for _, h := range hosts.bySite[site.Name] {
 			for c := range s.MembersOnHost(h) {

@@ -92,6 +92,8 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 		}))
 	}
 	for _, risk := range membership.VoterPlacementRisks(o.Witnesses, s.Config.Witnesses, o.HeartbeatTimeout) {
+		// A fatal risk is a resource that several voters share, and whose failure would cause a
+		// loss of quorum.
 		if risk.Fatal {
 			out = append(out, alert.NewCondition(alert.WitnessPlacement, risk.Kind+"/"+risk.Name, "%s", risk.Text))
 		}
@@ -148,6 +150,7 @@ const formerAddressReminderTime = 24 * time.Hour
 func formerAddressConditions(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
 	for _, former := range s.FormerAddresses(membership.PeerAddresses(o.Witnesses)) {
 		isRecent := wall.Sub(time.UnixMilli(former.ChangedAt)) < formerAddressReminderTime
+		// Reverted means that the witness returned to its previous address within an hour.
 		if len(s.Config.Clusters) > 0 && !former.Reverted && isRecent {
 			out = append(out, withSteps(alert.NewCondition(alert.StaleWitnessAddress, former.Peer,
 				"clients may still be configured to use %s", former), api.Remedy{
@@ -199,6 +202,7 @@ func securityConditions(s *witness.State, o *Observed) (out []alert.Condition) {
 		out = append(out, alert.NewCondition(alert.AuditLogFailing, "collectors", "%s", text))
 	}
 	for _, c := range s.Certificates() {
+		// WarningDays is 0 until a warning about the expiry has been issued.
 		if c.WarningDays == 0 {
 			continue
 		}

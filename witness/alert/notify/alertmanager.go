@@ -152,7 +152,8 @@ func (am *alertmanager) send(ctx context.Context, m *message) error {
 }
 
 // syncAlerts posts all alerts of a receiver that are open or were resolved recently. all holds the
-// receiver's alerts, oldest first.
+// receiver's alerts, oldest first. If s.isLocal is true, they are the no-quorum alerts that this
+// witness keeps in memory, and not those in the Raft log.
 //
 // Alertmanager drops a resolution that arrives during a silence or an inhibition. A resolution is
 // therefore repeated for a while, and for longer if it may have been muted.
@@ -168,6 +169,8 @@ func (am *alertmanager) syncAlerts(ctx context.Context, s sender, receiver strin
 	for _, a := range slices.Backward(all) {
 		d := a.Delivery(receiver)
 		resolvedAt := time.UnixMilli(a.ResolvedAt)
+		// The notifications of an alert are numbered. One is pending if the last number that the
+		// receiver accepted is lower than the last one that it is due to get.
 		switch isPending := d.LastDelivered < d.LastDue; {
 		case a.IsOpen() && !s.isLocal:
 			out = append(out, s.buildMessage(a, d).alertmanagerAlerts(now, expiresAt)...)
@@ -184,7 +187,8 @@ func (am *alertmanager) syncAlerts(ctx context.Context, s sender, receiver strin
 				out = append(noQuorumAlerts, extendAlerts(replicated, expiresAt)...)
 			}
 		case isResolvedUndelivered(a, d), !isPending && d.FirstDeliveredAt == d.LastDeliveredAt:
-			// The alert is, or was, sent as a one-shot message instead.
+			// The alert was resolved before the receiver got any notification. It is, or was, sent
+			// as a single one-shot message instead; see send.
 		case isPending || now.Sub(resolvedAt) < silenceRetention:
 			repeatTime := resolutionRepeats * am.resendInterval
 			stages := s.buildMessage(a, d).alertmanagerAlerts(now, resolvedAt)

@@ -108,7 +108,8 @@ func (l *deliveryWorker) deliverViaAnyWitness(
 // executeRequest sends the alerts that a request names from this witness, and returns the
 // deliveries to record if the error is nil. all holds the receiver's alerts. Except for the
 // periodic update of an Alertmanager and for acknowledgments, it sends only notifications that are
-// still pending.
+// still pending, which means that LastDelivered is lower than LastDue. Several pending alerts are
+// combined into one digest.
 func (c *Notifier) executeRequest(
 	ctx context.Context, s sender, recv *receiver, request deliveryRequest, all []*alert.Alert,
 ) (delivered []alert.Delivered, err error) {
@@ -125,6 +126,8 @@ func (c *Notifier) executeRequest(
 	var selected, due []*alert.Alert
 	for _, a := range all {
 		d := a.Delivery(recv.Name)
+		// A request without alert IDs updates an Alertmanager with all alerts. It leaves out those
+		// that were resolved before any delivery, which are requested by ID.
 		isPartOfSync := len(request.Alerts) == 0 && !isResolvedUndelivered(a, d)
 		if !isPartOfSync && !slices.Contains(request.Alerts, a.ID) {
 			continue

@@ -227,8 +227,8 @@ func (l *deliveryWorker) enterIdle(alerts *alert.State) {
 }
 
 // handleFailure counts and reports a failed delivery, and returns how long to wait. The wait
-// doubles with each failure up to maxBackoff, and is maxBackoff at once for a final failure. The
-// receiver may ask for up to an hour.
+// doubles with each failure up to maxBackoff. It is maxBackoff at once for a final failure, which
+// is one that a retry is not expected to fix. The receiver may ask for up to an hour.
 func (l *deliveryWorker) handleFailure(
 	ctx context.Context, request deliveryRequest, alerts *alert.State, err error,
 ) time.Duration {

@@ -70,7 +70,9 @@ func newJSONPost(to *url.URL, body any) webhook.Request {
 }
 
 // openWebhook parses the settings of a webhook receiver. Its target sends each message as a
-// CloudEvent of the type "quorate.alert." plus the notification type, "missed" or "test".
+// CloudEvent of the type "quorate.alert." plus the notification type. That last part is "test" for
+// a test message, and "missed" for an alert that was resolved before the receiver got any
+// notification.
 func openWebhook(o *receiverBuilder) []target {
 	var address string
 	o.parseSettingsWithLogin(options.Fields{"url": &address, "secret": &o.client.Secret})

@@ -141,7 +141,9 @@ func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool
 // isOutdated reports whether any witness has sent a later message about the same alert. A queued
 // mail must not announce a problem after its resolution.
 func (c *Notifier) isOutdated(receiver string, m *message) bool {
-	// The Raft log records no later mail for these messages.
+	// The Raft log records no later mail for the in-memory no-quorum alert or for a one-shot
+	// message, which no resolution follows. For a kind with SkipResolved, the resolution is not
+	// mailed.
 	if m.isLocal || m.isOneShot || alert.KindOf(m.currentStage().Kind).SkipResolved {
 		return false
 	}

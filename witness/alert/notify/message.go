@@ -78,6 +78,7 @@ func (s sender) buildMessage(a *alert.Alert, d alert.Delivery) *message {
 		summary = alert.KindOf(notified.Kind).Title
 		name = cmp.Or(notified.Cluster, notified.Site)
 	}
+	// The root cause "many/KIND" marks an alert that combines many problems of one kind.
 	if strings.HasPrefix(a.RootCause, "many/") {
 		summary += ": " + textutil.TruncateName(name) + " and others"
 	} else if name != "" && worst.Kind != alert.AlertDrill {

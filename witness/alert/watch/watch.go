@@ -97,6 +97,8 @@ func (w *Watcher) updateTrackers() []alert.Revision {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	view := w.newAlertView(v.State)
+	// Without a quorum, only the in-memory alert can change. The main tracker still observes the
+	// conditions, but forgets what it knew as the leader about the open alerts.
 	if i := slices.IndexFunc(conditions, func(c alert.Condition) bool { return c.Kind == alert.NoQuorum }); i >= 0 {
 		w.updateLocalAlerts(view, conditions[i:i+1])
 		w.tracker.Observe(view, conditions)

@@ -232,7 +232,9 @@ func (x *exporter) copyLine(raw []byte, line *Line, ev *entry.Event, source *cha
 	case ev == nil || ev.Seq < x.from:
 		return nil
 	case ev.Seq > x.to:
-		// Read on for a while, because a checkpoint for the last exported events may come later.
+		// Read on for a while, because a checkpoint (a witness's signature of an event's hash) for
+		// the last exported events may come later. The verifier compares a checkpoint only within
+		// maxCheckpointDistance events.
 		if ev.Seq > x.to+maxCheckpointDistance/2 {
 			return errStop
 		}

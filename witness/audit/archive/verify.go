@@ -284,7 +284,7 @@ func (v *verifier) recordSignature(signature VerifiedSignature) {
 
 // verifyTrailer marks the report as sealed if the trailer has a valid signature by a trusted key,
 // and matches both the events and the checksum of the file. This detects truncation, and changes
-// after the last checkpoint.
+// after the last checkpoint. Without a trusted key, the file is neither sealed nor invalid.
 func (v *verifier) verifyTrailer(trailer *Trailer) {
 	v.trailer = trailer
 	c := &v.chain
@@ -292,7 +292,6 @@ func (v *verifier) verifyTrailer(trailer *Trailer) {
 	switch {
 	case c.header == nil:
 		v.recordError("the start record is missing")
-		// Without a trusted key, the file is neither sealed nor invalid.
 	case public == nil:
 	case !trailer.isSignedBy(public):
 		v.recordError("the end record of the export has no valid signature of witness %s", trailer.Witness)

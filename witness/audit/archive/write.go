@@ -54,6 +54,7 @@ func (a *Archive) checkSameHistory(s *witness.State) error {
 	if a.chain.header.ClusterID != fmt.Sprintf("%016x", s.ClusterID) {
 		return errHistoryMismatch
 	}
+	// HashBefore(n+1) is the hash of event n.
 	head, isKnown := s.HashBefore(a.chain.seq + 1)
 	if isKnown && a.chain.seq <= s.LastEventSeq() && head != a.chain.head {
 		return errHistoryMismatch

@@ -237,6 +237,8 @@ func (n *Signer) findMismatch(state *witness.State) entry.Command {
 			continue
 		}
 		n.comparedSeq[signer.Witness] = checkpoint.Seq
+		// This is the hash that this witness has computed for the signed event. It is unknown if
+		// the state no longer has that event.
 		ownHash, known := state.HashBefore(checkpoint.Seq + 1)
 		if !known {
 			continue

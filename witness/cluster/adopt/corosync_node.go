@@ -78,7 +78,8 @@ func (c *Corosync) orderWitnesses(device QuorumDevice, position int) []string {
 }
 
 // NodeScript returns the shell script that each node runs once to start using the witnesses as its
-// quorum device.
+// quorum device. The script gets the checksums of the adopted and of the new corosync.conf, and
+// refuses to run on a node whose file matches neither.
 func (c *Corosync) NodeScript(device QuorumDevice) []byte {
 	conf, version := c.WithQuorumDevice(device.Host, device.Algorithm)
 	var hosts []string

@@ -80,7 +80,9 @@ func ParsePatroniResponses(cluster, patroniStatus, config []byte, namespace stri
 	return newPatroniCluster(keyLocation{namespace: namespace, scope: status.Patroni.Scope}, nodes, &settings)
 }
 
-// newPatroniCluster returns the configuration of a cluster and its hosts.
+// newPatroniCluster returns the configuration of a cluster and its hosts. From Patroni's dynamic
+// configuration it also derives warnings about risky settings, and the kind of site failover that
+// the cluster is already set up for.
 func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig) (*Cluster, error) {
 	if len(nodes) == 0 {
 		return nil, fmt.Errorf("the cluster %s has no members", location.scope)

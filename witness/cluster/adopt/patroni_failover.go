@@ -46,7 +46,9 @@ func (f SiteFailover) Apply(spec *cluster.ClusterSpec) {
 	}
 }
 
-// SetSiteFailover records an operator's choice. An empty choice keeps the evidence that was found.
+// SetSiteFailover records an operator's choice, and writes its fencing policy to the cluster's
+// configuration. Only after such a choice may the adoption script turn on synchronous_mode. An
+// empty choice keeps the evidence that was found.
 func (c *Cluster) SetSiteFailover(choice SiteFailover) {
 	if choice == "" {
 		return

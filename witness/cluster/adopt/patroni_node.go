@@ -44,7 +44,7 @@ func (s *PatroniStore) etcdEndpoints() []string {
 }
 
 // etcdConfigSection returns the etcd3 section of Patroni's configuration, which names the
-// witnesses.
+// witnesses. The script on each host replaces @DIRECTORY@ with the member's certificate directory.
 //
 // The section leaves use_proxies off, so that Patroni discovers new witnesses and can start with
 // any of them. The witnesses themselves keep a standby away from the witness at its primary's site.
@@ -77,6 +77,8 @@ func (c *Cluster) PatroniScript(store *PatroniStore) ([]byte, error) {
 			"patroni.key": credential.Key,
 		}
 	}
+	// The script turns synchronous_mode on only if an operator chose it, because a bootstrap
+	// section may be older than the settings of the running cluster.
 	raw, err := json.Marshal(map[string]any{
 		"cluster":       spec.Name,
 		"scope":         c.patroniScope,

@@ -119,7 +119,8 @@ func (Kind) Load(c *cluster.Cluster, data []byte) bool {
 	return json.Unmarshal(data, c.KindState) == nil
 }
 
-// NeedsEvaluation reports whether a node awaits self-fencing or a proactive power-off.
+// NeedsEvaluation reports whether the Raft leader has to act on a lost node: the node has dropped
+// out and its watchdog (SBD) is about to reset it, or proactive fencing has to power it off.
 func (Kind) NeedsEvaluation(_ *cluster.Registry, c *cluster.Cluster) bool {
 	q := QuorumOf(c)
 	for i := range q.Nodes {
@@ -142,7 +143,9 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 }
 
 // Status summarizes the vote and the sessions. The vote counts as moving from the NACKs for the
-// losing nodes until the ACKs for the winning nodes.
+// losing nodes until the ACKs for the winning nodes. During that time Selected, the partition that
+// the algorithm has chosen, differs from Partition, the one that has the vote. In PhaseWaiting, the
+// nodes do not agree on their memberships yet.
 func (Kind) Status(c *cluster.Cluster) cluster.Status {
 	q := QuorumOf(c)
 	out := cluster.Status{

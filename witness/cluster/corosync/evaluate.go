@@ -20,6 +20,10 @@ import (
 //   - nodes that lost the vote to another partition, are not about to regain it, and were not reset
 //     by their watchdog;
 //   - nodes that keep an ACK (a granted vote) which only a power-off can end.
+//
+// Quorum.Partition lists the nodes that have the vote, and Quorum.Selected those that the algorithm
+// has chosen to get it. The two differ in PhaseNACK, while the vote is withdrawn from the losing
+// nodes with a NACK.
 func nodesToFence(c *cluster.Cluster) []*QuorumNode {
 	quorum := QuorumOf(c)
 	var out []*QuorumNode
@@ -251,6 +255,7 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	rule, why := "vote.loser", fmt.Sprintf("%[5]s is being fenced. "+
 		"Node %[1]s of %[2]s lost the quorum device's vote to %[3]s (epoch %[4]d)",
 		name, c.Name, c.Primary, node.LostVoteEpoch, hostName)
+	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
 		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can vote for %[3]s in cluster %[2]s. "+

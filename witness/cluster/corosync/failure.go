@@ -10,6 +10,9 @@ import (
 )
 
 // CheckSuccessor returns an error if the nodes that survive a failure would not become quorate.
+// Only connected nodes of the partition with the vote count. With some algorithms, a failed node
+// keeps the quorum device's vote without a time limit (ackWithoutExpiry), so it must also be
+// possible to power that node off.
 func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, failure *cluster.Failure) error {
 	quorum := QuorumOf(c)
 	survivors := 0

@@ -138,7 +138,9 @@ func (q *Quorum) awaitsSelfFencing(n *QuorumNode) bool {
 }
 
 // selfFencedAt returns the cluster time by which the watchdog must have reset a node that awaits
-// self-fencing, or an error if that cannot be concluded.
+// self-fencing, or an error if that cannot be concluded. The wait starts at the latest of three
+// times: when the other nodes formed a membership without the node, when they got the vote
+// (PrimarySince), and when the node last reported on SBD.
 //
 // The invariant: the node has had no quorum for the whole wait. Another partition has had the vote
 // and quorum with an unchanged membership all that time, and two partitions are never both quorate.
@@ -164,7 +166,9 @@ func checkWatchdogReset(c *cluster.Cluster, n *QuorumNode) error {
 	if n.Session == nil {
 		return nil
 	}
-	// A reset ends the session, and the node cannot boot faster than its watchdog expires.
+	// A reset ends the session, and the node cannot boot faster than its watchdog expires. A
+	// session that began before, or soon after, the other nodes got the vote (PrimarySince) has
+	// therefore not been through a reset.
 	survived := n.Session.Since < c.PrimarySince.Add(milliseconds(n.SBD.Status.WatchdogMS)/2)
 	if survived || n.Quorate {
 		return fmt.Errorf("SBD has not reset %s, whose corosync-qdevice is still connected", NodeName(c.Spec, n.ID))

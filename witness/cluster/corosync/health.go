@@ -25,6 +25,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		}
 	}
 	why := DescribeNoVote(v.State, c)
+	// Heuristics are a node's own health checks. A node whose heuristics fail cannot take over.
 	eligible, failing := quorum.countEligibleNodes()
 	unconfigured := unconfiguredNodes(c)
 	lostHealth, awaitsFencing := lostNodesHealth(v, c)
@@ -119,7 +120,8 @@ func toleratesNodeLoss(c *cluster.Cluster) bool {
 
 // voteMovingHealth assesses a cluster whose vote is being withdrawn from a partition. It reports a
 // failover if a timeout or an automatic power-off will complete the move, and an outage if only an
-// operator can.
+// operator can. That depends on whether a disconnected node keeps a vote that only its power-off
+// can end (blocksVoteUntilFenced).
 func voteMovingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	for _, n := range QuorumOf(c).WithdrawingNodes() {
 		if !QuorumOf(c).blocksVoteUntilFenced(n) {
@@ -168,6 +170,8 @@ func isRunningOutsideCluster(state *cluster.Registry, c *cluster.Cluster, member
 	if state.Host(member.Host).Fenced || len(state.UnreachableFrom(state.Now, member.Host, 0)) > 0 {
 		return false
 	}
+	// Unreachable means that the node's last session ended without a close by the node, so its host
+	// may well be down.
 	if node.Unreachable || node.isSelfFenced() {
 		return false
 	}

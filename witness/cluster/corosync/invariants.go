@@ -24,6 +24,8 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	for i := range quorum.Nodes {
 		node := &quorum.Nodes[i]
 		if node.Session == nil {
+			// SessionEnd is the record from which the ACK of a disconnected node expires. It must
+			// exist exactly while that node may still count the ACK.
 			if node.MayCountACK != (node.SessionEnd != nil) {
 				out = append(out,
 					fmt.Sprintf(

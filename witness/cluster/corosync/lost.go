@@ -11,7 +11,9 @@ import (
 
 // fencingProgress reports whether the fencing of a node is awaited, and whether an attempt has
 // failed. It considers proactive fencing, and Pacemaker's requests since the node dropped out of
-// the membership.
+// the membership. Both results are false unless the partition with the vote has formed a membership
+// (ring) without the node. The ID of a request is its Raft index, so it can be compared with the
+// index of that ring.
 func fencingProgress(state *cluster.Registry, c *cluster.Cluster, member *cluster.MemberSpec) (awaited, failed bool) {
 	ring, absent := QuorumOf(c).ringWithout(member.NodeID)
 	if !absent {
@@ -78,7 +80,8 @@ func lostNodesHealth(v cluster.View, c *cluster.Cluster) (worst health.Health, f
 }
 
 // adviseOnLostNode adds the remediation steps for a node that awaits fencing, was reset by SBD, or
-// is unreachable. It returns false for any other node.
+// is unreachable. The last two cases apply only if the partition with the vote has formed a
+// membership without the node, and its host is not fenced. It returns false for any other node.
 func adviseOnLostNode(v cluster.View, builder *cluster.RemediationBuilder, member *cluster.MemberSpec) bool {
 	node := QuorumOf(builder.Cluster).Node(member.NodeID)
 	h, unfenced := unfencedHealth(v, builder.Cluster, member)

@@ -199,7 +199,9 @@ func applyOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 }
 
 // applySessionMessage applies a message of an established session, runs the vote if the message can
-// affect it, and returns the immediate reply.
+// affect it, and returns the immediate reply. The algorithm ffsplit needs both the configured nodes
+// and the membership, so the reply is AskLater until the node has reported them. A cluster with
+// strict_lms decides for one node at a time, exactly as upstream corosync-qnetd does.
 func applySessionMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *QuorumNode) QnetdReply {
 	session, alg := node.Session, QuorumOf(c).Algorithm
 	switch op.Kind {

@@ -188,6 +188,7 @@ func advanceRound(tx cluster.Tx, c *cluster.Cluster) {
 	if len(quorum.WithdrawingNodes()) > 0 { // A losing node may still use the vote.
 		return
 	}
+	// A fenced node that turns out to be running blocks the move.
 	if isTakeoverBlocked(tx.State, c) {
 		return
 	}

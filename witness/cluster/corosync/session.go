@@ -61,7 +61,8 @@ func applyInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	}
 	node := quorum.ensureNode(op.Node)
 	// The node may still count an ACK from its previous session, so the end of the new session
-	// alone must not clear that ACK. See QuorumSession.Stale.
+	// alone must not clear that ACK. The new session is therefore marked as Stale until it carries
+	// a message.
 	replacesSession := node.Session != nil || node.MayCountACK
 	// A proposal with an unknown outcome may be committed after a later one.
 	if !node.recordConnIfNewer(cmd.Owner, cmd.Boot, op.Conn) {
@@ -211,6 +212,8 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, node *QuorumNode, cause strin
 	if session == nil {
 		return
 	}
+	// With some algorithms, a client keeps its ACK without a time limit after it has lost the
+	// witnesses. Only a confirmed power-off ends such an ACK.
 	noExpiry := ackWithoutExpiry(c.Spec, quorum.Algorithm) && cause != endFenced
 	node.Session = nil
 	// A node that leaves gracefully has not lost the vote, and is not powered off.
@@ -218,6 +221,7 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, node *QuorumNode, cause strin
 	if node.Left {
 		node.SBD = nil
 	}
+	// The node counts as unreachable unless its host closed the connection or was confirmed off.
 	node.Unreachable = !slices.Contains([]string{EndClosed, EndBroken, endFenced}, cause)
 	end := &SessionEnd{Index: tx.Entry.Index, Cause: cause, Heartbeat: session.Heartbeat, NoExpiry: noExpiry}
 	switch {

@@ -33,7 +33,8 @@ type cacheKey struct {
 	outcomes health.ScenarioOutcomes
 }
 
-// cacheKeyOf returns the key under which the scenarios of a cluster are valid.
+// cacheKeyOf returns the key under which the scenarios of a cluster are valid. The cluster's
+// Version changes with every fact that a failover decision depends on.
 func cacheKeyOf(c *cluster.Cluster, h *health.Health) cacheKey {
 	return cacheKey{c.Version, h.Cause, h.Scenarios}
 }

@@ -68,7 +68,8 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 }
 
 // timeToLeaseLoss returns the time from the simulated failure until the primary lost its lease. If
-// the trial has recorded no such moment, it returns the duration of the whole trial.
+// the trial has recorded no such moment, it returns the duration of the whole trial. The time of a
+// phase includes all periods without a Raft leader, which are subtracted to get the cluster time.
 func (t *trial) timeToLeaseLoss() time.Duration {
 	if run := t.currentCluster().CurrentTransition(); run != nil && run.Phase("lease-lost") != nil {
 		return run.Phase("lease-lost").At.Add(-t.State.Leaderless).Sub(t.before.Now)
@@ -106,7 +107,10 @@ func (t *trial) pastFailoverTimes() (out []time.Duration) {
 }
 
 // isSimilarFailover reports whether a past transition was decided by the same rule as the trial,
-// and had no delay that the trial does not have. Only such a transition predicts the time.
+// and had no delay that the trial does not have. Only such a transition predicts the time. Both
+// must also agree on whether the failover was fast, which means that the lease was revoked before
+// it expired. A failover by power-off is similar only if the past one was never blocked or retried,
+// and the trial does not have to wait for an unreachable fencing level.
 func (t *trial) isSimilarFailover(run *cluster.Transition) bool {
 	if t.rule == "" {
 		// The trial needed no decision by the witnesses, so it resembles a handover without
@@ -134,7 +138,8 @@ func (t *trial) isSimilarFailover(run *cluster.Transition) bool {
 }
 
 // endsWithoutTimer reports whether the failover of the trial waits for neither the lease nor a
-// watchdog.
+// watchdog. That is so if the lease was revoked before it expired (fast), and a power-off or
+// synchronous replication showed that the primary can no longer commit.
 func (t *trial) endsWithoutTimer() bool {
 	return t.fast && (t.releaseEvidence().ConfirmsPowerOff() || t.releaseEvidence() == host.EvidenceSyncReplication)
 }

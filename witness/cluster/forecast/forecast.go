@@ -228,7 +228,9 @@ func (t *trial) describeIneligibleMembers() string {
 }
 
 // describeWait returns a sentence that names what the simulated failover waits for before a
-// successor can take over, such as the expiry of the lease or a power-off.
+// successor can take over, such as the expiry of the lease or a power-off. The trial's rule is ""
+// if the witnesses did not have to decide on any action, and fast is set if they revoked the lease
+// before it expired.
 func (t *trial) describeWait() string {
 	if t.endedBySBD() {
 		return "Pacemaker would wait until SBD has reset " + t.member

@@ -12,6 +12,8 @@ import (
 // from the replication positions that the members report.
 type leaseModel struct{ defaultModel }
 
+// hasData reports whether any primary may have written data. Latest.Epoch stays 0 for a service
+// without data.
 func (leaseModel) hasData(t *trial) bool { return lease.StateOf(t.original).Latest.Epoch > 0 }
 
 func (leaseModel) isLagKnown(t *trial, member string) bool {
@@ -45,11 +47,17 @@ func (t *trial) reportFinalPositions(c *cluster.Cluster) {
 		if m.Session == 0 || m.Member == c.Primary || t.losesMember(m.Member) {
 			continue
 		}
+		// The replica is assumed to have received everything that any member is known to have had.
 		if t.isActiveCandidate(c, &m) {
 			m.Report.Position = highestPositionSince(c, m.LastFollowedEpoch)
 		}
+		// After states that the position was read after the epoch had ended, which the promotion
+		// rules require.
 		m.Report.After = c.Epoch
-		m.Report.Failsafe.Stopped = lease.StateOf(c).Failsafe.Generation // A dead primary has asked for no promise.
+		// The standby also reports that it gives no more failsafe promises, with which a primary
+		// could keep running without its lease. None is outstanding, because a dead primary has
+		// asked for none.
+		m.Report.Failsafe.Stopped = lease.StateOf(c).Failsafe.Generation
 		t.apply(lease.MemberUpdate{
 			Lease:   c.Name,
 			Member:  m.Member,

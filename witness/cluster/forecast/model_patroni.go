@@ -28,8 +28,9 @@ func (m patroniModel) scheduleFailure(t *trial) {
 	m.defaultModel.scheduleFailure(t)
 }
 
-// promotionTime adds the time for which candidates wait for the REST API of the failed primary,
-// unless that primary is marked as fenced.
+// promotionTime adds the time for which candidates wait for the REST API of the failed primary.
+// They do not wait if the witnesses have replaced that primary's member key with a marker that
+// shows it as fenced.
 func (patroniModel) promotionTime(t *trial) time.Duration {
 	if patroni.IsMarkedFenced(&t.State.Registry, t.original, t.member) {
 		return promoteTime
@@ -50,6 +51,8 @@ func (patroniModel) primaryReleased(t *trial) {
 	}
 	t.apply(expire)
 	c := t.currentCluster()
+	// There is nothing to wait for unless the primary was released without a power-off and used
+	// quorum commit.
 	if former := c.FormerPrimaryAwaitingSuccessor(); former == nil || former.Succession.Quorum == 0 {
 		return
 	}

@@ -128,7 +128,8 @@ func (t *trial) assessFailure() cluster.Assessment {
 }
 
 // improvementSteps returns, without duplicates, the steps that would make a scenario automatic,
-// verified, faster or free of data loss.
+// verified, faster or free of data loss. They come from the assessment a, from the forecast's own
+// steps in faster, and from what it would take to rely on synchronous replication.
 func (t *trial) improvementSteps(a *cluster.Assessment, faster []api.Remedy) []api.Remedy {
 	sync, isAvailable := t.before.State.EvidenceOf(t.original, host.EvidenceSyncReplication)
 	if isAvailable {

@@ -143,14 +143,19 @@ func applyMemberUpdate(tx cluster.Tx, update MemberUpdate) {
 		applyRelease(tx, c, &update)
 		return
 	}
+	// An earlier release claimed that the primary's machine had rebooted, but the original boot is
+	// still calling.
 	if update.refutesReboot(c) {
 		refuteReboot(tx, &update)
 	}
+	// A primary that kept running in failsafe mode gets its expired lease back, if no power-off has
+	// been tried.
 	if update.ReinstatesLease(tx.State, c, tx.State.Now) {
 		reinstateLease(tx, c.Name)
 		c = tx.State.Cluster(c.Name)
 	}
 	if refusal := update.CheckSession(c); refusal != nil {
+		// Even a refused call shows that a host is running although it is believed to be off.
 		if update.ContradictsOff(tx.State, c, tx.State.Now) {
 			recordCallOfFencedHost(tx, c, &update)
 		}
@@ -187,6 +192,8 @@ func applyMemberUpdate(tx cluster.Tx, update MemberUpdate) {
 			return
 		}
 		bindSession(tx, &update)
+		// The session is bound to the origin of the call again if the call now comes from a
+		// configured address.
 	} else if update.needsRebinding(tx.State, c) {
 		bindSession(tx, &update)
 	}
@@ -247,6 +254,8 @@ func storeReport(tx cluster.Tx, m *MemberUpdate) {
 	if !report.Primary && report.Ready {
 		tx.RecordFormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, message.New("cluster.former-primary-demoted"))
 	}
+	// The member accepts no writes, so it no longer needs to be tracked as a fenced primary that
+	// may still be running.
 	if !report.Primary && !report.MayBePrimary {
 		c.ForgetFenced(m.Member)
 	}
@@ -428,6 +437,10 @@ func isSwitchoverIgnored(c *cluster.Cluster, now entry.Time) bool {
 // promoteMember gives the lease to a member that has passed the promotion rules, which starts a new
 // epoch. The member counts as having the newest data from this moment, because it may accept writes
 // before its next report arrives.
+//
+// State.Latest describes the writes of the latest primary, and State.Previous keeps its old value
+// in case the new primary never accepts a write. LastSessionEpoch is the last epoch in which a
+// member may have replicated, and thus may have acknowledged a write.
 func promoteMember(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
 	lossAccepted := isLossAccepted(c, m.Member)
 	tx.Promote(c, m.Member, m.Session)
@@ -485,6 +498,7 @@ func applyRelease(tx cluster.Tx, c *cluster.Cluster, update *MemberUpdate) {
 	matchesEpoch := update.Epoch == c.Epoch || (update.Epoch == 0 && update.Leave)
 	if update.holdsLease(c) && matchesEpoch {
 		unused := update.acceptedNoWrite(c)
+		// After states that the position was read after this epoch had ended.
 		update.Report.After = c.Epoch
 		update.Report.Primary = false
 		if seq := StateOf(c).Replica(update.Member).Report.Seq; update.Report.Seq < seq {

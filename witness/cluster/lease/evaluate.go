@@ -83,6 +83,8 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 			"%s will fail over when self-fencing on %s has had time to stop the service",
 			c.Name, c.Primary)
 	case checkPromisesCanEnd(c) != nil:
+		// The primary may be running in failsafe mode, and the witnesses cannot learn when its
+		// replicas stop allowing that.
 		eval.Require(false, health.Finding{
 			Rule:    RuleFailsafe,
 			Verdict: health.No,
@@ -116,6 +118,8 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 			pending.Host, c.Name)
 		return
 	}
+	// The primary's host has rebooted and has asked to release the lease. That release is deferred
+	// until self-fencing would have stopped the old boot, and makes a power-off unnecessary.
 	if awaitsReleaseAfterReboot(s, c, now) {
 		wait(api.RuleLeaseDeferred,
 			"%s has rebooted and does not need to be fenced. The lease of %s will be released shortly", pending.Host,
@@ -236,6 +240,8 @@ func recordBlockingRule(eval *cluster.Evaluator) {
 func findCandidates(s *cluster.Registry, c *cluster.Cluster) (eligible, others []string) {
 	for _, m := range c.Spec.Members {
 		err := checkEligibleForGroup(s, c, m.Host)
+		// A session has a checkpoint of its remaining TTL only if it has not been renewed for a
+		// while.
 		_, isOverdue := s.RemainingTTL(StateOf(c).Replica(m.Name).Session)
 		if err == nil && isOverdue && c.PendingFence != nil {
 			err = errors.New("its lease renewal is overdue too")
@@ -289,6 +295,7 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 		if other.Primary != member || other.LacksLivePrimary() {
 			continue
 		}
+		// A lease has a checkpoint of its remaining TTL only if its renewal is overdue.
 		if _, late := s.RemainingTTL(other.PrimaryLease); late {
 			continue
 		}
@@ -380,8 +387,9 @@ func chooseSwitchoverTarget(c *cluster.Cluster, eligible []string) string {
 }
 
 // ruleTargetHasData requires that promoting the target of a switchover passes the data loss rules
-// in grant.go. The rules that wait for the members' reports apply only if the cluster has no
-// primary.
+// in grant.go. The target must be caught up. If the cluster has no primary, the other members must
+// also have reported where necessary, and the positions must have been read after the last epoch
+// ended.
 func ruleTargetHasData(s *cluster.Registry, c *cluster.Cluster, to string, now entry.Time) (bool, health.Finding) {
 	err := checkReplicaCaughtUp(c, to)
 	if err == nil && c.Primary == "" {

@@ -66,6 +66,9 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		watchdog.ReadyAt = selfFencingDeadline(s, c).Add(margin)
 		assumed.ReadyAt = watchdog.ReadyAt
 	}
+	// In failsafe mode, a primary keeps running without its lease while its replicas promise not to
+	// take over. Evidence from elapsed time is unavailable if the witnesses cannot learn when these
+	// promises end.
 	limitByPromises(s, c, &watchdog)
 	limitByPromises(s, c, &assumed)
 	return []cluster.EvidenceStatus{watchdog, assumed}

@@ -164,6 +164,8 @@ func (f *Failsafe) trackPrimary(report FailsafeReport, canOffer bool) {
 func (f *Failsafe) trackPromises(r *State) {
 	for _, member := range f.Required {
 		standby := r.Replica(member)
+		// Stopped is the generation for which the standby has stopped giving promises, and
+		// Remaining is the time in milliseconds until its last promise expires.
 		if standby.Report.Failsafe.Stopped != f.Generation {
 			continue
 		}
@@ -310,6 +312,9 @@ func noteReleaseAfterReboot(tx cluster.Tx, m *MemberUpdate) {
 // ReinstatesLease reports whether a call reinstates the expired lease of a primary that has kept
 // running in failsafe mode. That is safe because no other member has been promoted, and it saves
 // the clients an outage when the network of the witnesses has been repaired.
+//
+// The lease is not reinstated once a power-off has been tried, after a release has claimed that the
+// machine rebooted, during a switchover, or if the host is believed to be off.
 func (m *MemberUpdate) ReinstatesLease(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	if m.Release || !m.holdsLease(c) || !s.CanReinstate(c) {
 		return false
@@ -332,6 +337,8 @@ func reinstateLease(tx cluster.Tx, name string) {
 	r.Failsafe.EndsAt = 0
 	for i := range r.Replicas {
 		if r.Replicas[i].Session != 0 {
+			// The primary is live again, so every connected member may replicate from it and
+			// acknowledge its writes.
 			r.Replicas[i].LastSessionEpoch = c.Epoch
 		}
 	}

@@ -25,6 +25,8 @@ func (m *MemberUpdate) failsafeResponse(
 	out := &api.FailsafeResponse{Generation: failsafe.Generation}
 	switch {
 	case awaitsPromises(c):
+		// The primary has lost its lease and may be running on promises, so the standbys must stop
+		// giving them.
 		out.Stop = true
 	case c.LacksLivePrimary() || !hasSession || failsafe.Generation == 0:
 		return nil

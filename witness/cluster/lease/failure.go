@@ -33,7 +33,8 @@ func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Fail
 }
 
 // SynchronousStandbys returns the members that may acknowledge a synchronous write, or nil if
-// replication is not synchronous. The primary needs the acknowledgment of only one of them.
+// replication is not synchronous. These are the replicas that have had a session in the epoch of
+// the latest primary. The primary needs the acknowledgment of only one of them.
 func (Kind) SynchronousStandbys(_ *cluster.Registry, c *cluster.Cluster) (names []string) {
 	r := StateOf(c)
 	if r.Latest.Mode != api.ModeSync {

@@ -75,6 +75,7 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 		eval.Conclude("fast.policy",
 			"%s appears to be down. With `fast_failover: on`, it would be fenced now and %s would fail over", name,
 			c.Name)
+		// DryRunEntry is set once this is in the Raft log, so that it is recorded only once.
 		if c.DryRunEntry == 0 {
 			eval.Propose("fast.observe", eval.Verdict.Summary)
 		}
@@ -157,6 +158,7 @@ func ruleCandidateReachable(v cluster.View, c *cluster.Cluster) (bool, health.Fi
 	eligible, _ := findCandidates(s, c)
 	for _, member := range eligible {
 		name := c.Spec.Member(member).Host
+		// A session has a checkpoint of its remaining TTL only if its renewal is overdue.
 		_, late := s.RemainingTTL(StateOf(c).Replica(member).Session)
 		if late || s.WasRecentlyUnreachable(v.Now, name) {
 			continue

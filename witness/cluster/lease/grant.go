@@ -348,8 +348,8 @@ func (r *State) mayHaveAcknowledged(replica *Replica) bool {
 
 // hasSentAllOf reports whether the candidate is the latest primary and still has everything that a
 // replica ever received, even if both have forgotten their exact positions in a restart. The
-// candidate must cover the replica's current position, because the primary cannot tell whether its
-// own files were replaced by a backup.
+// primary states this with HasAllWrites. The candidate must also cover the replica's current
+// position, because the primary cannot tell whether its own files were replaced by a backup.
 func (r *State) hasSentAllOf(candidate, replica *Replica) bool {
 	isDurablePrimary := candidate.Member == r.Latest.Member && candidate.Report.HasAllWrites
 	isReporting := replica.Session != 0 && len(replica.Report.Position) > 0

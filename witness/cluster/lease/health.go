@@ -134,13 +134,17 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 // pendingFenceCause returns the health cause for a cluster whose primary has lost its lease but is
 // not yet confirmed to have stopped. rule is the rule that the failover waits for. CauseFencing
 // means that the wait is expected to end automatically, and the other causes mean that it is not.
+// The result is always CauseFencing if there is evidence other than a power-off, such as a
+// watchdog.
 func pendingFenceCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	if v.State.HasEvidence(c) {
 		return health.CauseFencing
 	}
 	switch rule {
 	case "fence.pending", "failover.fence", "fence.unconfirmed":
-		// The witnesses take turns, so fencing counts as unconfirmed after one attempt per witness.
+		// Several clusters may share the host. The attempts are those of the cluster that has made
+		// the most. The witnesses take turns, so fencing counts as unconfirmed after one attempt
+		// per witness.
 		if leadingPendingFence(v.State, c.PrimaryHost).Attempts < len(v.Alive) {
 			return health.CauseFencing
 		}
@@ -179,6 +183,8 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		spec := &c.Spec.Members[i]
 		notReady := checkReady(s, c, spec.Name)
 		switch {
+		// After a restore from a backup, no member is promoted until every other member has
+		// reported or is confirmed off.
 		case isRestored(c) && StateOf(c).Replica(spec.Name).Session == 0 && !isConfirmedOff(s, c, spec.Host):
 			builder.AddIneligible(spec, "has not reported since the restore")
 			builder.AddStep("start the agent of "+spec.Name+". Or, if you have verified that its host is off and "+
@@ -200,6 +206,8 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		case checkReplicaCaughtUp(c, spec.Name) != nil:
 			lacking = append(lacking, spec.Name)
 		case c.Primary == "" && checkAllMembersReported(s, c, spec.Name) != nil:
+			// The witnesses do not know which member wrote last, and another member may be running
+			// as the primary or have newer data.
 			lacking = append(lacking, spec.Name)
 		}
 	}

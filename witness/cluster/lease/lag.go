@@ -106,8 +106,9 @@ func (l *Lag) clearTarget() {
 }
 
 // trackReplica updates the lag of a replica after its own report. follows is whether the replica
-// reports that it replicates from the latest primary. The cluster's state must have been copied
-// with editState.
+// reports that it replicates from the latest primary. A replica that does not follow counts as
+// disconnected from now on, unless the service has no data (Latest.Epoch is 0). The cluster's state
+// must have been copied with editState.
 func trackReplica(c *cluster.Cluster, replica *Replica, follows bool, now entry.Time) {
 	r, lag := StateOf(c), &replica.Lag
 	primaryMark := r.Replica(r.Latest.Member).HighWaterMark
@@ -133,7 +134,8 @@ func (l *Lag) replaceTarget(primary api.Position, now entry.Time) {
 	}
 }
 
-// marksStaleReplica reports whether a call of the primary would mark a replica as stale.
+// marksStaleReplica reports whether a call of the primary would mark a replica as stale. Such a
+// call must be written to the Raft log, even if its report contains nothing new.
 func (m *MemberUpdate) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
 	if !m.holdsLease(c) || !isHealthyPrimary(&m.Report) {
 		return false

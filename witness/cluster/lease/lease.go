@@ -141,7 +141,7 @@ func validatePlacement(v *host.Validator, path string, spec *cluster.ClusterSpec
 }
 
 // Adopt initializes a newly configured cluster with an empty state, and deletes any leftover keys
-// under its prefix.
+// under its prefix. Such a key would pass for a primary or a session that never existed.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	c.KindState = &State{}
 	c.Settings = renewalSettings(c.Spec)

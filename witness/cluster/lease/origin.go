@@ -183,7 +183,8 @@ func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.C
 
 // hasHadTimeToStop reports whether the primary's lease, its self-fencing timeout and any promises
 // that keep it running in failsafe mode have all expired. returnsAlone is the one exception to the
-// wait for promises.
+// wait for promises: if no standby is connected, as after a power loss of the whole cluster, the
+// former primary may return once its self-fencing timeout has passed.
 func (m *MemberUpdate) hasHadTimeToStop(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	return c.PendingFence != nil && (now >= selfFencingDeadline(s, c) || m.returnsAlone(s, c, now))
 }
@@ -202,7 +203,8 @@ func leaseSelfFencingDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Tim
 }
 
 // awaitsReleaseAfterReboot reports whether the power-off of a primary that has lost its lease has
-// to wait, because its host has rebooted and its deferred release is about to be accepted.
+// to wait, because its host has rebooted and its deferred release is about to be accepted. The wait
+// ends shortly after the self-fencing deadline, which gives the agent time to repeat the release.
 func awaitsReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	deadline := selfFencingDeadline(s, c)
 	if deadline == entry.Never { // No standby has reported on its promises.

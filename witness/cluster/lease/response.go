@@ -34,8 +34,12 @@ func (m *MemberUpdate) Urgency(s *cluster.Registry, c *cluster.Cluster, now entr
 	case m.Release || stored.Session != m.Session:
 		return UrgencyImmediate
 	case m.holdsLease(c) && isSwitchoverIgnored(c, now):
+		// The primary has not carried out a switchover in time, and the entry abandons that
+		// switchover.
 		return UrgencyImmediate
 	case m.refutesReboot(c), m.needsRebinding(s, c), m.ReinstatesLease(s, c, now):
+		// The request disproves a claimed reboot, moves the session to a configured address, or
+		// revives the expired lease of a primary that kept running in failsafe mode.
 		return UrgencyImmediate
 	case hostState.Fenced && now.Sub(hostState.FencedAt) > cluster.MaxWriteDelay:
 		// The request shows that the host is running, although it was confirmed off.
@@ -51,8 +55,11 @@ func (m *MemberUpdate) Urgency(s *cluster.Registry, c *cluster.Cluster, now entr
 	case m.Acquire && c.Primary == "" && checkPromotionAt(s, c, m.Member, now) == nil:
 		return UrgencyImmediate
 	case m.marksStaleReplica(c, now):
+		// The primary's report shows that a replica has been disconnected or behind for too long.
 		return UrgencyImmediate
 	case hasMoved && (now.Sub(stored.ReportedAt) >= TTL(c.Spec) || m.reachesTarget(c)):
+		// Progress alone is logged once per TTL, or when a lagging replica has reached the position
+		// that it was required to reach.
 		return UrgencyBatched
 	}
 	return UrgencyNone
@@ -95,6 +102,8 @@ func (m *MemberUpdate) Response(
 		response.Members = append(response.Members, endpoint)
 	}
 	response.Failsafe = m.failsafeResponse(s, c, seconds > 0)
+	// A member sends three requests per TTL, and at least one per maxPause. A member whose session
+	// was not renewed tries again within a second.
 	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second, 3*maxPause) / 3
 	if response.HoldsLease {
 		pause = instructPrimary(s, c, now, &response, pause)
@@ -181,6 +190,7 @@ func standbyPause(s *cluster.Registry, c *cluster.Cluster) time.Duration {
 // shorter the pause between requests.
 func expectsPrimaryChange(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Time, bool) {
 	to, asked := switchoverTarget(s, c)
+	// A lease has a checkpoint of its remaining TTL only if its renewal is overdue.
 	rest, late := s.RemainingTTL(c.PrimaryLease)
 	unreachable := unreachableSignal(s, c)
 	switch {
@@ -217,6 +227,7 @@ func checkMayRemainPrimary(s *cluster.Registry, c *cluster.Cluster, now entry.Ti
 			"The old primary %s can take over again",
 			c.Primary, PromoteTimeout(c.Spec), StateOf(c).Previous.Member)
 	}
+	// Maintenance mode of any cluster in the group keeps the primary where it is.
 	if slices.ContainsFunc(s.ColocationGroup(c), func(grouped *cluster.Cluster) bool {
 		return keepsPrimary(grouped, now)
 	}) {

@@ -20,6 +20,8 @@ func PromoteTimeout(spec *cluster.ClusterSpec) time.Duration {
 
 // shouldRollBack reports whether the lease holder's promotion is overdue, and the former primary is
 // ready and still has everything that it wrote. Without such a member, the cluster can only wait.
+// Latest.Promoted is set once the lease holder has reported that it accepts writes, and
+// Previous.FinalPosition is the position that the former primary reported after it had stopped.
 func shouldRollBack(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	r := StateOf(c)
 	former := r.Previous

@@ -37,7 +37,8 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 }
 
 // NeedsEvaluation reports whether the cluster needs to be evaluated because its leader race may
-// still end without a winner, or because a witness reports one of its hosts as down.
+// still end without a winner, or because a witness reports one of its hosts as down. DryRunEntry is
+// set once a race without a winner has been recorded.
 func (Kind) NeedsEvaluation(s *cluster.Registry, c *cluster.Cluster) bool {
 	if awaitsRaceWinner(s, c) && c.DryRunEntry == 0 {
 		return true
@@ -228,6 +229,7 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 				"because `fast_failover` is set to `observe`. It would also wait with `fast_failover: on`, because %s",
 			c.PrimaryHost, options.testedFinding.Text)
 	}
+	// DryRunEntry is set once this is in the log.
 	if c.DryRunEntry == 0 {
 		eval.Propose("fast.observe", eval.Verdict.Summary)
 	}
@@ -357,6 +359,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		blockFailover(eval)
 		return
 	}
+	// A primary whose host answers again gets time to step down or to reclaim its lease.
 	if eval.WaitsForReturn() {
 		return
 	}

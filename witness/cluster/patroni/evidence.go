@@ -75,8 +75,12 @@ func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, evide
 	return nil
 }
 
-// Succession returns a snapshot of the evidence about a primary at the moment of its release.
-// [Kind.SuccessorEvidence] later checks each member that asks for the leader key against it.
+// Succession returns a snapshot of the evidence about a primary at the moment of its release: the
+// synchronous standbys, and the times from which the watchdog and the lease-expiry assumption
+// count. [Kind.SuccessorEvidence] later checks each member that asks for the leader key against it.
+//
+// A failsafe call is the request with which a primary in Patroni's failsafe_mode asks the other
+// members to let it keep running when it cannot reach the witnesses.
 func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Succession {
 	out := &cluster.Succession{}
 	if _, available := s.EvidenceOf(c, host.EvidenceSyncReplication); available {
@@ -165,6 +169,10 @@ func updateEvidenceForSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) 
 // updateMemberEvidence updates the [MemberState] of m from the new value of its member key. If the
 // key shows that a former primary has become a replica, that is recorded too. The copied cluster c
 // must still contain the member's previous state.
+//
+// A new lease means that Patroni has restarted. The member's REST API must then be checked again.
+// In failsafe_mode, the time of the restart is recorded too, because the member may have forgotten
+// a failsafe call that it had accepted from the primary.
 func updateMemberEvidence(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []byte) {
 	old, next := StateOf(c).Members[m.Name], MemberState{}
 	if bytes.Contains(value, []byte(eligibility.WatchdogTag)) {

@@ -25,6 +25,8 @@ func (Kind) KeyChanged(tx cluster.Tx, name, key string, ev *kv.Event) {
 	switch key = textutil.ToValidUTF8([]byte(key)); {
 	case strings.HasPrefix(key, "members/"):
 		applyMemberKey(tx, name, key[len("members/"):], ev)
+		// A /sync key that may name standbys which the primary does not wait for is reset as soon
+		// as the primary runs.
 		clearStaleSync(tx, name)
 		// The initialize key is empty while Patroni creates a new database. Afterwards it contains
 		// the system identifier.
@@ -114,6 +116,8 @@ func applyMemberKey(tx cluster.Tx, name, member string, ev *kv.Event) {
 			m.Host = spec.Host
 			tx.RecordHostRunning(spec.Host, ev.KV.Lease)
 		}
+		// A member that accepts no writes no longer needs to be tracked as a fenced primary that
+		// may still be running.
 		if m.Lease != 0 && isReadOnly(&m) {
 			c.ForgetFenced(member)
 		}

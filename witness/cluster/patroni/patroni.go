@@ -71,7 +71,9 @@ func (k Kind) Validate(validator *host.Validator, path string, spec *cluster.Clu
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	c.NeverHadPrimary = true
 	k.LeaseBase.Adopt(tx, c)
-	k.PrimaryLeaseChanged(tx, c.Name) // Restarts from before the cluster was configured are not known.
+	// Patroni may have restarted on the primary before the cluster was configured, which can leave
+	// the /sync key outdated. It is therefore treated as if it had just restarted.
+	k.PrimaryLeaseChanged(tx, c.Name)
 }
 
 // Restore resets a cluster after the witnesses were restored from a backup. A primary that the
@@ -79,6 +81,8 @@ func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 // checkPromotionAfterRestore).
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
 	old := StateOf(c)
+	// Only the values that come from Patroni's settings, and the mark of an outdated /sync key,
+	// survive the restore.
 	c.KindState = &State{
 		Failsafe:          old.Failsafe,
 		QuorumCommit:      old.QuorumCommit,

@@ -21,6 +21,7 @@ func (Kind) RecordProbe(tx cluster.Tx, c *cluster.Cluster, probe cluster.MemberP
 	switch probe.Finding {
 	case cluster.ProbeFailsafe:
 		s := editState(c)
+		// The time is at least 1, because 0 means that no failsafe call is known.
 		s.FailsafeAt = max(tx.State.Now, 1)
 		s.FailsafeEpoch = c.Epoch
 		forgetDetached(c)

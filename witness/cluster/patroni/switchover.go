@@ -20,6 +20,7 @@ func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluste
 	if !eval.Require(checkPrimaryHasLease(c)) {
 		return
 	}
+	// A host that is running although it was reported off blocks every promotion.
 	if err := eval.State.CheckFencedHosts(c, c.Primary); err != nil {
 		eval.Decide(err.Rule, err.Msg).Refuse = true
 		return

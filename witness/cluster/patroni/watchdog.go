@@ -161,6 +161,8 @@ func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Du
 }
 
 // failsafeEnd returns when the last failsafe call that a standby may have accepted is one TTL old.
+// FailsafeAt is when a witness last reported such a call. Witnesses repeat that report only once
+// per ProbeRefreshInterval, so the last call may be that much later.
 func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
 	return StateOf(c).FailsafeAt.Add(cluster.ProbeRefreshInterval).Add(ttl)
 }

@@ -40,14 +40,18 @@ func (l *Lessor) StartCheckpoints(now time.Time, s *witness.State) []cluster.Rem
 	var checkpoints []cluster.RemainingTTL
 	for _, lease := range l.collectDueLeases(now, s) {
 		t := l.ensureTimer(now, s, lease.ID)
+		// A dead lease has expired or was revoked, and needs no checkpoint.
 		if lease.Dead {
 			continue
 		}
+		// The timer belongs to an earlier lease with this ID, or a new lease with this ID is being
+		// granted.
 		isBeingReplaced := t.epoch != lease.Epoch || l.granting[lease.ID] > 0
 		if isBeingReplaced || now.Before(t.checkpointAt) || len(checkpoints) >= maxCheckpointsPerEntry {
 			continue
 		}
-		// The safety margin is left out, because the next leader adds its own.
+		// The margin is the election timeout that this leader added to the deadline when it took
+		// over. It is left out, because the next leader adds its own.
 		remaining := t.deadline.Add(-t.margin).Sub(now)
 		t.checkpointAt = now.Add(eighthsOfTTL(nextCheckpointEighths, lease.TTL))
 		// Round up, so that a checkpoint never shortens the lease.
@@ -55,6 +59,8 @@ func (l *Lessor) StartCheckpoints(now time.Time, s *witness.State) []cluster.Rem
 		if remainingMS >= lease.TTL*1000 {
 			continue // The checkpoint would have no effect.
 		}
+		// Renewals wait on this channel. hasCheckpoint makes the next one reset the checkpoint
+		// before it is acknowledged, and checkpointCount ties that reset to this checkpoint.
 		t.checkpointing = make(chan struct{})
 		t.hasCheckpoint = true
 		t.checkpointCount++

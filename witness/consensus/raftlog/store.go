@@ -155,8 +155,9 @@ func (s *Store) verifyLog() error {
 		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, floor)
 	}
 	s.floor = floor
-	// syncAll has synced all entries that were read, so new records may state that they are on
-	// disk.
+	// Each new record states that the log was on disk up to s.synced, so that the next start can
+	// tell lost entries from a torn write. That holds for all entries that were read, because
+	// syncAll has synced them.
 	s.synced = last
 	return s.setFloor(last)
 }

@@ -16,7 +16,8 @@ import (
 )
 
 // checkAndRepairTail inspects the last segment before raft-wal opens the log. It returns an error
-// if the segment has lost entries that were synced.
+// if the segment has lost entries that were synced. It can tell, because every record (a stored
+// entry) carries a synced index, up to which the log was on disk when the record was written.
 //
 // It also completes a segment rotation that a crash interrupted. If the last segment is sealed
 // (full) but has no successor yet, raft-wal v0.4.2 opens it and then refuses every write. The same

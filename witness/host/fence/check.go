@@ -69,6 +69,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 	steps := sortedSteps(spec)
 	for i := range res.Devices {
 		out.Devices[i] = evaluateDeviceState(s.Config, steps[i], &res.Devices[i])
+		// A recent On reading can shorten the confirmation of a later power-off.
 		f.readings.recordCheck(newDeviceKey(s.Config, name, steps[i].Device), res.Devices[i].Reading)
 		out.Devices[i].Duration = time.Since(began)
 		if passive[i] {
@@ -76,6 +77,9 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 			out.Devices[i].Ready = false
 		}
 	}
+	// stillOff reads the devices again, and reports whether all that reported Off still do.
+	// compareWithLiveness uses it to rule out that the host was powered on while it waited for a
+	// sign of life.
 	stillOff := func() bool {
 		again := fencing.Check(f.restrictAddresses(ctx), opened, f.Timing)
 		for i := range again.Devices {

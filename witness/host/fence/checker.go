@@ -132,6 +132,7 @@ func (c *Checker) ReportTest(ctx context.Context, res *HostCheck) {
 			}
 		}
 	}
+	// These observations say whether a device seems to control this host or another machine.
 	trustItems, _ := c.trustObservations(res)
 	c.proposeObservations(ctx, append(items, trustItems...))
 }

@@ -19,9 +19,10 @@ type deferral struct {
 	reason string
 }
 
-// deferralFor returns the deferral of an action, or nil if the action has no DeferIf condition. If
-// the power-off is not deferred, the deferral's check returns the result of beforeCommand, which
-// may be nil.
+// deferralFor returns the deferral of an action, or nil if the action has no DeferIf condition.
+// With DeferIfDeviceAnswers, the power-off is deferred as soon as a device responds. With
+// DeferIfHostAnswers, it is deferred only if the host then shows a sign of life. If the power-off
+// is not deferred, the deferral's check returns the result of beforeCommand, which may be nil.
 func (f *Fencer) deferralFor(ctx context.Context, action *cluster.Action, beforeCommand func() error) *deferral {
 	if action.DeferIf == "" {
 		return nil

@@ -75,9 +75,9 @@ func (r *readingStore) recordCheck(key deviceKey, reading fencing.Reading) {
 // buildHistories returns the fencing.Host.Histories for a power-off that starts now. These earlier
 // readings let package fencing shorten the linger time for a host that is already off.
 //
-// The linger time may be skipped entirely only for a tested device that recently reported On, and
-// only if the host starts read-only. In that case, buildHistories starts listening for signs of
-// life until ctx ends.
+// The linger time may be skipped entirely only for a device that recently reported On and has been
+// seen to power this host off (FollowsHost), and only if the host's service starts read-only after
+// a boot. In that case, buildHistories starts listening for signs of life until ctx ends.
 func (f *Fencer) buildHistories(ctx context.Context, s *witness.State, spec *host.Host) []fencing.History {
 	// The linger time also catches a host that is in the off phase of a power cycle. Its old
 	// primary is dead in any case, so that matters only if the host could boot into a writable

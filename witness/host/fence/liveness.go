@@ -90,6 +90,8 @@ func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res 
 			sign = renewal
 			alive = true
 		}
+		// A device was found wrong earlier, and an On reading clears that only if the host is
+		// alive. A lease renewal is therefore awaited as a further sign of life.
 	} else if !alive && len(s.WrongDevices(res.Host)) > 0 {
 		alive = f.Liveness.AwaitRenewal(ctx, res.Host, readAt) != ""
 	}

@@ -49,8 +49,10 @@ func (f *Fencer) restrictAddresses(ctx context.Context) context.Context {
 }
 
 // Execute powers the host of an action off or on, with the devices that are configured in s, and
-// returns the result for the Raft log. beforeCommand is passed on as [fencing.Host.BeforeCommand]
-// and may be nil.
+// returns the result for the Raft log. beforeCommand, which may be nil, is called before the first
+// command to each device, and can prevent that command by returning an error. A retried power-off
+// may be deferred instead, without any command, if the host or its device has become reachable
+// again.
 //
 // A power-off that the devices confirm is then compared with the host's own signs of life. If the
 // host still responds, the outcome is unknown, so that a miswired device cannot cause a
@@ -195,8 +197,9 @@ type livenessResult struct {
 // power-off, the host must be silent for at least the product.
 const delayMargin = 3
 
-// startLivenessWatch returns the watch for a power-off that starts now. If the host has an untested
-// device, it checks in the background whether the host is still alive. A host that was alive, and
+// startLivenessWatch returns the watch for a power-off that starts now. A device is untested if it
+// has never been seen to power this host off (FollowsHost). If the host has such a device, the
+// function checks in the background whether the host is still alive. A host that was alive, and
 // stops responding when the device switches to Off, shows that the device is the right one.
 func (f *Fencer) startLivenessWatch(ctx context.Context, s *witness.State, spec *host.Host) *livenessWatch {
 	watch := &livenessWatch{liveness: f.Liveness, shortageSince: f.ShortageSince}
@@ -230,6 +233,9 @@ func (w *livenessWatch) verifyPowerOff(
 		return
 	}
 	confirming, reportedOn := confirmingDevices(spec, res)
+	// The short window applies if the power-off was confirmed quickly, because all devices went
+	// from On to Off or skipped the linger time (the wait for a device that was already Off).
+	// Otherwise the confirmation took seconds anyway, and a longer check costs little.
 	window := longLivenessWindow
 	if len(reportedOn) == len(confirming) || skippedLinger(res) {
 		window = shortLivenessWindow
@@ -247,6 +253,8 @@ func (w *livenessWatch) verifyPowerOff(
 	ctx = context.WithoutCancel(ctx)
 	began := time.Now()
 	sign := w.liveness.SignOfLifeSince(ctx, spec.Name, signOfLifeCutoff(res), window)
+	// A host may run on the residual power of its power supplies for a moment, so an early sign is
+	// checked again.
 	sign = recheckAfterHoldUp(ctx, w.liveness, spec.Name, sign, res.Evidence.ConfirmedSince)
 	// Only an untested device waits for the next lease renewal, or fast failover would gain
 	// nothing.
@@ -284,8 +292,8 @@ func (w *livenessWatch) verifyPowerOff(
 }
 
 // signOfLifeCutoff returns the time after which a sign of life contradicts a confirmed power-off.
-// That is maxReadingAge after the devices began to report Off, or the end of the power-off if that
-// is earlier.
+// That is maxReadingAge (the allowance for the age of a device's reading) after the devices began
+// to report Off, or the end of the power-off if that is earlier.
 func signOfLifeCutoff(res *fencing.Result) time.Time {
 	if at := res.Evidence.ConfirmedSince.Add(maxReadingAge); at.Before(res.Evidence.Finished) {
 		return at

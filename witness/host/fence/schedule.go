@@ -35,6 +35,9 @@ func (c *Checker) takeDueHosts(s *witness.State) []string {
 	if s.Config != c.lastState.Config {
 		c.applyConfigChange(s, now)
 	}
+	// A new report of another witness about a device makes this witness check the host too.
+	// lastReportIndex holds the log index of the last report that was handled, for each host with
+	// fence devices.
 	for name := range s.ChangedHosts(c.lastState) {
 		for _, p := range s.Host(name).FencePaths {
 			lastIndex, hasDevices := c.lastReportIndex[name]

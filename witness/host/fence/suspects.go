@@ -20,9 +20,10 @@ const (
 	maxWatchedHosts = 256
 )
 
-// suspectWatcher reads the fence devices of primaries that seem to be down, and sends no command.
-// If a device reports Off, the linger time of the power-off (fencing.Timing.Linger) runs in
-// parallel with the lease instead of after it.
+// suspectWatcher reads the fence devices of primaries that seem to be down, and sends no command. A
+// device that is already Off must stay Off for the linger time (fencing.Timing.Linger) before a
+// power-off is confirmed. With these readings, that time passes while the primary's lease runs out,
+// instead of afterward.
 type suspectWatcher struct {
 	node   witness.Node
 	fencer *Fencer
@@ -102,6 +103,8 @@ func (w *suspectWatcher) isLikelyExecutor(s *witness.State, name string) bool {
 		return false
 	}
 	view := host.View{State: &s.Inventory, Presence: w.node.View().Presence}
+	// RankExecutors prefers the first of the live witnesses among equals, and expects it to be the
+	// leader. The list is reordered to get the leader's result on this witness.
 	others := slices.DeleteFunc(slices.Clone(view.Alive), func(alive string) bool { return alive == leader })
 	slices.Sort(others)
 	view.Alive = append([]string{leader}, others...)
@@ -109,6 +112,9 @@ func (w *suspectWatcher) isLikelyExecutor(s *witness.State, name string) bool {
 }
 
 // needsWatch reports whether the host runs a primary that seems to be down and is not being fenced.
+// A primary seems down if it has lost its lease (PendingFence), its renewal is overdue, or at least
+// two witnesses cannot reach it. A former primary that may still run counts too, until a power-off
+// of it has ended without confirmation (Attempts).
 func needsWatch(s *witness.State, name string) bool {
 	if s.Host(name).Fenced {
 		return false

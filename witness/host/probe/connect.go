@@ -91,6 +91,8 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 			isRefusal := errors.Is(result.err, syscall.ECONNREFUSED)
 			switch {
 			case result.err == nil, isRefusal && req.refusalIsResponse:
+				// The duration is capped, so that a stall of this process does not count as a slow
+				// link.
 				roundTrip := min(result.took, silence+req.retry)
 				return probeResponse{
 					target:    result.target,

@@ -139,13 +139,17 @@ func needsProbes(c *cluster.Cluster) bool {
 	return len(c.FormerPrimaries) > 0 || mayRunInFailsafe(c) || slices.ContainsFunc(c.Members, needsCheck)
 }
 
-// mayRunInFailsafe reports whether a primary without a lease may be kept running by its standbys.
+// mayRunInFailsafe reports whether a primary may be kept running by its standbys. With Patroni's
+// failsafe_mode, a primary that cannot renew its lease stays primary while all members accept its
+// calls. That matters once the lease is lost or its renewal is overdue.
 func mayRunInFailsafe(c *cluster.Cluster) bool {
 	leaseLost := c.PendingFence != nil || c.FormerPrimaryAwaitingSuccessor() != nil
 	return patroni.StateOf(c).Failsafe && (leaseLost || c.OverdueRenewal != nil)
 }
 
-// awaitsDetach reports whether the next promotion waits for this standby to stop replicating.
+// awaitsDetach reports whether the next promotion waits for this standby to stop replicating from
+// the former primary. That is only required with quorum commit (Succession.Quorum is not 0), and
+// only until the standby's final WAL position is recorded in Succession.Detached.
 func awaitsDetach(c *cluster.Cluster, member string) bool {
 	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil || former.Succession.Quorum == 0 {
@@ -255,7 +259,9 @@ func (w *memberWatch) hasDetached(status *patroniStatus) bool {
 	return w.loads >= 2 && runningStandby && status.Replication != "streaming"
 }
 
-// queryPatroni returns the status of a member, or nil if its Patroni does not answer.
+// queryPatroni returns the status of a member, or nil if its Patroni does not answer. It connects
+// only to a configured address of the member's host, because the URL that the member has published
+// could lead anywhere. The placeholder host "unknown" is therefore always replaced.
 func (f *FailoverProber) queryPatroni(
 	ctx context.Context, s *witness.State, spec *cluster.MemberSpec, watch *memberWatch,
 ) *patroniStatus {

@@ -70,9 +70,9 @@ type reachState struct {
 	link        link
 }
 
-// isProbed reports whether the hosts of a cluster get reach probes. Patroni clusters always do, and
-// lease clusters do if they use fast failover. Lease clusters can share hosts, so each host is left
-// to the first cluster on it.
+// isProbed reports whether the hosts of a cluster get reach probes. Patroni clusters always do.
+// Lease clusters, whose members run an agent that uses the lease API, do if they use fast failover.
+// They can share hosts, so each host is left to the first cluster on it, which s.Placements names.
 func isProbed(s *witness.State, c *cluster.Cluster) bool {
 	if !usesAgent(c) {
 		return c.Traits().PatroniAPI
@@ -145,6 +145,8 @@ func (r *Reporter) newClusterVisit() visitFunc {
 			}
 			retry.Sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
+		// The primary's renewal is overdue, or it has lost its lease and is not fenced yet.
+		// Frequent visits only help a cluster that uses fencing, which ProtectsLeaderKey reports.
 		primaryIsLate := c.OverdueRenewal != nil || c.PendingFence != nil
 		return c.ProtectsLeaderKey() && (troubled || primaryIsLate)
 	}
@@ -205,6 +207,7 @@ func (r *Reporter) probeHost(ctx context.Context, state *reachState) finding {
 		req.retry = r.Timing.Timeout / 2
 	}
 	if req.refusalIsResponse {
+		// TCP keepalives make the agent's idle connections show whether the host is alive.
 		r.enableKeepAlive(s, state.host)
 	}
 	res := r.connectToAny(ctx, req)
@@ -229,8 +232,9 @@ func (r *Reporter) probeHost(ctx context.Context, state *reachState) finding {
 			r.OnLatency(state.host, now.Sub(began))
 		}
 		up := finding{known: true}
-		// A refusal is not a sign of life here, because a firewall may refuse for a host that is
-		// off.
+		// If a host that counts as off accepts a connection, afterFencedIndex tells the state
+		// machine which confirmed power-off that contradicts. A refusal is not a sign of life here,
+		// because a firewall may refuse for a host that is off.
 		if h := s.Host(state.host); h.Fenced && res.accepted {
 			up.afterFencedIndex = h.FencedIndex
 		}
@@ -275,7 +279,9 @@ const (
 	firstSignTime = 4500 * time.Millisecond
 )
 
-// noteDetectionTime updates what [Reporter.DetectionTime] returns after a probe was answered.
+// noteDetectionTime updates what [Reporter.DetectionTime] returns after a probe was answered. The
+// estimate is the sum of the wait for the next probe (half of the measured time between two probes,
+// but at most firstSignTime), the silence that this link requires, and reportTime.
 func (r *Reporter) noteDetectionTime(state *reachState, now time.Time) {
 	untilProbe := min(state.link.spacing/2, firstSignTime)
 	if state.link.samples == 1 && len(r.Node.State().Config.Clusters) <= r.Timing.ClustersPerSecond/2 {

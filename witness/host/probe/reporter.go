@@ -24,7 +24,8 @@ type Reporter struct {
 	Overload    *OverloadTracker
 	Timing      Timing
 	Log         *slog.Logger
-	// Dial may be nil, in which case the probes use half-open connections.
+	// Dial may be nil, in which case the probes never complete the TCP handshake, so that the
+	// probed services do not log them as aborted connections.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// OnLatency is called for each probe that gets a response. It must not block, and may be nil.
 	OnLatency func(host string, d time.Duration)
@@ -83,9 +84,11 @@ func (r *Reporter) Run(ctx context.Context) error {
 			node:             r.Node,
 			timing:           r.Timing,
 			troubledInterval: r.Timing.Interval,
-			slowdown:         8,
-			covers:           isProbed,
-			newVisit:         r.newClusterVisit,
+			// With too many clusters to probe each at every interval, the routine round takes this
+			// many times longer.
+			slowdown: 8,
+			covers:   isProbed,
+			newVisit: r.newClusterVisit,
 		}
 		probes.run(ctx)
 	})
@@ -214,6 +217,7 @@ func (r *Reporter) appendHostObservations(
 		reach = finding{}
 	}
 	var rejection, shortage string
+	// wasUp is set only if the host is down now and has responded to an earlier probe.
 	if !reach.wasUp {
 		rejection, shortage = r.Overload.silenceCauses(s, hostName, now)
 	}
@@ -244,6 +248,8 @@ func (r *Reporter) appendIfNeeded(
 
 	// A new leader accepts only signals that were repeated in its own term.
 	fromOldTerm := sig != nil && sig.Term != s.Term
+	// reportOnce is set for an agent's host that has never answered a probe, which may only be
+	// behind a firewall.
 	repeats := f.down && !f.reportOnce && !s.Host(name).Fenced
 	repeatNow := repeats && (fromOldTerm || now.Sub(r.reportedAt[obs]) > host.SignalRefreshInterval)
 	if f.down && host.IsOverloadSignal(kind) {

@@ -74,11 +74,15 @@ type visitTrigger struct {
 // probe could influence a failover decision.
 func visitTriggerOf(s *witness.State, c *cluster.Cluster) visitTrigger {
 	primaryIsVacant := c.Primary == "" && c.LastPrimary != ""
+	// The epoch counts promotions. It is reduced by one, so that the first primary of a new cluster
+	// does not count as a change.
 	trigger := visitTrigger{epoch: max(c.Epoch, 1) - 1, changingPrimary: c.SwitchoverRequested() || primaryIsVacant}
+	// A cluster without fencing does not protect its leader key.
 	if !c.ProtectsLeaderKey() {
 		return trigger // No decision depends on a probe.
 	}
 	fast := usesFastFailover(s, c)
+	// The primary's renewal is overdue, or it has lost its lease and is not fenced yet.
 	trigger.renewalLate = c.OverdueRenewal != nil || c.PendingFence != nil
 	if fast {
 		// A member that was never reachable must be known as such before it becomes primary.

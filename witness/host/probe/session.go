@@ -53,6 +53,8 @@ type sessionLoss struct {
 // the connections and the probes fell silent at the same moment. Packets on the connections after
 // that moment show that the probes fail for another reason, such as a firewall.
 func (r *Reporter) sessionFinding(s *witness.State, h *host.Host, now time.Time) finding {
+	// reach is the latest probe result. Its wasUp is set if the host is down now and has responded
+	// earlier, and its since is when the first unanswered probe began.
 	reach := r.reach[h.Name]
 	justWentDown := reach.wasUp && now.Sub(reach.since) < recentFailureWindow
 	if justWentDown {
@@ -97,9 +99,11 @@ func (r *Reporter) sessionFinding(s *witness.State, h *host.Host, now time.Time)
 	}
 }
 
-// agentSession is sessionFinding for the host of a lease member. An agent opens and closes
-// connections whenever a witness is slow, so their end alone is not reported. Its session is down
-// only if the host has also just stopped answering probes.
+// agentSession is sessionFinding for a host that runs witness-agent to hold a lease. An agent opens
+// and closes connections whenever a witness is slow, so their end alone is not reported. Its
+// session is down only if the host has also just stopped answering probes (justWentDown). It is up
+// if a packet has arrived since the probes began to fail, or at any time while they succeed.
+// Otherwise the finding is undecided.
 func (r *Reporter) agentSession(s *witness.State, h *host.Host, justWentDown bool, now time.Time) finding {
 	reach := r.reach[h.Name]
 	if !reach.known {

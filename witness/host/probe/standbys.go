@@ -29,8 +29,10 @@ func (*standbyLostError) Error() string { return "a synchronous standby is unrea
 
 var errNoSyncStandby = errors.New("synchronous_mode_strict is on, and no synchronous standby is connected")
 
-// checkSyncStandbys returns an error if the commits of a running primary wait for a standby.
-// PostgreSQL lists a silent standby until wal_sender_timeout, so the witnesses' own probes decide.
+// checkSyncStandbys returns an error if the commits of a running primary wait for a standby. That
+// is the case if any standby with the state "sync" is unreachable, if all with the state "quorum"
+// are, or if strict synchronous mode has no standby at all. PostgreSQL lists a silent standby until
+// wal_sender_timeout, so the witnesses' own probes decide.
 func checkSyncStandbys(s *witness.State, c *cluster.Cluster, standbys []standby) error {
 	var quorumLost *standbyLostError
 	connected := false

@@ -29,8 +29,9 @@ var (
 )
 
 // hostServices returns the services at which a host should respond, at its configured addresses
-// only. The ports depend on the kind of its cluster. A Patroni member's key can add ports to the
-// configured database port, but cannot remove that port.
+// only. The ports depend on the kind of its cluster. The cases are, in order: no cluster, a
+// corosync cluster, a cluster that runs under witness-agent, and a Patroni cluster. A Patroni
+// member's key can add ports to the configured database port, but cannot remove that port.
 //
 // announced is true if a member on the host has announced itself, either with a port in its Patroni
 // key or with an agent session.
@@ -52,6 +53,7 @@ func hostServices(s *witness.State, spec *host.Host) (out []service, announced b
 	default:
 		if m := c.MemberNamed(member); m != nil {
 			ports[portOf(m.APIURL)] = httpGreeting
+			// gssRequest is a PostgreSQL request that needs no login and is not logged.
 			ports[portOf(m.ConnURL)] = gssRequest
 			delete(ports, "")
 		}

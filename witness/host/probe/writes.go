@@ -60,6 +60,9 @@ func (w *WriteProber) Run(ctx context.Context) error {
 	var reports panics.Jobs
 	defer reports.Wait()
 	reports.Loop(ctx, func() { w.proposeObservations(ctx) })
+	// The scheduler calls visitCluster for each Patroni cluster, and does so every fastPollInterval
+	// while that returns true. slowdown spaces the routine visits further apart if there are many
+	// clusters.
 	polls := &scheduler{
 		node:             w.Node,
 		timing:           w.Timing,
@@ -175,7 +178,10 @@ type primaryRecord struct {
 	outageReported bool // outageReported is true if the end of writes has been reported.
 
 	standbys []standby // standbys is the list that Patroni last reported.
-	isolated bool      // isolated is true if this witness had no contact with a quorum at lastWritable.
+	// isolated is true if this witness had no contact with a quorum at lastWritable. It was then
+	// probably cut off together with the primary, and saw writes that outside clients could not
+	// make.
+	isolated bool
 }
 
 // writeWatcher tracks whether the primary of one cluster accepts writes.
@@ -344,6 +350,7 @@ func (r *writeWatcher) recordFailure(sent time.Time, err error) {
 		primary.outageSeenAt = time.Now()
 		var netErr net.Error
 		if errors.As(err, &netErr) && netErr.Timeout() {
+			// A request that timed out was already failing when it was sent.
 			primary.outageSeenAt = sent
 		}
 	}

@@ -73,6 +73,8 @@ func (v *EventReporter) reportEvents(ctx context.Context) bool {
 				KeyID:           event.Key,
 				Reason:          event.Reason,
 			}
+			// Only the event of a settings change describes a change. Any other event is about an
+			// update.
 			if event.Change != "" {
 				cmd = membership.ApplianceSettingsChange{
 					Node:   v.Node.Name(),

@@ -327,7 +327,8 @@ func (k *CertManager) renewCertificate(context.Context) error {
 }
 
 // newCertificateRecord returns the description of a certificate that is stored in the state. by
-// names the user who requested the certificate.
+// names the user who requested the certificate. Certificates are backdated by pki.Backdate to
+// tolerate clock differences, so the record adds that time to get the real time of issue.
 func newCertificateRecord(c *x509.Certificate, by string) membership.Certificate {
 	_, kind, name, _ := pki.PrincipalOf(c)
 	return membership.Certificate{

@@ -36,6 +36,8 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 	if leaf.CheckSignatureFrom(ca.Cert) != nil {
 		return nil // The certificate is from the user's own CA.
 	}
+	// The address becomes a name in the certificate. With the name of another witness, this witness
+	// could impersonate that one.
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
 		return fmt.Errorf("this witness's peer address %s is also the name of another witness. "+
 			"Such an address cannot be added to the certificate. Change this witness's peer address to an IP address",

@@ -208,6 +208,8 @@ func (k *CertManager) Issue(
 		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
 	root := ca.Cert
+	// The NSS library of corosync-qdevice rejects the CA's name constraints, so it gets a root
+	// certificate with the same name and key but without those constraints.
 	if kind == pki.KindQdevice {
 		if root, err = ca.QdeviceRoot(time.Now()); err != nil {
 			return "", "", err

@@ -89,11 +89,15 @@ type Step struct {
 func NewStep(input recovery.StepInput) *Step { return &Step{StepInput: input, started: time.Now()} }
 
 // RecordEffect records that an instance has just begun to hold clients back, or to let them
-// through. The outage starts with the first instance and ends with the last.
+// through, as the time since the start of the step. The outage starts with the first instance and
+// ends with the last. A step that begins a drain therefore keeps the first time, and a step that
+// ends one keeps the last.
 func (s *Step) RecordEffect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.effectDelay == 0 || s.Step.Action == recovery.DrainEnd {
+		// Remaining was the step's time left when the driver received it, so the difference from
+		// the timeout is how long the step had already run.
 		s.effectDelay = max(s.Step.EffectiveTimeout()-s.Remaining, 0) + time.Since(s.started)
 	}
 }
@@ -218,7 +222,8 @@ func (s *Step) MemberAt(host, port string) (found recovery.MemberLocation) {
 	return found
 }
 
-// HasPooler reports whether a PgBouncer on a member's host is an endpoint of the cluster.
+// HasPooler reports whether a PgBouncer on a member's host is an endpoint of the cluster. Each
+// element of s.Poolers is the comma-separated address list of one such endpoint.
 func (s *Step) HasPooler(member recovery.MemberLocation) bool {
 	return slices.ContainsFunc(options.SplitList(strings.Join(s.Poolers, ",")), func(address string) bool {
 		host, _, _ := net.SplitHostPort(address)

@@ -78,6 +78,9 @@ func (tx Tx) emitEvent(drill, kind, severity string, text message.Message) {
 // applySchedule replaces a drill's next occurrence with the one that the leader has chosen. If the
 // command has an outcome, applySchedule first records that the drill did not run at its previous
 // occurrence.
+//
+// An occurrence is a scheduled run. Due is when the drill's interval calls for it, and From is its
+// earliest start time, or 0 if none was found. Both are in Unix milliseconds.
 func (tx Tx) applySchedule(c Schedule) {
 	spec, old := tx.editOccurrence(c.Occurrence.Drill, c.Occurrence.Version)
 	if spec == nil {
@@ -144,6 +147,7 @@ func (tx Tx) applyStart(c Start) {
 	state, execution := tx.State, &c.Start.Execution
 	spec := state.config.Drill(execution.Drill)
 	occurrence := &Occurrence{}
+	// Only a scheduled run names the version of an occurrence. A manual run has the version 0.
 	if c.Version != 0 {
 		if spec, occurrence = tx.editOccurrence(execution.Drill, c.Version); spec == nil {
 			return
@@ -265,9 +269,12 @@ func switchedClusters(e *recovery.Execution) []string {
 }
 
 // Evaluate returns the outcome of an execution that has ended: Passed, NotMeasured, Aborted or
-// Failed. It also returns the reason, unless the outcome is Passed. A completed execution fails if
-// a step failed or an objective was missed, or if it is a drill whose switchover steps changed no
-// primary.
+// Failed. It also returns the reason, unless the outcome is Passed.
+//
+// A completed execution fails if a step failed or an objective was missed, or if it is a drill
+// whose switchover steps changed no primary. It is NotMeasured if no measurement shows whether the
+// objectives were met. An execution that was aborted or rolled back counts as Aborted, unless a
+// step failed or it timed out.
 func Evaluate(e *recovery.Execution) (outcome string, reason message.Message) {
 	_, missed := e.Metrics()
 	failed := slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })

@@ -149,6 +149,7 @@ func (v View) chooseSubject(spec *Spec) (string, *entry.Error) {
 			if spec.Host != "" && spec.Host != m.Host {
 				continue
 			}
+			// The host must run no primary, and at least one witness must be able to power it off.
 			if clusters.NotSpareReason(m.Host) == message.None && len(clusters.ReadyWitnesses(m.Host)) > 0 {
 				candidates = append(candidates, m.Host)
 			}

@@ -103,9 +103,9 @@ func (tx Tx) pruneNotes() {
 	tx.State.notes = slices.DeleteFunc(slices.Clone(tx.State.notes), tx.State.isNoteExpired)
 }
 
-// isNoteExpired reports whether a note is no longer needed. A preconfigured note is kept as long as
-// its execution is stored. A user's note is kept as long as either its execution or its result is
-// stored.
+// isNoteExpired reports whether a note is no longer needed. A preconfigured note, which was copied
+// from the drill's configuration at its start, is kept as long as its execution is stored. A user's
+// note is kept as long as either its execution or its result is stored.
 func (d *State) isNoteExpired(n Note) bool {
 	return d.recoveryState.Execution(n.ReportID) == nil && (n.Preconfigured || d.Result(n.ReportID) == nil)
 }

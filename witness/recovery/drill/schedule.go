@@ -74,6 +74,10 @@ func (v View) DueCommands() (out []entry.Command) {
 // checkOccurrence returns the command that a drill's next occurrence needs now, if any: a new
 // schedule, an announcement, or a report that the drill is blocked. If the drill should start now,
 // it returns no command and ready is true.
+//
+// An occurrence is a scheduled run. Due is when the drill's interval calls for it, and it must
+// start between From and Until. From is 0 if no start time has been chosen. Wall and Elapsed are
+// the readings of the wall clock and of the log's clock when it was scheduled.
 func (v View) checkOccurrence(spec *Spec) (cmd entry.Command, ready bool) {
 	occurrence := v.DrillState.NextOccurrence(spec.Name)
 	now := v.Wall.UnixMilli()

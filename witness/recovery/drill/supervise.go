@@ -108,7 +108,7 @@ func (v View) pollRejoinStep(run *Run, e *recovery.Execution, step *recovery.Ste
 		return nil
 	}
 	// The member's key can outlive the power-off, so only a process that began to report after the
-	// power-on request counts.
+	// power-on request counts. SinceIndex and the ID of that request are both Raft indexes.
 	status := c.Kind().MemberStatus(v.DrillState.clusters, c, member)
 	if status.SinceIndex <= e.Step("on").Request {
 		return nil

@@ -65,7 +65,9 @@ func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery
 	})
 }
 
-// job is one attempt to run a step on one HAProxy.
+// job is one attempt to run a step on one HAProxy. api addresses the current HAProxy process.
+// oldWorkers addresses the processes that a reload has replaced but that still have sessions. Only
+// HAProxy's master CLI can reach those, and api.prefix is set only for that CLI.
 type job struct {
 	*Driver
 	step       *drain.Step
@@ -73,10 +75,11 @@ type job struct {
 	oldWorkers []api
 }
 
-// listServers returns the servers of the configured backends in one HAProxy process. It clears
-// followsResolver for a server that stands for a fixed member although it has a resolver. That is
-// the case if its name is that of a member's own host, or if it has a health check and its backend
-// has a server for another member.
+// listServers returns the servers of the configured backends in one HAProxy process. The field
+// followsResolver means that a DNS resolver decides which member a server connects to. The method
+// clears it for a server that stands for a fixed member although it has a resolver. That is the
+// case if its name is that of a member's own host, or if it has a health check and its backend has
+// a server for another member.
 func (j *job) listServers(ctx context.Context, a api) ([]server, error) {
 	servers, err := a.listServers(ctx, j.backends)
 	for i, s := range servers {
@@ -145,6 +148,7 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+	// An unplanned step follows the loss of a primary, and is not blocked for this reason.
 	if j.mayMissOldSessions(servers, j.step.Primary.Member) && !j.step.IsUnplanned() {
 		return "", drain.PermanentError(oldSessionsWarning)
 	}

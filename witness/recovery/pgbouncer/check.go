@@ -14,8 +14,12 @@ import (
 
 // checkConfiguration runs the step "check". It returns an error if a switchover would leave clients
 // on the former primary. Otherwise it returns a text that says how many clients will have to
-// reconnect.
+// reconnect. These are the clients in session pooling mode, and those of a local database on the
+// primary's host. A local database always connects to the PostgreSQL on the pooler's own host, and
+// is never paused.
 func (j *job) checkConfiguration(ctx context.Context) (string, error) {
+	// Several PgBouncer processes may share the address. Find them all again, without spare
+	// sessions.
 	if err := j.discoverProcesses(ctx, 0, 0); err != nil {
 		return "", err
 	}
@@ -101,7 +105,7 @@ func (j *job) requireDatabases(ctx context.Context, p *process) ([]row, error) {
 // registerDatabase makes a process list a database of its fallback entry "*", which it otherwise
 // does only after a client has used it. It returns the new list.
 func (j *job) registerDatabase(ctx context.Context, p *process, name string) ([]row, error) {
-	// A client's login registers the database, in whichever process accepts the connection.
+	// The number of logins makes it very likely that one of them reaches the process p.
 	for range loginsToConfirm(len(j.processes)) {
 		c, err := j.connect(ctx, j.address, name)
 		if err == nil {
@@ -162,7 +166,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 }
 
 // isBehindFloatingAddress reports whether the endpoint reaches the pooler of a member through an
-// address that moves with the primary. PAUSE and RESUME would then go to different poolers.
+// address that moves with the primary. PAUSE and RESUME would then go to different poolers. That is
+// assumed if the pooler's address belongs to no member, although the database connects to a
+// PostgreSQL on the pooler's own host.
 func (j *job) isBehindFloatingAddress(ctx context.Context, p *process, db row) bool {
 	if j.ownerOf(p).Member != "" {
 		return false

@@ -17,6 +17,9 @@ import (
 // beginDrain pauses the databases in all processes, so that their clients wait during the
 // switchover. If that fails, it resumes the databases, because no switchover follows and this
 // witness may no longer be the leader.
+//
+// Several PgBouncer processes may share one address, and each must be paused. A PAUSE blocks its
+// console session, so each database needs a spare session on each process.
 func (j *job) beginDrain(ctx context.Context) (string, error) {
 	if err := j.discoverProcesses(ctx, discoveryValidity, 0); err != nil {
 		return "", err

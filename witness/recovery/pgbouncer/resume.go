@@ -18,6 +18,9 @@ import (
 
 // endDrain resumes the paused clients, and then confirms that they reach the current primary. It
 // resumes them even if redirecting them fails, so that no client stays paused.
+//
+// Several PgBouncer processes may share one address. j.processes has those on which this witness
+// already has a console session, and discoverProcesses finds the others by logging in.
 func (j *job) endDrain(ctx context.Context) (string, error) {
 	// The known processes come first, because a login can be blocked until they are resumed.
 	known := len(j.processes)
@@ -25,6 +28,7 @@ func (j *job) endDrain(ctx context.Context) (string, error) {
 		return "", err
 	}
 	var repairedText string
+	// An unplanned step follows the loss of a primary.
 	if known > 0 && j.step.IsUnplanned() {
 		repairedText = j.repairKnownPools(ctx)
 	}
@@ -137,6 +141,7 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 	}
 	var wait time.Duration
 	for _, db := range databases {
+		// A local database always connects to the PostgreSQL on the pooler's own host.
 		if !j.isLocal(p, db) {
 			if err := j.endStaleSessions(ctx, p, db); err != nil {
 				return err
@@ -174,6 +179,8 @@ func (j *job) endStaleSessions(ctx context.Context, p *process, db row) error {
 		return pool["database"] == db["name"] && pool["pool_mode"] != "session" && hasClients
 	})
 	if err != nil || hasOtherClients {
+		// The clients may not reach the primary, so the reported recovery time becomes a lower
+		// bound.
 		j.step.MarkUnconfirmed()
 		return err
 	}

@@ -36,6 +36,9 @@ const (
 // runCheck runs the step "check" before a switchover or failover. It records findings on whether
 // the target can be promoted, how much data its promotion would lose, and what would delay it. A
 // finding with the verdict health.No fails the step, and health.Wait is a warning.
+//
+// The findings come from surveys, each of which queries all members once. A survey has the last
+// known status of the primary even if the primary no longer responds.
 func (j *job) runCheck(ctx context.Context) {
 	planned := j.Mode != recovery.ModeFailover
 	// failVerdict is the verdict for problems that only cost time. They block a planned switchover.
@@ -43,6 +46,8 @@ func (j *job) runCheck(ctx context.Context) {
 	failVerdict := health.Wait
 	if planned {
 		failVerdict = health.No
+		// Wait until the test client writes at its fast interval, so that it can measure the
+		// switchover.
 		j.findings = append(j.findings, j.client.WaitReady(ctx, j.StepInput))
 	}
 	members := j.surveyUntil(ctx, 3*j.client.Timeout, func(latest *survey) bool {
@@ -53,6 +58,7 @@ func (j *job) runCheck(ctx context.Context) {
 		return target == nil || target.Err == nil
 	})
 	switch {
+	// This witness has never seen the primary of the current epoch respond.
 	case members.primary == nil:
 		verdict := health.Wait
 		if planned || j.change.Target.RPO != nil {
@@ -134,6 +140,7 @@ func (j *job) checkStandbySettings(ctx context.Context, primary, standby *server
 		j.addFinding(ruleSlots, failVerdict, "logical replication failover slots are not ready on %s: %s",
 			standby.Member, textutil.JoinFirst(risks, 5))
 	}
+	// The standby has a restore_command, which fetches WAL from the archive.
 	if standby.Restores {
 		j.checkArchiveDelay(ctx, standby.Member, failVerdict)
 	}

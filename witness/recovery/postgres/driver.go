@@ -111,6 +111,7 @@ func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery
 	} else {
 		j.runVerify(ctx)
 	}
+	// This fails the step at the first negative finding that the execution does not override.
 	out := synthetic.EvaluateFindings(j.change.Execution, strings.Join(j.summary, "; "), j.findings)
 	// The findings about the RTO and RPO are added after the evaluation. A missed objective is a
 	// result to report, and does not fail the step.

@@ -88,6 +88,7 @@ func hasJustFollowed(s, primary *server, branch timelineEnd) bool {
 	if !s.Standby || s.Timeline != branch.Timeline {
 		return false
 	}
+	// This is the standby's row in the primary's pg_stat_replication.
 	connection := primary.senderFor(s.Member)
 	return connection != nil && connection.State != "startup" && connection.Flushed > branch.Position
 }

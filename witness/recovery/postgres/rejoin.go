@@ -14,6 +14,9 @@ import (
 // the findings. A member has rejoined if it has the primary's timeline history, and has been seen
 // to replay WAL that the primary wrote after this check began. The history alone is not enough,
 // because two promotions at the same position produce the same history.
+//
+// members holds the first status of all members. If another promotion increases the epoch during
+// the wait, the members are compared with the new primary.
 func (j *job) verifyRejoin(ctx context.Context, members *survey) {
 	primary, epoch := members.primary, members.epoch
 	baseline := map[string]*server{}  // Each member's progress is measured against this status.
@@ -86,8 +89,9 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 }
 
 // checkRejoined returns an error unless a member is a standby that has not diverged and has
-// replayed a test write that is newer than primary, which is an earlier status of the primary. A
-// standby with a replay delay only needs to have received newer WAL.
+// replayed a test write that is newer than primary, which is an earlier status of the primary.
+// Marker is the counter that each test write of this witness increments. A standby with a replay
+// delay only needs to have received newer WAL.
 func checkRejoined(s, primary *server) error {
 	if s.Err != nil {
 		return errors.New("it is not responding (" + s.Err.Error() + ")")

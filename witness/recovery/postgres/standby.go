@@ -82,6 +82,8 @@ func (v *survey) standbyLag(s *server) recovery.StandbyLag {
 	// last committed test write decides whether commits wait.
 	commitsWait := false
 	for _, attempt := range slices.Backward(v.attempts) {
+		// The results before Unreplicated are Failed and InDoubt. Unreplicated itself is a commit
+		// that no standby has confirmed.
 		if attempt.Result < synthetic.Unreplicated {
 			continue // The write is not known to have been committed.
 		}

@@ -47,6 +47,7 @@ func (j *job) readAllTableStats(ctx context.Context, member, failVerdict string)
 func (j *job) tablesBeforeChange() (tables []recovery.TableStats, wasDrained bool) {
 	var last *recovery.Step
 	execution := j.client.Node.State().Execution(j.Execution)
+	// j.change.Step is the step that changed the primary. It is nil after an automatic failover.
 	if execution == nil || j.change.Step == nil {
 		return nil, false
 	}

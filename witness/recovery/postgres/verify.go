@@ -104,6 +104,8 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 		j.addSummaryFinding(ruleDiverged, health.Wait,
 			"only %s has the WAL from %s to at least %s (%d bytes), so the new primary lacks these changes. %s",
 			old.Member, formatLSN(forkPosition), formatLSN(oldPosition), oldPosition-forkPosition, advice)
+		// Unlike a switchover, a failover does not stop the old primary cleanly. The step is nil if
+		// the witnesses failed over automatically.
 	case j.change.Step == nil || j.change.Step.Kind == recovery.StepFailover:
 		j.addFinding(ruleDiverged, health.Wait, "%s may have accepted more writes after it was last seen. %s",
 			old.Member, advice)

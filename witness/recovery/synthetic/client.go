@@ -105,8 +105,9 @@ func (c *Client) Run(ctx context.Context) {
 }
 
 // currentInterval returns the time between two attempts. That is [FastInterval] while a recovery
-// plan works on the cluster, or while the client or the cluster has a problem that began recently.
-// Otherwise it is the configured interval.
+// plan works on the cluster, unless the plan only waits for standbys and takes backups. It is also
+// FastInterval while the client or the cluster has a problem that began recently. Otherwise it is
+// the configured interval.
 func (c *Client) currentInterval() time.Duration {
 	s := c.Node.State()
 	cl := s.Cluster(c.Cluster)
@@ -131,6 +132,7 @@ func isPrimaryUnstable(cl *cluster.Cluster) bool {
 	if cl.LacksLivePrimary() || cl.CurrentTransition() != nil {
 		return true
 	}
+	// OverdueRenewal is the Raft leader's report that the primary is late in renewing its lease.
 	return cl.OverdueRenewal != nil || !cl.AcceptsWrites()
 }
 
@@ -235,7 +237,8 @@ func (c *Client) recordAttempt(attempt Attempt, err error) {
 			"cluster", c.Cluster, "err", err)
 	}
 	// Only the first of consecutive failures is needed, so an outage of any length pushes nothing
-	// out of the record.
+	// out of the record. A failure with a timeline is kept, because a server responded with the
+	// value of the counter, which may show lost writes.
 	n := len(c.attempts)
 	followsFailure := n > 0 && c.attempts[n-1].Result != Confirmed
 	if attempt.Result == Failed && attempt.Timeline == 0 && followsFailure {

@@ -77,6 +77,7 @@ func (c *Counter) RunStep(ctx context.Context, input recovery.StepInput) recover
 			{Rule: RuleClient, Verdict: health.No, Text: err.Error()},
 		})
 	}
+	// LastBefore is the last confirmed write before the outage.
 	if !outage.LastBefore.Sync {
 		// The primary had stopped waiting for its replica, which also releases the commit that is
 		// waiting at that moment. That commit looks synchronous to the client, but it is not.

@@ -12,11 +12,14 @@ import (
 
 // includeDrains extends an outage to what the clients behind the cluster's poolers and load
 // balancers saw. They wait from the moment a pooler is paused until the last endpoint sends them to
-// the new primary. If an endpoint has not confirmed that moment, the measurement becomes a lower
-// bound.
+// the new primary. If an endpoint has not confirmed that moment, the measurement gets a caveat,
+// which makes it a lower bound.
 //
 // A synthetic client with a configured address already takes the same route as the applications.
 // Only a paused pooler is then added, in case that address bypasses it.
+//
+// The EffectDelay of a drain step is how long after its start the step held clients back or let
+// them through. It is 0 if the step changed nothing for them.
 func (c *Client) includeDrains(change PrimaryChange, o *Outage) {
 	isDirect := c.Address == ""
 	from, until := o.LastBefore.Ended, o.FirstAfter.Ended

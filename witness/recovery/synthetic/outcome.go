@@ -73,9 +73,10 @@ func (o *Outage) describeLoss() string {
 	return text
 }
 
-// CheckObjectives compares the outage with the objectives. A missed objective is a result, and
-// stops no plan. An objective that lies between the bounds of the measurement gets the verdict
-// "wait".
+// CheckObjectives compares the outage with the recovery time objective (RTO) and the recovery point
+// objective (RPO). A missed objective is a result, and stops no plan. An objective that lies
+// between the bounds of the measurement gets the verdict "wait". A recovery time with a caveat is
+// only a lower bound.
 func (o *Outage) CheckObjectives(objectives recovery.Objectives) (out []health.Finding) {
 	add := func(rule, measured string, objective time.Duration, isMissed, isMet bool) {
 		f := health.Finding{

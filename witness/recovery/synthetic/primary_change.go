@@ -27,7 +27,8 @@ type PrimaryChange struct {
 	PreviousEpoch   uint64 // PreviousEpoch is the epoch before the change.
 	PreviousPrimary string // PreviousPrimary is the primary before the change.
 
-	// startedAt and finishedAt become the arguments from and until of [Measure].
+	// startedAt and finishedAt delimit the change: the new primary confirmed no write before
+	// startedAt, and the change was complete at finishedAt.
 	startedAt, finishedAt entry.Time
 }
 
@@ -79,6 +80,8 @@ func (m *PrimaryChange) findStep(name string) {
 		m.Step = step
 		m.startedAt = step.Started
 		m.finishedAt = step.Ended
+		// For the first measurement of a failover, the previous primary remains the one at the
+		// start of the execution.
 		if isSwitchover || wasMeasured {
 			m.PreviousEpoch = step.Epoch
 			m.PreviousPrimary = cmp.Or(step.Outcome.From, step.From)

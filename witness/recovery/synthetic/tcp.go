@@ -59,6 +59,8 @@ func (t *TCP) RunStep(ctx context.Context, input recovery.StepInput) recovery.Ou
 			{Rule: RuleClient, Verdict: health.No, Text: err.Error()},
 		})
 	}
+	// No attempt failed or waited, so the recovery time is only the ordinary gap between two
+	// attempts.
 	if outage.Unnoticed {
 		return recovery.Outcome{
 			OK: true,

@@ -52,6 +52,7 @@ func (c *Client) Configure(errs *options.Errors, dial drain.Dial, settings map[s
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
 		errs.Add("token: contains a line break or another character that is not allowed in an HTTP header")
 	}
+	// A secret that is still encrypted cannot be parsed.
 	if c.Secret != "" && !entry.IsSealed(c.Secret) {
 		var err error
 		if c.signer, err = standardwebhooks.NewWebhook(c.Secret); err != nil {

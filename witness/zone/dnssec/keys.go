@@ -83,6 +83,10 @@ func (z *KeyManager) NewKeyCommand(name string, zsk bool) (zone.AddZoneKey, erro
 // SigningKeys returns the decrypted keys of a zone, each with the flags for its current stage. It
 // returns an error if a key cannot be decrypted. That key keeps this witness from serving the zone,
 // because resolvers would reject unsigned answers as forged.
+//
+// A zone-signing key (ZSK) that is incoming or leaving is published but does not sign. A
+// key-signing key always signs, and its stage decides whether the CDS records ask the parent zone
+// for its DS record. A ready key is one whose DS record should now be added there.
 func (z *KeyManager) SigningKeys(s *witness.State, name string) (keys []dnsfailover.SigningKey, err error) {
 	isDisabling := s.IsDisablingDNSSEC(name)
 	isReadyKey := func(k zone.ZoneKey) bool { return k.Zone == name && k.Stage == zone.KeyReady }

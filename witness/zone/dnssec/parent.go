@@ -42,6 +42,7 @@ func (z *KeyManager) PollParents(ctx context.Context, v witness.View, propose fu
 		pause := min(v.Now.Sub(k.Since)/12, maxParentPollInterval)
 		awaitsDSRemoval := v.State.IsDisablingDNSSEC(k.Zone) && !k.ZSK
 		awaitsParent := k.Stage == zone.KeyReady || awaitsDSRemoval
+		// A key is orphaned while its zone is not configured.
 		if k.OrphanedAt != 0 || !awaitsParent {
 			continue
 		}

@@ -22,7 +22,8 @@ func (z *KeyManager) RefreshSignatures(_ context.Context, v witness.View, propos
 	if len(s.Config.Zones) == 0 || !z.HasFileKeys && len(s.ZoneKeys()) == 0 {
 		return
 	}
-	// A wrong clock may have dated the signatures in the future, so that they are not valid yet.
+	// DNSWall is the time of the last DNS change, from which the signatures are valid. A wrong
+	// clock may have dated them in the future, so that they are not valid yet.
 	if age := time.Since(time.UnixMilli(s.DNSWall)); age >= resignAfter || age <= -time.Hour {
 		propose(zone.RefreshDNS{})
 	}

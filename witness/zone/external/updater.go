@@ -116,7 +116,9 @@ func (u *Updater) finishAttempt(ctx context.Context, result attemptResult) {
 }
 
 // selectRecords returns the record that each idle provider should write next, by the provider's
-// secret scope. It skips records that have no current planned update or must still wait.
+// secret scope. It skips records that have no current planned update or must still wait. A record
+// that is already written is selected only when it is due to be checked again, which applies to
+// providers without conditional writes.
 func (u *Updater) selectRecords(s *witness.State, now time.Time) map[string]*zone.ExternalRecord {
 	out, isOutdated := map[string]*zone.ExternalRecord{}, outdatedRecords(s)
 	for name, record := range s.ExternalRecords() {

@@ -30,7 +30,8 @@ func RecordReason(s *witness.State, name, role string) (reason string, index uin
 
 // RecordSource describes where the records in a step of a DNS trace come from. It corrects the
 // step's own description if static records come from a dynamic update, because an operator would
-// not find those in the configuration.
+// not find those in the configuration. step.Static is the static record set that the step has used,
+// or nil.
 func RecordSource(s *witness.State, step *dnsfailover.TraceStep) string {
 	if step.Static == nil || s.DynamicRecordsText(step.Zone) == "" {
 		return step.Source

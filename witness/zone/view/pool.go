@@ -107,8 +107,9 @@ func degradedTTL(p *host.DNSPolicy, cfg *witness.Config, zone string) uint32 {
 
 // rolePolicy returns the DNS policy for the names of one role (primary or replica) of a cluster.
 // Settings that the role's own policy omits come from defaultWhenEmpty and from the cluster. The
-// degraded TTL applies while a change is prepared, or while the cluster is degraded if the role's
-// policy sets a TTL.
+// short (degraded) TTL applies while an operator or a recovery plan has announced a change of
+// primary. If the role's policy sets a TTL, it also applies while the cluster is degraded, for
+// example during a failover.
 func rolePolicy(
 	s *witness.State, c *cluster.Cluster, own *host.DNSPolicy, defaultWhenEmpty string,
 ) dnsfailover.RolePolicy {

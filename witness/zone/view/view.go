@@ -157,6 +157,8 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 		switch {
 		case m.Name == writablePrimary:
 			view.Primary = &t
+			// A standby cluster replicates from another cluster, so none of its members accepts
+			// writes.
 		case isLatestPrimary && !s.IsStandbyCluster(c):
 			view.LastPrimary = &t
 		case isReadableReplica(m.Name):

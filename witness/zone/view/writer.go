@@ -172,6 +172,7 @@ func dropReservedNames(cfg *witness.Config, z *zone.ZoneSpec, dynamic []dnsfailo
 	view, _ := dnsfailover.Build(1, []dnsfailover.ZoneSpec{zone}, clusters, pools...)
 	isKept := map[recordSetID]bool{}
 	for _, rs := range view.Zones[0].Records {
+		// A managed record set is one that the witnesses generate for a cluster or a pool.
 		isKept[recordSetID{rs.Name, rs.Type}] = !rs.Managed
 	}
 	return slices.DeleteFunc(dynamic, func(rs dnsfailover.RRset) bool { return !isKept[recordSetID{rs.Name, rs.Type}] })

@@ -90,7 +90,8 @@ func (s *server) blockClientsForDemotion(ctx context.Context, st serverState) {
 
 // blockClientsUnlessPrimary blocks the clients of a read-only server again, for example after a
 // firewall reload. For a primary that the agent has promoted, it removes any leftover block
-// instead. In maintenance mode, a promoted server stays open even if it is read-only.
+// instead. In maintenance mode, a promoted server stays open even if it is read-only. st.instance
+// identifies the server process, so a server that has restarted no longer counts as promoted.
 func (s *server) blockClientsUnlessPrimary(ctx context.Context) {
 	ctx, cancel := withPartialTimeout(ctx, peerTimeout)
 	defer cancel()
@@ -185,6 +186,8 @@ func (s *server) isAllowedOnReplica(address netip.Addr) bool {
 func (s *server) openForWrites(ctx context.Context, st serverState) error {
 	s.access.mu.Lock()
 	defer s.access.mu.Unlock()
+	// The server may be writable from here on, so Promote must no longer assume that it is
+	// read-only.
 	s.wasReadOnly.Store(false)
 	if err := s.execStatements(ctx, "SET GLOBAL read_only = OFF"); err != nil {
 		return err

@@ -40,6 +40,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 	}
 	sameSource := st.sourceAddress(saved) == holder.Address && st.slaveStatus["Master_Port"] == fmt.Sprint(holder.Port)
 	// The data must be compared again after every promotion (a new epoch) and every server restart.
+	// The state file records the epoch of the last comparison, and the server process (instance) in
+	// which the agent then started replication.
 	checked := sameSource && saved.Epoch == holder.Epoch && saved.StartedIn == st.instance
 	if checkNotStoppedByOperator(st, saved) != nil {
 		if checked {
@@ -62,13 +64,16 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 	if _, err := queryPrimary(ctx, source, holder); err != nil {
 		return "", err
 	}
+	// A primary whose binary log has had a gap carries a history marker, which only a new backup
+	// passes on (see history.go).
 	if differ, err := s.hasDifferentMarkers(ctx, source.DB); err != nil {
 		return "", err
 	} else if differ {
 		return "", s.recordFollowError(markerMismatch)
 	}
-	// After a canceled promotion, only the I/O thread is stopped. The SQL thread may be blocked or
-	// far behind, so replication resumes without waiting for that thread.
+	// After a canceled promotion, only the I/O thread is stopped, and the state file shows that the
+	// agent stopped it in this server process (StoppedIn). The SQL thread may be blocked or far
+	// behind, so replication resumes without waiting for that thread.
 	interrupted := saved.StoppedIn == st.instance && !saved.WasPromoted && st.slaveStatus["Slave_IO_Running"] == "No"
 	if interrupted && sameSource && st.isSQLThreadRunning() {
 		return s.startUnlessDiverged(ctx, st, saved, holder, source, st.receivedPosition(), func() error {
@@ -109,6 +114,10 @@ func (s *server) checkCanFollow(ctx context.Context, st serverState, saved saved
 // localPosition, and waits for the first result. A replica must never hold a transaction that its
 // primary lacks, because the two copies would differ from then on. If this member has such
 // transactions, lost describes them and the member is excluded from promotion.
+//
+// holder.Base is the primary's position when it acquired the lease. saved.Inherited lists data that
+// this member has although its GTIDs do not show it, such as rows in a restored backup. The
+// position entry unloggedHistory stands for tables that are older than the first GTID.
 func (s *server) startUnlessDiverged(
 	ctx context.Context,
 	st serverState,
@@ -139,7 +148,9 @@ func (s *server) startUnlessDiverged(
 	if formatExtraGTIDs(mine, theirs) != "" {
 		return s.recordDivergence(st, mine, theirs, holder)
 	}
-	// The state file is written first, because starting replication discards the relay log.
+	// The state file is written first, because starting replication discards the relay log. Until
+	// the start has succeeded, StoppedIn marks replication as stopped by the agent and not by an
+	// operator, and TLS keeps the settings of the old connection.
 	next := savedState{
 		Epoch:           holder.Epoch,
 		Address:         holder.Address,
@@ -169,9 +180,11 @@ func (s *server) startUnlessDiverged(
 	case err != nil:
 		return "", err
 	case strings.Contains(refusal, "is missing the GTID") && formatExtraGTIDs(mine, holder.Base) != "":
-		// This member has transactions that the primary lost in a crash. See skipReusableGTIDs.
+		// This member has transactions that the primary lost in a crash. The primary has since
+		// skipped their GTIDs, so it refuses the request (see skipReusableGTIDs).
 		return s.recordDivergence(st, mine, holder.Base, holder)
 	case current.slaveStatus["Last_IO_Errno"] == notInBinlog:
+		// Error 1236 means that the primary's binary log cannot supply the requested position.
 		return "", s.recordFollowError(
 			"The primary refuses to replicate to this member" + rebuildAdvice + ". Cause: " + refusal,
 		)
@@ -208,8 +221,9 @@ func (s *server) recordFollowError(problem string) error {
 }
 
 // stopReplication stops replication, and returns a state whose position no longer changes. A
-// replica first applies its relay log if it can. A former primary drops its obsolete replication
-// connection.
+// replica first applies its relay log if it can, and records in saved.StoppedIn that the agent and
+// not an operator has stopped it. A former primary (saved.WasPromoted) drops its obsolete
+// replication connection.
 func (s *server) stopReplication(ctx context.Context, st serverState, saved savedState) (serverState, error) {
 	var err error
 	switch {
@@ -281,6 +295,8 @@ func (s *server) startReplication(
 			return err
 		}
 	}
+	// Neither scheduled events nor the first access to a MEMORY table may log a transaction on a
+	// replica, because it would then diverge.
 	if err := errors.Join(s.stopEvents(ctx, st), s.openMemoryTables(ctx)); err != nil {
 		return err
 	}

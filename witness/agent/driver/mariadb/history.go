@@ -150,6 +150,7 @@ func (s *server) findBinlogGap(ctx context.Context, st serverState, saved savedS
 	if filter := s.binlogFilter(ctx, st); filter != "" {
 		return filter + " kept writes out of its binary log", nil
 	}
+	// A gap that was recorded earlier is still waiting for its marker.
 	if saved.BinlogGapReason != "" && !saved.MarkerCreated {
 		return saved.BinlogGapReason, nil
 	}
@@ -206,6 +207,8 @@ func (s *server) reconcileHistory(ctx context.Context, st serverState, saved sav
 	if reason != "" {
 		return s.handleBinlogGap(ctx, st, saved, reason, next)
 	}
+	// The anchor is renewed when the log has moved to a new file or the position has gained a
+	// history (a GTID domain and server).
 	if saved.Anchor == nil || saved.Anchor.File != next.File || len(saved.Anchor.Position) != len(next.Position) {
 		if err := s.updateSavedStateIfPromoted(func(saved *savedState) { saved.Anchor = next }); err != nil {
 			return err
@@ -254,6 +257,8 @@ func (s *server) handleBinlogGap(
 		// Another gap may have been found in the meantime, and needs a marker of its own.
 		saved.MarkerCreated = saved.BinlogGapReason == reason
 		saved.Anchor = next
+		// The data from before the gap is still here, although the GTIDs may no longer show it.
+		// Inherited keeps it in the reported position.
 		saved.Inherited = mergePositions(saved.Inherited, before)
 	})
 }

@@ -56,7 +56,8 @@ func existingTLS(st serverState, saved savedState) *replicationTLS {
 }
 
 // tlsChoices returns the TLS settings to try for a connection to a member, in order. A nil entry
-// stands for an unencrypted connection, which is never tried once TLS is configured or in use.
+// stands for an unencrypted connection, which is never tried once TLS is configured or in use. An
+// empty entry stands for TLS without verification and without a client certificate.
 func (s *server) tlsChoices(st serverState, saved savedState) []*replicationTLS {
 	if r := s.Replication; r.CA != "" {
 		return []*replicationTLS{{CA: r.CA, Cert: r.Cert, Key: r.Key, Verify: true}}

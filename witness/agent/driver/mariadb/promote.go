@@ -26,7 +26,8 @@ func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
 		err = ctx.Err()
 	}
 	if err != nil {
-		// A server that was not queried may be a running primary whose agent has just started.
+		// A server that was not queried (st.vars is nil) and was not last seen read-only may be a
+		// running primary whose agent has just started.
 		roleUnknown := st.vars == nil && !s.wasReadOnly.Load()
 		if st.isPrimary() || roleUnknown {
 			return err
@@ -53,10 +54,14 @@ func (s *server) preparePromotion(ctx context.Context, st serverState) error {
 	if err := s.SetAlone(ctx, true); err != nil {
 		return err
 	}
+	// inherited lists data that the server has although its GTIDs do not show it. Tables that are
+	// older than the first GTID are added here.
 	inherited, err := s.withUnloggedHistory(ctx, st, saved.Inherited)
 	if err != nil {
 		return err
 	}
+	// After an earlier promotion (WasPromoted), any replication source that the server still names
+	// is obsolete.
 	follows := st.slaveStatus != nil && !saved.WasPromoted
 	if follows && !st.isPrimary() {
 		if err := s.drainDespiteLocks(ctx); err != nil {
@@ -75,7 +80,9 @@ func (s *server) preparePromotion(ctx context.Context, st serverState) error {
 			TLS:         existingTLS(st, saved),
 			SkipReason:  saved.SkipReason,
 		}
-		next.Anchor, _ = s.newAnchor(st) // Reconcile tries again, and reports the error.
+		// The anchor identifies the current binary log file, so that a later reset of the log is
+		// detected. If it cannot be made, Reconcile tries again, and reports the error.
+		next.Anchor, _ = s.newAnchor(st)
 		if err := s.updateSavedState(func(saved *savedState) { *saved = next }); err != nil {
 			return err
 		}
@@ -118,7 +125,8 @@ func (s *server) mayHoldBlockingLock(ctx context.Context) bool {
 	return used != nil || hasErrorNumber(s.probeCommit(ctx), lockWaitTimeout)
 }
 
-// killClients ends all sessions except those of replication and of this agent.
+// killClients ends all sessions except those of replication and of this agent. Each session of the
+// agent holds a user-level lock whose name is agentLock followed by the session's ID.
 func (s *server) killClients(ctx context.Context) error {
 	return s.killSessions(ctx, clientSessions+" AND NOT IS_USED_LOCK(CONCAT("+agentLock+", ID)) <=> ID")
 }
@@ -129,6 +137,8 @@ func (s *server) killClients(ctx context.Context) error {
 func (s *server) drainRelayLog(ctx context.Context) error {
 	st, err := s.queryLocalState(ctx)
 	if err == nil {
+		// StoppedIn records that the agent, and not an operator, stops replication in this server
+		// process.
 		err = s.updateSavedState(func(saved *savedState) { saved.StoppedIn = st.instance })
 	}
 	if err == nil && !st.areBothThreadsStopped() {
@@ -263,7 +273,7 @@ func (s *server) stopEvents(ctx context.Context, st serverState) error {
 const clientSessions = "USER <> 'system user' AND COMMAND NOT IN ('Binlog Dump', 'Daemon')"
 
 // disconnectClients kills the sessions of all clients. It spares the session keepSessionID and the
-// idle sessions of the agent.
+// idle sessions of the agent, which are recognized by their user-level lock (agentLock).
 func (s *server) disconnectClients(ctx context.Context, keepSessionID string) error {
 	return s.killSessions(ctx, "ID NOT IN (CONNECTION_ID(), "+keepSessionID+") AND "+clientSessions+
 		" AND NOT (COMMAND = 'Sleep' AND IS_USED_LOCK(CONCAT("+agentLock+", ID)) <=> ID)")

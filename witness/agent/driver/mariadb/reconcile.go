@@ -23,6 +23,8 @@ func (s *server) Reconcile(ctx context.Context) error {
 	}
 	s.reserveConnections(ctx)
 	s.blockClientsUnlessPrimary(ctx)
+	// These two run in the background. The first tests whether the server can commit, and the
+	// second looks for writes that bypassed the binary log.
 	s.startCommitProbe(st)
 	s.startUnloggedCheck(st)
 	saved, err := s.readSavedState()
@@ -32,6 +34,8 @@ func (s *server) Reconcile(ctx context.Context) error {
 	if st.isPrimary() {
 		defer s.connectToPeers(ctx, st, saved) // This runs last, because it waits for members that are down.
 	}
+	// A server that has been promoted since it last followed a primary has its binary log watched
+	// for gaps. A replica is checked for skipped and diverged data.
 	if saved.WasPromoted {
 		err = s.reconcileHistory(ctx, st, saved)
 	} else if !st.isPrimary() {
@@ -53,8 +57,10 @@ func (s *server) connectToPeers(ctx context.Context, st serverState, saved saved
 	}
 }
 
-// rememberEarlierPrimaries records the last GTIDs of former primaries. They are only in the binary
-// log state, so RESET MASTER on a replica would otherwise make it appear to be behind forever.
+// rememberEarlierPrimaries records the last GTIDs of former primaries in saved.Inherited, which is
+// added to the position that the member reports. They are only in the binary log state, so RESET
+// MASTER on a replica would otherwise make it appear to be behind forever. They are recorded only
+// if Follow has compared the data with a primary (saved.Epoch) and found no problem.
 func (s *server) rememberEarlierPrimaries(st serverState) error {
 	earlier := st.appliedPosition()
 	maps.DeleteFunc(earlier, func(history string, number uint64) bool {
@@ -81,9 +87,11 @@ func (s *server) finishPromotion(ctx context.Context) error {
 	return s.removeReplication(ctx, st)
 }
 
-// compareWithSource checks that a replica still has the same history markers as its source (see
-// history.go), and was not written to directly. It records a problem in the state file, which
-// excludes the replica from promotion. It also copies the states of the source's scheduled events.
+// compareWithSource checks that a replica still has the same history markers as its source, and was
+// not written to directly. A primary creates a new marker after a gap in its binary log, and only a
+// backup passes it on (see history.go). compareWithSource records a problem in the state file,
+// which excludes the replica from promotion. It also copies the states of the source's scheduled
+// events.
 func (s *server) compareWithSource(ctx context.Context, st serverState, saved savedState) error {
 	if st.slaveStatus == nil || saved.FollowError != "" {
 		return nil
@@ -114,6 +122,10 @@ func (s *server) compareWithSource(ctx context.Context, st serverState, saved sa
 // recordErrantWrite records a transaction that was written directly on the replica and has since
 // been overtaken by the source's GTIDs, which is possible without gtid_strict_mode. Status itself
 // detects such a transaction only while it has not been overtaken.
+//
+// Such a transaction has this server's own domain and server ID, and a sequence number above
+// saved.LastOwnSeq, which Follow recorded when it compared the data in saved.Epoch. Setting
+// SkipReason excludes the replica from promotion until it is rebuilt.
 func (s *server) recordErrantWrite(ctx context.Context, st serverState, saved savedState, source *sql.DB) error {
 	own := st.ownHistory()
 	last := st.appliedPosition()[own]

@@ -103,8 +103,9 @@ func (s *server) updateSavedState(change func(*savedState)) error {
 	return atomicfile.Write(filepath.Join(s.DataDir, savedStateFile), append(after, '\n'), 0o644)
 }
 
-// withUnloggedHistory adds [unloggedHistory] to a position if the server has tables but no GTID, so
-// that the server does not look empty. Otherwise it returns the position unchanged.
+// withUnloggedHistory adds [unloggedHistory], the entry that stands for tables that are older than
+// the first GTID, to a position if the server has tables but no GTID, so that the server does not
+// look empty. Otherwise it returns the position unchanged.
 func (s *server) withUnloggedHistory(ctx context.Context, st serverState, position api.Position) (api.Position, error) {
 	if formatLastGTIDs(st.receivedPosition()) != "" || s.backupPosition() != "" {
 		return position, nil

@@ -81,6 +81,10 @@ func checkNotAppliedUnderFilter(st serverState, saved savedState) error {
 // trackSkips records in the state file that a replica has a filter or has skipped changes, so that
 // the replica stays ineligible for promotion after the filter is removed. It does nothing while
 // Follow is running.
+//
+// saved.Filter names the filter, and saved.FilteredAt is the last position at which the replica was
+// seen without one. Once the replica has advanced beyond that position, saved.SkipReason is set and
+// never cleared.
 func (s *server) trackSkips(ctx context.Context) error {
 	if !s.replicationMu.TryLock() {
 		return nil

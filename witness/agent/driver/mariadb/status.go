@@ -99,6 +99,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 		return driver.Status{}, err
 	}
 	saved, noteErr := s.readSavedState()
+	// Inherited is data that the server has although its GTIDs do not show it. It counts toward the
+	// position.
 	if saved.Inherited, err = s.withUnloggedHistory(ctx, st, saved.Inherited); err != nil {
 		return driver.Status{}, err
 	}
@@ -155,6 +157,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 		out.Warnings[i] = truncateForReport(warning)
 	}
 
+	// Crash recovery may remove a primary's unfinished commits, so the tracker keeps them out of
+	// the reported position.
 	mayRollBack := st.isPrimary() && (file == nil || truncatesBinlogOnRecovery(file, st.vars["version"]))
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,7 +204,9 @@ func describeReplication(st serverState, saved savedState, out *driver.Status) {
 			"To allow failover, run STOP SLAVE; CHANGE MASTER TO master_delay = 0; START SLAVE"
 	}
 	// The witnesses require a replica to regain the highest position that it has reported. A
-	// rebuild removes errant transactions, so the position must not count them.
+	// rebuild removes errant transactions, so the position must not count them. LastOwnSeq is the
+	// last transaction that this server had written itself when Follow compared its data with the
+	// primary's.
 	if saved.LastOwnSeq > 0 && checkNoErrantTransaction(st) != nil {
 		own := st.ownHistory()
 		replicated := parsePosition(st.vars["gtid_slave_pos"], st.slaveStatus["Gtid_IO_Pos"])
@@ -231,6 +237,8 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 	if err := checkNoErrantTransaction(st); err != nil {
 		return err
 	}
+	// Follow has saved the primary's position at the comparison (CatchUpPosition), the epoch, and
+	// the server process in which it started replication (StartedIn).
 	caughtUp := out.Position.Covers(saved.CatchUpPosition)
 	startedInEarlierProcess := saved.StartedIn != "" && saved.StartedIn != st.instance
 	restarted := !st.hasReplicated(saved) || startedInEarlierProcess

@@ -87,11 +87,20 @@ func syncFingerprint(st serverState, counters row, members []api.Endpoint) strin
 }
 
 // checkSync returns the state of synchronous replication on a primary, and any warnings about it.
-// complete is false if the replicas may lack writes that their positions do not show.
+// complete is false if the replicas may lack writes that their positions do not show, because the
+// primary's binary log has a gap.
 //
 // The result is [driver.InSync] only if commits wait without a timeout, only cluster members
 // acknowledge them, and one member has every commit. Otherwise a failover could lose acknowledged
-// commits. The members are not queried again while the fingerprint is unchanged.
+// commits. The members are not queried again while the fingerprint is unchanged. The other results
+// are:
+//
+//   - SyncStalled: commits wait, but no replica acknowledges them. The agent then calls
+//     SetAlone(true), once the witnesses agree.
+//   - SyncAlone: commits do not wait, and no member is ready to acknowledge them.
+//   - SyncRejoined: a member has caught up while commits do not wait, or the settings are not
+//     strict. The agent then calls SetAlone(false).
+//   - SyncCatchingUp: commits wait, but the conditions of InSync are not all met.
 func (s *server) checkSync(
 	ctx context.Context, st serverState, saved savedState, counters row, complete bool,
 ) (driver.SyncState, []string) {

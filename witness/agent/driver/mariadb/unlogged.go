@@ -75,7 +75,7 @@ func (s *server) startUnloggedCheck(st serverState) {
 func (s *server) checkUnlogged(ctx context.Context, st serverState, before map[string]row) (map[string]row, error) {
 	if before == nil {
 		// A transaction that is already in the binary log may still be waiting for its InnoDB
-		// commit.
+		// commit. The agent's own sessions, which hold the lock agentLock, are ignored.
 		open, err := queryFirstRow(ctx, s.db,
 			"SELECT 1 FROM information_schema.INNODB_TRX WHERE trx_rows_modified > 0 "+
 				"AND NOT IS_USED_LOCK(CONCAT("+agentLock+", trx_mysql_thread_id)) <=> trx_mysql_thread_id LIMIT 1")
@@ -106,8 +106,10 @@ func (s *server) checkUnlogged(ctx context.Context, st serverState, before map[s
 }
 
 // recordUnlogged saves in the state file that a table was changed without binary logging. On a
-// promoted server, that is a gap in the binary log. On a replica, it means that the data may have
-// diverged.
+// promoted server, that is a gap in the binary log, which blocks failover until the replicas are
+// rebuilt. Clearing MarkerCreated makes Reconcile create a new history marker, by which rebuilt
+// replicas are recognized. On a replica, the change means that the data may have diverged, and
+// SkipReason excludes the replica from promotion.
 func (s *server) recordUnlogged(ctx context.Context, st serverState, table string) error {
 	if s.binlogFilter(ctx, st) != "" { // The filter is the cause, and is reported separately.
 		return nil

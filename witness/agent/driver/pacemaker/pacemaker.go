@@ -60,8 +60,8 @@ func (p *pacemaker) SetLease(name string) {
 }
 
 // Status derives the role from the marker files: the node is the primary if resources may be
-// running or are allowed to start. It queries Pacemaker only to find out whether the node is
-// eligible.
+// running (markerActive) or are allowed to start (markerHeld). It queries Pacemaker only to find
+// out whether the node is eligible.
 //
 // Status never returns an error for a Pacemaker that does not respond. Resources keep running while
 // Pacemaker is restarted in maintenance mode, and a lease holder that cannot stop them would reset
@@ -78,7 +78,9 @@ func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
 		if mayBeRunning {
 			return status, nil // Pacemaker itself moves a resource that fails.
 		}
-		// The lease is needed only for a waiting start action, which cannot use a spent lease.
+		// An idle member does not ask for the lease, and releases one that it holds. The lease is
+		// needed only for a waiting start action. That action cannot use a lease under which the
+		// resource has already been stopped (markerSpent).
 		status.Idle = !startWaiting || p.hasMarker(markerSpent)
 	}
 	limited, cancel := withHalfTimeout(ctx)
@@ -155,9 +157,10 @@ func (p *pacemaker) Follow(ctx context.Context, _ driver.Holder) (string, error)
 	return "", err
 }
 
-// Demote makes the lease resource's monitor action fail, and revokes the ticket. Either one makes
-// Pacemaker stop all resources that depend on the lease. Demote returns nil only when the lease
-// resource is stopped, because another node may start the resources afterward.
+// Demote makes the lease resource's monitor action fail, by removing markerHeld, and revokes the
+// ticket. Either one makes Pacemaker stop all resources that depend on the lease. Demote returns
+// nil only when the lease resource is stopped, which removes markerActive, because another node may
+// start the resources afterward.
 func (p *pacemaker) Demote(ctx context.Context) error {
 	// Without any of these markers, the ticket may belong to another node of this cluster.
 	ownsTicket := p.hasMarker(markerHeld) || p.hasMarker(markerSpent) || p.hasMarker(markerActive)

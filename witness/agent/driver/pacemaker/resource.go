@@ -38,7 +38,10 @@ func (r Resource) RunAction(ctx context.Context, action string, out io.Writer) (
 	return r.runActionWithMarkers(ctx, markerFilesFor(r.Lease), action, out)
 }
 
-// runActionWithMarkers implements RunAction for the given marker files.
+// runActionWithMarkers implements RunAction for the given marker files. The driver creates
+// markerHeld while resources may run on this node. markerActive exists from the start action to the
+// stop action. The stop action renames markerHeld to markerSpent, so that the lease cannot be used
+// for another start.
 func (r Resource) runActionWithMarkers(
 	ctx context.Context, markers markerFiles, action string, out io.Writer,
 ) (code int, err error) {
@@ -95,6 +98,8 @@ func (r Resource) checkMayRun(markers markerFiles) error {
 // permission again afterward, because a concurrent demotion may have found no markerActive and
 // released the lease.
 func (r Resource) start(ctx context.Context, markers markerFiles) (err error) {
+	// The announcement is a file lock. It tells the driver that a start action is waiting for the
+	// lease.
 	announcement, err := markers.announceStart()
 	if err != nil {
 		return err

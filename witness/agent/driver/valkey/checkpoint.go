@@ -57,7 +57,9 @@ func readCheckpoint(st serverState) api.Position {
 }
 
 // writeCheckpoint records the position of a disconnected replica, unless it is recorded already. It
-// does nothing while the data may still change, is not on disk yet, or has no exact position.
+// does nothing while the data may still change, is not on disk yet, or has no exact position. It
+// also needs the mark, the key in which the primary records its position, to which the checkpoint
+// is tied.
 func writeCheckpoint(st serverState) error {
 	receiving := st.isLinkUp() || st.isSyncing() || st.isLoading()
 	flushed := st.hasAOF() && st.info.number("aof_buffer_length") == 0

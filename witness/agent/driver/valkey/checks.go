@@ -97,7 +97,8 @@ const cannotPersist = "the server rejects writes because it cannot write to its 
 	"Check the free space and the server's log. The server replied: %v"
 
 // checkPersistence reports a server that cannot write its files. Such a replica is ineligible for
-// promotion. A primary only gets a warning for as long as it accepts writes.
+// promotion. A primary only gets a warning for as long as it accepts writes. A server that rejects
+// writes for this reason answers even PING with the error MISCONF.
 func checkPersistence(st serverState, findings *report) {
 	if hasCode(st.pingErr, "MISCONF") {
 		if findings.IneligibleReason == "" {

@@ -35,6 +35,9 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 	endpoint := s.endpointOf(holder)
 	maintenance := s.clusterConfig().Maintenance
 	s.mu.Lock()
+	// redirected means that an operator has changed the replica's source, and stopped that an
+	// operator has ended its replication. diverged has a reason if the replica's data may differ
+	// from the primary's although its offset does not show it.
 	redirected := s.wasRedirected(st)
 	targetsHolder := s.targetsMember(st, endpoint)
 	stopped := s.wasStoppedByOperator(st)
@@ -69,6 +72,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 		return "", errors.Join(err, s.control.execAll(ctx, st.runID(), parkCommand))
 	}
 	to, routeErr := primary.replicationRoute(st)
+	// Only a full synchronization repairs a divergence. It is requested once, and not in
+	// maintenance mode.
 	needsFullCopy := diverged.reason != "" && !diverged.resyncing && !maintenance
 	if !needsFullCopy && (isConnectedTo(st, primary.state, endpoint) || st.configuredSource() == to.String()) {
 		s.recordUpstream(st.runID(), st.configuredSource(), false)
@@ -87,7 +92,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 
 // switchSource points the replica at the primary, and returns a description of the writes that the
 // primary lacks. Replication deletes those writes, so they are first saved in a snapshot, unless
-// the configuration allows discarding them.
+// the configuration allows discarding them. If needsFullCopy is set, the replica replaces all of
+// its data instead of continuing from its offset.
 func (s *server) switchSource(
 	ctx context.Context,
 	st, primary serverState,
@@ -97,6 +103,8 @@ func (s *server) switchSource(
 	needsFullCopy bool,
 ) (lost string, err error) {
 	lost = st.describeLoss(primary, holder)
+	// The replica may have accepted writes of its own, and no full synchronization has been
+	// requested yet.
 	if diverged.ownWrites && !diverged.resyncing {
 		lost = "any writes that did not come from the primary. Such writes are possible because " + diverged.reason
 	}
@@ -110,6 +118,7 @@ func (s *server) switchSource(
 		}
 		lost += ". The member's previous data is saved in " + file
 	}
+	// On a primary at maxclients, this frees a connection for the replication link.
 	s.disconnectPeers()
 	if needsFullCopy {
 		err = s.requestFullCopy(ctx, st, to)
@@ -243,6 +252,10 @@ func linkSnapshot(st serverState, epoch uint64) (string, error) {
 // describeLoss describes the writes that this server has, or had before a restart, and the primary
 // lacks. It returns an empty string if there are none. The offset at which the histories split is
 // exact. The amount after it is exact only if the server has been running since then.
+//
+// A position maps each history (a replication ID) to an offset. holder.Base is the primary's
+// position when it acquired the lease. A mark is the key in which a primary records its position,
+// and which survives a restart.
 func (st serverState) describeLoss(primary serverState, holder driver.Holder) string {
 	own := st.position()
 	// A server that has the primary's current replication ID has already been synchronized with it.
@@ -267,7 +280,8 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 		}
 	}
 	// The placeholder for unknown writes after a restart is removed. hadNothingElse accounts for
-	// them.
+	// them: there are none if the mark was written by the current primary, if the offset is exact,
+	// or if a checkpoint file has restored the exact position.
 	delete(own, st.afterMarkHistory())
 	hadNothingElse := st.mark.By == holder.Member || st.hasExactOffset() || st.restored != nil
 	current := st.currentPoint()

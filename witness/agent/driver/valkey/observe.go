@@ -49,9 +49,13 @@ func (s *server) recordObservation(st serverState) (restartedAsPrimary bool) {
 		s.observeReplica(before, st)
 	}
 	current := st.currentPoint()
+	// manualPromotionID is the replication ID that a manual promotion has created. An offset beyond
+	// the point of that promotion means that the server has accepted writes since.
 	if current.history == s.manualPromotionID && current.offset > max(st.previousHistoryEnd().offset, 1) {
 		s.divergence = divergence{reason: "the server accepted writes after a manual REPLICAOF NO ONE", ownWrites: true}
 	}
+	// blockedSince is when a paused replica was first seen not to apply the commands that it
+	// receives.
 	if !st.isApplyBlocked() {
 		s.blockedSince = time.Time{}
 	} else if s.blockedSince.IsZero() {

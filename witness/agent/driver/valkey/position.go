@@ -113,8 +113,10 @@ func (st serverState) position() api.Position {
 	case st.hasLostData():
 		return api.Position{"empty": 0}
 	case st.restored != nil:
+		// A checkpoint file has recorded the exact position of this restarted replica.
 		return maps.Clone(st.restored)
 	case hasCode(st.markErr, "MASTERDOWN") && st.info.number("master_repl_offset") == 0:
+		// A disconnected replica has refused to return the mark, and has no offset either.
 		return nil
 	}
 	position := api.Position{}
@@ -142,6 +144,8 @@ func (s *server) replicaPosition(st serverState) (position api.Position, hasAllW
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	position = st.position()
+	// A former primary that has restarted with all of its writes on disk has at least what its
+	// replicas have, so its position is raised to theirs.
 	hasAllWrites = s.raiseAfterRestart(st, position, self)
 	wasPromotedManually := st.currentPoint().history == s.manualPromotionID
 	if from := st.previousHistoryEnd(); position != nil && from.offset > 0 && wasPromotedManually {

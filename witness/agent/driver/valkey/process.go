@@ -81,6 +81,8 @@ func (s *server) Start(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	s.startsAsPrimary = st.isPrimary()
+	// A server that the agent has seen start as a read-only replica is reported as StartsReadOnly.
+	// One that came up writable is made read-only below.
 	if !st.isWritable() {
 		s.replicaRunID = st.runID()
 	}

@@ -40,10 +40,13 @@ func (s *server) raiseAfterRestart(st serverState, position api.Position, self s
 	if !st.mark.Synced && !wasShutDownAsPrimary(readLogTail(st), st.info["process_id"]) {
 		return false
 	}
-	// A replica that restarts forgets its offset, but a position must never go back.
+	// A replica that restarts forgets its offset, but a position must never go back. s.raised is
+	// the previous result.
 	if s.raised.Covers(position) {
 		maps.Copy(position, s.raised)
 	}
+	// Only replicas count whose mark was written by this server and is not ahead of this server's
+	// own.
 	for _, other := range s.peers {
 		if other.state.isPrimary() || other.state.mark.By != self || !position.Covers(other.state.mark.Position) {
 			continue

@@ -17,6 +17,8 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st serverState, findi
 	}
 	isFailing := st.cannotAppend()
 	solved := unrepairedWriteError(readLogTail(st))
+	// The comparison with s.solvedLine makes each log line cause only one rewrite, and
+	// s.damagedRunID remembers the damage until the rewrite has started.
 	s.mu.Lock()
 	// The disk may have been full only between two checks, or while the agent was not running.
 	isNewInLog := solved != "" && solved != s.solvedLine

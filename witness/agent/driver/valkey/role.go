@@ -54,6 +54,8 @@ func (s *server) Promote(ctx context.Context, holder driver.Holder) error {
 func (s *server) promotionError(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// s.promoted is set once Promote has begun to change the role, and s.last is the latest
+	// observation by Status.
 	if s.promoted || s.last != nil && s.last.isPrimary() {
 		return err
 	}

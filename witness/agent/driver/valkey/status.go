@@ -59,6 +59,7 @@ func Inspect(ctx context.Context, c Config, cluster driver.Cluster) (driver.Stat
 // position key as a test. On a replica it restores `replica-read-only yes`. It demotes a server
 // that was restarted as a primary.
 func (s *server) Status(ctx context.Context) (driver.Status, error) {
+	// The generation lets updateSync discard this observation if SetAlone runs in the meantime.
 	generation := s.syncGeneration()
 	st, err := s.readStateWithPosition(ctx)
 	if err != nil {
@@ -180,6 +181,8 @@ func (s *server) completeReport(ctx context.Context, st serverState, findings *r
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Only a process that the agent has started, and that came up as a replica, is known to start
+	// read-only.
 	findings.StartsReadOnly = s.replicaRunID == st.runID()
 }
 
@@ -202,6 +205,9 @@ func (s *server) describeReplica(st serverState, findings *report) {
 		findings.ApplyLag = time.Since(s.blockedSince)
 		findings.addWarning("the replica is paused and does not apply changes. To end the pause, run CLIENT UNPAUSE")
 	}
+	// A foreign source is a server outside the cluster. A divergence is data that may differ from
+	// the primary's although the offset does not show it. A parked server is a replica of an
+	// unusable address.
 	switch {
 	case s.hasForeignSource(st):
 		findings.LinkError = fmt.Sprintf("the server replicates from %s, which is not a member of the cluster",

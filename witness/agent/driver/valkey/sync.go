@@ -149,7 +149,14 @@ func (s *server) syncGeneration() uint64 {
 //
 // The result is [driver.InSync] only if the primary requires a replica, all replicas are members,
 // and a member has reached the tracker's required offset. Otherwise a failover could lose
-// acknowledged writes.
+// acknowledged writes. The other results are:
+//
+//   - SyncRejoined: the primary requires no replica, but a member is keeping up. The agent then
+//     calls SetAlone(false).
+//   - SyncAlone: the primary requires no replica, and no member is keeping up.
+//   - SyncStalled: the primary requires a replica, but too few respond. The agent then calls
+//     SetAlone(true), once the witnesses agree.
+//   - SyncCatchingUp: the primary requires a replica, but the conditions of InSync are not all met.
 func (s *server) updateSync(st serverState, generation uint64) driver.SyncState {
 	s.mu.Lock()
 	defer s.mu.Unlock()

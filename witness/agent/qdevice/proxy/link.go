@@ -106,7 +106,9 @@ func (c *Core) seekWitness(suspected *link) {
 		suspected.state = linkDraining
 	}
 	// The node ID, the algorithm and the tie breaker come from qdevice. Only the timing is the
-	// proxy's.
+	// proxy's. Hold asks the witness to keep the vote reserved for this node if the connection is
+	// lost. The announced heartbeat is longer than qdevice's, to cover the time that the proxy
+	// adds.
 	init := *c.local.init
 	init.Seq = l.nextSeq()
 	init.Hold = true
@@ -257,8 +259,9 @@ func (c *Core) handleSessionMessage(l *link, m wire.Message) {
 		sentAt := l.pendingEchoes[0].sentAt
 		c.confirmedAt = max(c.confirmedAt, sentAt)
 		l.pendingEchoes = l.pendingEchoes[1:]
-		// qdevice gets its INIT_REPLY only after a recent confirmation (see
-		// maxInitialConfirmationAge). Until then, it does not ask for a vote.
+		// qdevice gets its INIT_REPLY only after a recent confirmation, because it then keeps a
+		// vote for two heartbeat intervals before it needs a reply to its first echo request. Until
+		// then, it does not ask for a vote.
 		if c.local.pendingInitReply != nil && c.now-sentAt <= maxInitialConfirmationAge {
 			c.established = true
 			c.sendLocal(*c.local.pendingInitReply)

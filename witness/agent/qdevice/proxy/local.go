@@ -84,7 +84,8 @@ func (c *Core) handleLocalMessage(m wire.Message) {
 		c.handleInit(m)
 		return
 	}
-	// qdevice sends nothing between INIT and the reply to it.
+	// c.established is set when qdevice gets the reply to its INIT. qdevice sends nothing between
+	// INIT and that reply.
 	if !c.established {
 		c.endSession("corosync-qdevice sent " + m.Type().String() + " before its quorum device session was established")
 		return
@@ -96,7 +97,8 @@ func (c *Core) handleLocalMessage(m wire.Message) {
 			return
 		}
 		// The proxy answers echo requests itself and does not forward them. It sends its own echo
-		// requests to the witness, at a shorter interval.
+		// requests to the witness, at a shorter interval. The reply is delayed, which shortens the
+		// time for which qdevice keeps its vote if the proxy stops right afterwards.
 		c.local.echoes = append(c.local.echoes, delayedEcho{
 			reply: m.Reply(),
 			due:   c.now + echoDelay(c.local.heartbeat),

@@ -142,6 +142,7 @@ func (s *sessionRunner) performAction(a Action) {
 			})
 		}
 	case CloseLocal:
+		// Serve closes the connection when it finds that the core is done.
 		s.proxy.Log.Info("closing the connection to corosync-qdevice", "reason", a.Cause)
 	case DialUpstream:
 		ctx, cancel := context.WithCancel(s.ctx)

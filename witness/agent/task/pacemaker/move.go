@@ -117,6 +117,8 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 	if from := sim.before.findResource(c.Resources[0]).activeNodes(); len(from) > 0 {
 		move.fromMember = sim.before.memberForNode(from[0], task.Members)
 	}
+	// The status sim.before is the current one, and sim.after is the one that the scheduler plans.
+	// No constraint is needed if the resources are on this node in both.
 	runHere := len(c.resourcesNotOn(sim.before, move.localNode)) == 0
 	stayHere := len(c.resourcesNotOn(sim.after, move.localNode)) == 0
 	if runHere && stayHere {

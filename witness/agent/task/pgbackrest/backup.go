@@ -62,6 +62,8 @@ func (c *Config) ValidationErrors() (errs []string) {
 		}
 	}
 	for _, name := range textutil.SortedKeys(c.Settings) {
+		// The isolationSettings, such as archive_mode=off, keep the restored copy away from
+		// production. An include directive could override them from another file.
 		if _, fixed := isolationSettings[name]; fixed || strings.HasPrefix(name, "include") {
 			errs = append(errs, fmt.Sprintf("pgbackrest.settings: %q is not allowed. "+
 				"It could override the settings that isolate the restore test from production", name))

@@ -76,7 +76,8 @@ func (c *Config) checkAllWALReplayed(ctx context.Context, b *backup, lastSegment
 	if err != nil {
 		return err
 	}
-	// A segment name consists of eight digits for the timeline, followed by the segment number.
+	// The recovery ended where the copy's new timeline forked from its parent, so end is the last
+	// segment that it replayed.
 	end := b.lastParentSegment(history)
 	if end[:8] < lastSegment[:8] || end[8:] < lastSegment[8:] {
 		return fmt.Errorf("the recovery of %s stopped early. "+

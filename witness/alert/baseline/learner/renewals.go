@@ -79,6 +79,7 @@ func (l *Learner) pollRenewals(s *witness.State, now time.Time) {
 // agent renews three times per TTL. Other clusters use their reported settings, or Patroni's
 // defaults.
 func currentLeaseTiming(c *cluster.Cluster) baseline.LeaseTiming {
+	// On these clusters, an agent on each host renews the lease through the HTTP API.
 	if c.Traits().AgentSessions {
 		return baseline.LeaseTiming{TTL: lease.TTL(c.Spec), RenewInterval: lease.TTL(c.Spec) / 3}
 	}
@@ -92,6 +93,7 @@ func currentLeaseTiming(c *cluster.Cluster) baseline.LeaseTiming {
 // versions reject a ttl under 20, and all versions require that loop_wait + 2*retry_timeout ≤ ttl.
 // A renewal interval of at most a quarter of the TTL allows for that.
 func candidateLeaseTimings(c *cluster.Cluster) (out []baseline.LeaseTiming) {
+	// On these clusters, an agent on each host renews the lease, three times per TTL.
 	if c.Traits().AgentSessions {
 		for _, ttl := range []time.Duration{2, 3, 5, 10, 20, 30} {
 			out = append(out, baseline.LeaseTiming{TTL: ttl * time.Second, RenewInterval: ttl * time.Second / 3})

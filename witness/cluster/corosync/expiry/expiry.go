@@ -128,8 +128,12 @@ func (w *Tracker) Timers(s *witness.State, now time.Time) (out []Timer) {
 				timer.Owner = node.Session.Owner
 				timer.Timeout = corosync.SessionTimeout(node.Session.Heartbeat, report.contactTimeout)
 			case node.SessionEnd != nil && !node.SessionEnd.NoExpiry:
+				// The session has ended, but the node may still count its ACK for a limited time.
 				timer.Ref.Index = node.SessionEnd.Index
 				timer.Timeout = node.SessionEnd.ACKLifetime()
+				// The node may still be using the session that the ended one replaced. The witness
+				// of that older session can take up to its contact timeout to notice the
+				// replacement.
 				if node.SessionEnd.IsStale() {
 					timer.Timeout += w.ContactTimeout
 				}

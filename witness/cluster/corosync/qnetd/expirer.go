@@ -36,6 +36,8 @@ func (k *expirer) run(ctx context.Context) error {
 		}
 		now := time.Now() // The tick's own timestamp would be outdated after a process pause.
 		if !k.node.IsLeader() {
+			// Term 0 tells the tracker that this witness does not lead, so all timers restart when
+			// it leads again.
 			k.Advance(0, now)
 			continue
 		}

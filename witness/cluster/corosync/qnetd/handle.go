@@ -210,6 +210,8 @@ func (c *session) checkInitAllowed(seq *uint32) (*connEnd, bool) {
 // onInit validates an INIT as far as one witness can, and submits it to the Raft log to start the
 // session. The state machine checks that the algorithm and the tie breaker match those of the other
 // nodes, which may be connected to other witnesses.
+//
+// The private option HOLD marks the client as a qdevice proxy, whose vote outlives its connection.
 func (c *session) onInit(msg wire.Init) *connEnd {
 	if end, ok := c.checkInitAllowed(&msg.Seq); !ok {
 		return end

@@ -76,5 +76,5 @@ func (m *metrics) allCollectors() []prometheus.Collector {
 }
 
 // ConnUsage returns how much of the limits for unauthenticated and authenticated connections is in
-// use.
+// use. It leaves out the limiter's third resource, which is memory.
 func (s *Server) ConnUsage() []connlimit.Usage { return s.connLimiter.Usage()[:2] }

@@ -65,7 +65,8 @@ func (c *session) denyClient(reason string) *connEnd {
 	return droppedEnd("%s", reason)
 }
 
-// reportHeartbeat passes a heartbeat to OnHeartbeat as a sign of life of the node's host.
+// reportHeartbeat passes a heartbeat to OnHeartbeat as a sign of life of the node's host. It
+// announces the next heartbeat within the heartbeat interval plus one second.
 func (c *session) reportHeartbeat() {
 	if c.server.OnHeartbeat == nil || !c.established.Load() {
 		return

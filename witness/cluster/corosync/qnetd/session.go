@@ -217,6 +217,9 @@ func (c *session) readLoop() (cause, why string) {
 }
 
 // classifyReadError returns the cause and the reason for a connection that ended with a read error.
+// The cause determines how long the node is assumed to keep its vote. EndClosed is a graceful
+// close, EndExpired a timeout, and EndBroken a client that was killed. EndDropped means that the
+// client may not have noticed the end.
 func classifyReadError(err error) (cause, why string) {
 	switch {
 	case err == io.EOF: //nolint:errorlint // Only a bare EOF is a clean shutdown; under TLS it follows close_notify.
@@ -350,6 +353,7 @@ func (c *session) submitOp(op corosync.QnetdOp, done func(corosync.QnetdReply)) 
 			c.dropConn(corosync.EndDropped, "the session is no longer valid"+textutil.ReasonSuffix(r.Reason))
 		default:
 			done(r)
+			// This also sends a vote that had to wait for this reply.
 			c.recordReply(op.Number)
 		}
 	})
