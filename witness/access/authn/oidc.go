@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -67,9 +68,11 @@ var signatureAlgorithms = []jose.SignatureAlgorithm{
 
 // NewProvider returns a Provider without contacting the identity provider. If client is nil, a
 // default HTTP client is used. It returns an error if the client ID is missing, or if the issuer
-// starts with neither https:// nor http://127.0.0.1.
+// is neither an https URL nor an http URL with the host 127.0.0.1.
 func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
-	isAllowedIssuer := strings.HasPrefix(cfg.Issuer, "https://") || strings.HasPrefix(cfg.Issuer, "http://127.0.0.1")
+	issuer, err := url.Parse(cfg.Issuer)
+	isLoopback := err == nil && issuer.Scheme == "http" && issuer.Hostname() == "127.0.0.1"
+	isAllowedIssuer := strings.HasPrefix(cfg.Issuer, "https://") || isLoopback
 	if !isAllowedIssuer || cfg.ClientID == "" {
 		return nil, errors.New("oidc: `issuer` must be an https URL, and `client_id` is required")
 	}

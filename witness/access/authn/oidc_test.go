@@ -178,3 +178,24 @@ func TestWrongTokensBesideAGoodOne(t *testing.T) {
 		t.Errorf("a good token from that address: %v", err)
 	}
 }
+
+// TestPlaintextIssuerMustBeLoopback checks that only the host 127.0.0.1 may be used without TLS.
+func TestPlaintextIssuerMustBeLoopback(t *testing.T) {
+	for issuer, want := range map[string]bool{
+		"https://id.example.test/realm":    true,
+		"http://127.0.0.1":                 true,
+		"http://127.0.0.1:8080/realm":      true,
+		"http://127.0.0.1.example.test":    false,
+		"http://127.0.0.1@example.test":    false,
+		"http://127.0.0.1:80@example.test": false,
+		"http://127.0.0.1:port":            false,
+		"http://example.test/127.0.0.1":    false,
+		"ftp://127.0.0.1":                  false,
+		"":                                 false,
+	} {
+		_, err := authn.NewProvider(authn.ProviderConfig{Issuer: issuer, ClientID: "quorate"}, nil)
+		if (err == nil) != want {
+			t.Errorf("issuer %q: got error %v, want accepted = %v", issuer, err, want)
+		}
+	}
+}
