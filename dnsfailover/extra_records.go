@@ -67,7 +67,11 @@ func parseExtraKey(owner, declared string) (setKey, error) {
 	if len(fields) == 2 {
 		key.name = fqdn(fields[0] + "." + owner)
 	}
-	typ, known := dns.StringToType[strings.ToUpper(fields[max(0, len(fields)-1)])]
+	var typeField string
+	if len(fields) > 0 {
+		typeField = fields[len(fields)-1]
+	}
+	typ, known := dns.StringToType[strings.ToUpper(typeField)]
 	switch {
 	case len(fields) == 0 || len(fields) > 2 || !known:
 		return key, fmt.Errorf("`dns_records` key %q is invalid. "+

@@ -141,3 +141,15 @@ func TestPoolDataOfAllTargets(t *testing.T) {
 		t.Errorf("a target that is answered later: %v", errs)
 	}
 }
+
+// TestBlankExtraRecordKey checks that a key without a record type is reported as invalid.
+func TestBlankExtraRecordKey(t *testing.T) {
+	for _, key := range []string{"", " ", "\t\n", "\u00a0"} {
+		c := richCluster()
+		c.Primary = nil
+		c.Members[0].Records = map[string]string{key: "1"}
+		if errs := CheckCluster(c); len(errs) != 1 || !strings.Contains(errs[0].Error(), "is invalid") {
+			t.Errorf("key %q: %v", key, errs)
+		}
+	}
+}
