@@ -116,6 +116,10 @@ func (d *Device) get(link string) (response, error) {
 // A session that has worked before is replaced by a new session. If a new session is rejected as
 // well, the last attempt uses Basic authentication, which ends the loop.
 func (d *Device) sendWithRelogin(send func() (*http.Response, error)) (response, error) {
+	// Only the next operation logs in again, because many rejected logins can lock the account.
+	if d.client == nil {
+		return response{}, errors.New("the Redfish request was not sent, because the login could not be renewed")
+	}
 	for {
 		resp, err := send()
 		r, err := d.readResponse(resp, err)
