@@ -125,7 +125,7 @@ func (d *Device) wrapError(err error) error {
 // handleRequestError prefixes err with the address of the PDU. If the PDU no longer recognizes the
 // session, it also closes the session, so that the next call connects and identifies the PDU again.
 func (d *Device) handleRequestError(err error) error {
-	if errors.Is(err, errStaleSession) {
+	if errors.Is(err, errStaleSession) && d.session != nil {
 		_ = d.session.close() // The socket is connectionless, so an error does not matter.
 		d.session = nil
 		d.identity = ""

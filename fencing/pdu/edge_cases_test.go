@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -214,5 +215,46 @@ func TestInterruptedWalkIsNotAMissingOutlet(t *testing.T) {
 	if _, err := openDevice(t, address, p.Profile.Model, "2.3").Read(t.Context()); err == nil ||
 		errors.Is(err, fencing.ErrPermanent) {
 		t.Error(err)
+	}
+}
+
+// TestStaleSessionAtEveryRequest lets the session become stale at each request of a check in turn.
+// The driver must not use the closed session, and must work again in the next call.
+func TestStaleSessionAtEveryRequest(t *testing.T) {
+	t.Parallel()
+	for _, name := range productNames() {
+		p := newSimulatedPDU(t, name)
+		var remaining atomic.Int64
+		address := serveAgent(t, &snmppdu.Agent{
+			PDU: p,
+			ModifyResponse: func(_, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
+				if remaining.Add(-1) == 0 {
+					const unknownEngineIDs = ".1.3.6.1.6.3.15.1.1.4.0"
+					answer.PDUType = gosnmp.Report
+					answer.Variables = []gosnmp.SnmpPDU{{Name: unknownEngineIDs, Type: gosnmp.Integer, Value: 1}}
+				}
+				return answer
+			},
+		})
+		// The last two settings lead to the advice about a missing outlet and about a wrong model.
+		for _, c := range [][2]string{{p.Profile.Model, "1"}, {p.Profile.Model, "99"}, {"apc-rpdu", "1"}} {
+			settings := map[string]string{
+				"address": address, "model": c[0], "outlets": c[1], "version": "2c", "community": "private",
+			}
+			if _, err := Open(settings); err != nil {
+				continue // The model has another format for outlets.
+			}
+			d := openDevice(t, address, c[0], c[1])
+			remaining.Store(0)
+			_, wantErr := d.Check(t.Context())
+			for n := range -remaining.Load() {
+				must.NoError(t, d.Close(t.Context()))
+				remaining.Store(n + 1)
+				_, _ = d.Check(t.Context()) // The result depends on the request that fails.
+				if _, err := d.Check(t.Context()); (err == nil) != (wantErr == nil) {
+					t.Errorf("%s with %v, after request %d: got %v, want %v", name, c, n+1, err, wantErr)
+				}
+			}
+		}
 	}
 }

@@ -128,6 +128,9 @@ func formatValue(v gosnmp.SnmpPDU) string {
 // getOptional reads objects that may not exist, and returns one value per OID. An object for which
 // the PDU returns an error status has the type NoSuchInstance.
 func (d *Device) getOptional(ctx context.Context, oids []string) ([]gosnmp.SnmpPDU, error) {
+	if d.session == nil { // An earlier request of this call has closed a stale session.
+		return nil, d.wrapError(errStaleSession)
+	}
 	resp, err := d.session.get(ctx, oids)
 	switch {
 	case err != nil:

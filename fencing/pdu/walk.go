@@ -21,6 +21,9 @@ const (
 // Table rows without an outlet are omitted. If the PDU stops responding, listOutlets returns an
 // error instead of a partial list, which would make existing outlets look missing.
 func (d *Device) listOutlets(ctx context.Context, m *model, limit int) ([]outlet, error) {
+	if d.session == nil { // An earlier request of this call has closed a stale session.
+		return nil, errStaleSession
+	}
 	// m.status is an OID template. The part before its first placeholder, such as {outlet}, is the
 	// OID of the column.
 	columnOID, _, _ := strings.Cut(m.status, ".{")
