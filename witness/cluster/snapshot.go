@@ -185,6 +185,7 @@ func (tx Tx) resetAfterRestore(c *Cluster, from string) {
 	c.Primary = ""
 	c.PrimaryHost = ""
 	c.PrimaryLease = 0
+	c.PrimaryAddress = ""
 	c.PrimarySince = 0
 	c.PendingFence = nil
 	c.OverdueRenewal = nil

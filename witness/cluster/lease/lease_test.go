@@ -343,3 +343,16 @@ func TestConfigurationErrors(t *testing.T) {
 	), "whole seconds", "quick", "no member", "same hosts", "same fencing policy", "max_lag does not apply",
 		"would also stop the other")
 }
+
+// TestRestoreForgetsThePrimaryAddress checks that a restore clears the address with the primary.
+func TestRestoreForgetsThePrimaryAddress(t *testing.T) {
+	env := newTestEnv(t, leaseSpec("job", "ab"))
+	env.MustApply(env.acquireFrom("job/a", lease.Origin{Address: "192.0.2.1"}, ready))
+	if got := env.State().Cluster("job").PrimaryAddress; got != "192.0.2.1" {
+		t.Fatalf("the address before the restore is %q", got)
+	}
+	env.DoAtIndex(1<<40, env.RestoreCommand("w1"))
+	if got := env.State().Cluster("job").PrimaryAddress; got != "" {
+		t.Errorf("the address after the restore is %q", got)
+	}
+}
