@@ -120,7 +120,8 @@ func (n *ReportSigner) collectSignatures(
 			var signature Signature
 			raw, err := n.Node.Call(ctx, name, RPCMethod, req)
 			activeKey := v.State.Signer(name).ActiveKey()
-			if err == nil && activeKey != nil && json.Unmarshal(raw, &signature) == nil {
+			if err == nil && activeKey != nil {
+				err = json.Unmarshal(raw, &signature)
 				signature.Witness, signature.PublicKey = name, activeKey.PublicKey
 			}
 			if err == nil && !signature.isValidFor(report) {
