@@ -48,8 +48,8 @@ func CheckPeerUser(nc net.Conn) error {
 	return nil
 }
 
-// findSocketOwner returns the user ID of the socket that is connected from local to remote. table
-// has the format of /proc/net/tcp, as described in proc(5).
+// findSocketOwner returns the user ID of the socket that has an established connection from local
+// to remote. table has the format of /proc/net/tcp, as described in proc(5).
 func findSocketOwner(table io.Reader, local, remote netip.AddrPort) (int, error) {
 	lines := bufio.NewScanner(table)
 	lines.Scan() // Skip the heading.
@@ -58,6 +58,11 @@ func findSocketOwner(table io.Reader, local, remote netip.AddrPort) (int, error)
 		// The fields are sl, local_address, rem_address, st, the queues, the timer, retrnsmt and
 		// uid.
 		if len(fields) < 8 {
+			continue
+		}
+		// The kernel can list a closed socket with user ID 0, whoever opened the socket.
+		const established = "01"
+		if fields[3] != established {
 			continue
 		}
 		l, err := parseProcAddr(fields[1])

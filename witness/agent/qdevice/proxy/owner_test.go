@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -53,6 +54,18 @@ func TestCheckPeerUser(t *testing.T) {
 		defer in.Close()
 		if err := CheckPeerUser(in); err != nil {
 			t.Errorf("a connection of our own (user %d): %v", os.Getuid(), err)
+		}
+	}
+}
+
+// TestOwnerOfSocketThatIsNotEstablished checks every other TCP state. The kernel can list such a
+// socket with user ID 0, whoever opened it.
+func TestOwnerOfSocketThatIsNotEstablished(t *testing.T) {
+	from, to := netip.MustParseAddrPort("127.0.0.1:41394"), netip.MustParseAddrPort("127.0.0.1:5403")
+	for state := 2; state <= 12; state++ {
+		table := fmt.Sprintf("heading\n0: 0100007F:A1B2 0100007F:151B %02X 0:0 00:0 0 0 0 0\n", state)
+		if uid, err := findSocketOwner(strings.NewReader(table), from, to); err == nil {
+			t.Errorf("a socket in state %02X is attributed to user %d", state, uid)
 		}
 	}
 }
