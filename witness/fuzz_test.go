@@ -130,18 +130,23 @@ func FuzzUnmarshal(f *testing.F) {
 }
 
 func TestUnmarshalErrors(t *testing.T) {
+	// The cases below extend a valid state, so that none of them fails only because of its format.
+	const valid = `{"format":2,"config":{}`
+	if _, err := witness.Unmarshal([]byte(valid + "}")); err != nil {
+		t.Fatalf("the valid state is rejected: %v", err)
+	}
 	for _, raw := range []string{
 		"",
 		"{",
 		"null",
 		`{"format":2}`,
-		`{"format":1}`,
-		`{"format":1,"config":{},"clusters":[null]}`,
-		`{"format":1,"config":{},"clusters":[{"name":"x"}]}`,
-		`{"format":1,"config":{},"hosts":[null]}`,
-		`{"format":1,"config":{},"actions":[null]}`,
-		`{"format":1,"config":{},"requests":[null]}`,
-		`{"format":1,"config":{},"events":[null]}`,
+		`{"format":1,"config":{}}`,
+		valid + `,"clusters":[null]}`,
+		valid + `,"clusters":[{"name":"x"}]}`,
+		valid + `,"hosts":[null]}`,
+		valid + `,"actions":[null]}`,
+		valid + `,"requests":[null]}`,
+		valid + `,"events":[null]}`,
 	} {
 		if _, err := witness.Unmarshal([]byte(raw)); err == nil {
 			t.Errorf("%q is accepted as a state", raw)
