@@ -112,6 +112,7 @@ nav:
       - dev/recovery.md
       - dev/releases.md
       - dev/residual-risks.md
+      - dev/known-defects.md
       - dev/scaling.md
       - dev/storage.md
       - dev/track-record.md

@@ -119,7 +119,7 @@ func (a *app) verifyEpochCommand() command {
 		args:  cobra.ExactArgs(1),
 		flags: a.verifyEpoch,
 		short: "Verify offline, with a signed token, that this machine is the primary",
-		long: `Verify the token from "witnessctl epoch get". Run the command before an action that only
+		long: `Verify the token from "witnessctl epoch get". Verify it before an action that only
 the primary may take, such as mounting a volume. The command checks these conditions:
   - The token must name this cluster and member, and have a witness's signature.
   - This machine must have fetched the token in the last few seconds, without a reboot since.

@@ -45,7 +45,7 @@ The command overrides one safety rule, fence.primary, which forbids powering off
 primary. The audit log records the override. The command treats the host as off only when
 a fence device confirms the power-off. To confirm it manually, use "witnessctl fence confirm-off".
 
-A power-off report from an untested fence device may not be enough for a failover. In that
+If the fence device is untested, the witnesses may not trust that the host is off. In that
 case, the command also waits for the primary's lease to expire. The command fails if the
 primary keeps renewing its lease, or if the failover is blocked.
 
