@@ -49,6 +49,7 @@ func TestResponses(t *testing.T) {
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		var calls atomic.Int32
+		stepEnded := make(chan struct{})
 		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			if err := verifier.Verify(body, r.Header); err != nil {
@@ -70,7 +71,9 @@ func TestResponses(t *testing.T) {
 			status := c.answers[min(int(calls.Add(1)), len(c.answers))-1]
 			if status == 0 {
 				cancel()
-				<-r.Context().Done()
+				// A handler that returns sends 200, which the client could still read while it
+				// disconnects.
+				<-stepEnded
 				return
 			}
 			w.Header().Set("Location", "/elsewhere")
@@ -88,6 +91,7 @@ func TestResponses(t *testing.T) {
 			t.Errorf("%v: %+v after %d calls", c.answers, got, calls.Load())
 		}
 		cancel()
+		close(stepEnded)
 		server.Close()
 	}
 }
