@@ -304,7 +304,7 @@ func TestSettings(t *testing.T) {
 		"option.password":        "a\naction=on",
 		"option.password_script": "/tmp/evil",
 	}, "",
-		"plug: ", "evidence: ", "parallel: ", "status_timeout: ", "write option.ip", "option.action ",
+		"plug: ", "evidence: ", "parallel: ", "status_timeout: ", "rename the setting to `option.ip`", "option.action ",
 		"option.method=cycle",
 		"option.delay ", "option.debug_file ", "option.password must be a single line", "option.password_script ",
 	)

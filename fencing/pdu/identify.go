@@ -107,9 +107,9 @@ func (d *Device) detectVariant(ctx context.Context, candidates []*model) (*model
 	case len(matching) == 1:
 		return matching[0], nil
 	default:
-		return nil, d.wrapError(fmt.Errorf("%w: cannot tell which commands this %s PDU uses, so no command was sent. "+
-			"Check the setting `model`, or use `model: custom`. "+
-			"No single known firmware variant matches these SNMP values: %s",
+		// The SNMP values come early because the evidence keeps only the start of this text.
+		return nil, d.wrapError(fmt.Errorf("%w: cannot tell which commands this %s PDU uses (it reports %s). "+
+			"No command was sent. Check the setting `model`, or use `model: custom`",
 			fencing.ErrPermanent, d.variants[0].name, strings.Join(observed, ", ")))
 	}
 }

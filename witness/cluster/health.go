@@ -91,7 +91,7 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 	switch {
 	case !rightHost:
 		return unavailable(health.CauseWrongHost, "correct the host of each member in the configuration",
-			"The primary is not on its configured host, so %s", wrongHost.Text)
+			"The primary is not on its configured host: %s", wrongHost.Text)
 	case !hasDevice:
 		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrDefault(name, c.Primary),
 			"The primary's host %s", noDevice.Text)

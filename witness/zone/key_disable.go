@@ -74,8 +74,8 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 		text = message.New("dnssec.kept",
 			"zone", c.Zone, "by", by, "wait_seconds", delay, "key", keys[last].ID)
 	case c.Stage == KeyLeaving && !isDisabling:
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record the removal of the DS record of zone %s, "+
-			"because DNSSEC is not being disabled. "+"To disable DNSSEC, run `witnessctl dns key remove %s` first",
+		tx.Err = entry.Errorf(entry.CodeConflict, "the DS record of zone %s cannot be marked as removed. "+
+			"DNSSEC is not being disabled for this zone. To disable it, run `witnessctl dns key remove %s` first",
 			c.Zone, c.Zone)
 	case c.Stage == KeyLeaving && from == KeyEnding:
 		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", boundedDSTTL(c))

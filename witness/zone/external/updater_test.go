@@ -94,7 +94,7 @@ func checkRecordFollowsPool(t *testing.T, driver string, settings map[string]str
 	awaitWritten("192.0.2.2")
 	stop()
 	if _, err := f.writeRecord(t.Context(), old, at); err == nil ||
-		!strings.Contains(err.Error(), "is newer than the update of this witness") {
+		!strings.Contains(err.Error(), "already has a newer version of the record") {
 		t.Errorf("an old plan is written over a new one: %v", err)
 	}
 	if got, err := answers(); err != nil || !slices.Equal(got, []string{"192.0.2.2"}) {

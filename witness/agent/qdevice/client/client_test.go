@@ -142,7 +142,7 @@ func TestHandshake(t *testing.T) {
 	}{
 		{"good", nil, []wire.Message{plain, reply}, ""},
 		{"no answer", nil, nil, "deadline"},
-		{"wrong number", nil, []wire.Message{wire.PreinitReply{Seq: 9}}, "sequence number 9"},
+		{"wrong number", nil, []wire.Message{wire.PreinitReply{Seq: 9}}, "sequence number (expected 1, got 9)"},
 		{"something else", nil, []wire.Message{wire.VoteInfo{Vote: wire.ACK}}, "VOTE_INFO"},
 		{"of a client", nil, []wire.Message{wire.StartTLS{}}, "only a client"},
 		{"refused", nil, []wire.Message{wire.ServerError{Code: wire.InternalError}}, "INTERNAL_ERROR"},
@@ -160,7 +160,12 @@ func TestHandshake(t *testing.T) {
 			[]wire.Message{plain, with(func(r *wire.InitReply) { r.Code = wire.DuplicateNodeID })},
 			"DUPLICATE_NODE_ID",
 		},
-		{"INIT number", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Seq = 3 })}, "sequence number 3"},
+		{
+			"INIT number",
+			nil,
+			[]wire.Message{plain, with(func(r *wire.InitReply) { r.Seq = 3 })},
+			"sequence number (expected 2, got 3)",
+		},
 		{
 			"small requests",
 			nil,
