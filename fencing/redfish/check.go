@@ -33,7 +33,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	// The BMC's boot time is recorded while the host is on. A later power-off can compare it to
 	// tell that the BMC has not restarted since, and that its Off reading can be trusted sooner.
 	if reading.State == fencing.PowerOn {
-		ready.Reading.BootTime, _, _ = d.readBootTime(d.lastSystem.manager)
+		ready.Reading.BootTime, _ = d.readBootTime(d.lastSystem.manager)
 	}
 	// Without a configured host name, the name that the machine has reported to its BMC is passed
 	// on to the caller.

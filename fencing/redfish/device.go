@@ -49,8 +49,6 @@ type observedState struct {
 	// bootTime is the BMC's LastResetTime, which is read together with bmcStartedAt. It is zero if
 	// unknown.
 	bootTime time.Time
-	// bootTimeErr is the temporary error of the latest attempt to read bootTime, or nil.
-	bootTimeErr error
 }
 
 var _ fencing.Device = (*Device)(nil)

@@ -25,8 +25,7 @@ const firstPlausibleYear = 2015
 // A restarting BMC reports Off until it has polled its machine. Trusting that Off would confirm a
 // running host as fenced. Unless this device has seen the machine On before, Off is therefore not
 // trusted while the system's status is Starting, or within bmcSettleTime after the BMC has started.
-// Only some BMCs report their start time. For the others, that last check passes. While the
-// start time is temporarily unreadable, the BMC is assumed to have started at the first attempt.
+// Only some BMCs report their start time. For the others, that last check passes.
 func (d *Device) checkOffIsCredible(sys system) error {
 	if d.sawPoweredOn || powerState(sys.power) != fencing.PowerOff {
 		return nil
@@ -34,17 +33,12 @@ func (d *Device) checkOffIsCredible(sys system) error {
 	if sys.state == "Starting" {
 		return errors.New(sys.power + ", but Status.State is Starting")
 	}
-	if d.bmcStartedAt.IsZero() || d.bootTimeErr != nil {
+	if d.bmcStartedAt.IsZero() {
 		var uptime time.Duration
-		d.bootTime, uptime, d.bootTimeErr = d.readBootTime(sys.manager)
-		if d.bmcStartedAt.IsZero() || d.bootTimeErr == nil {
-			d.bmcStartedAt = time.Now().Add(-uptime)
-		}
+		d.bootTime, uptime = d.readBootTime(sys.manager)
+		d.bmcStartedAt = time.Now().Add(-uptime)
 	}
 	if since := time.Since(d.bmcStartedAt); since < bmcSettleTime {
-		if d.bootTimeErr != nil {
-			return fmt.Errorf("%s, but the BMC's uptime cannot be read: %w", sys.power, d.bootTimeErr)
-		}
 		return fmt.Errorf("%s, but the BMC restarted %v ago and may be wrong", sys.power, since.Round(time.Second))
 	}
 	return nil
@@ -53,38 +47,30 @@ func (d *Device) checkOffIsCredible(sys system) error {
 // readBootTime returns when the BMC last started and how long it has been running, both by its own
 // clock. The argument is the link to the BMC's Manager resource. If the BMC does not report these
 // values, the results are the zero time and bmcSettleTime, so that the BMC counts as settled. An
-// implausible boot time is also returned as zero. An error means that the failure may be
-// temporary, and the uptime is then 0.
-func (d *Device) readBootTime(manager string) (bootTime time.Time, uptime time.Duration, err error) {
+// implausible boot time is also returned as zero.
+func (d *Device) readBootTime(manager string) (bootTime time.Time, uptime time.Duration) {
 	path, err := localPath(d.origin, manager)
 	if err != nil {
-		return time.Time{}, bmcSettleTime, nil
+		return time.Time{}, bmcSettleTime
 	}
 	r, err := d.get(path)
-	if err != nil {
-		return time.Time{}, 0, err
-	}
-	isServerError := r.status >= http.StatusInternalServerError && r.status != http.StatusNotImplemented
-	if isServerError || r.status == http.StatusTooManyRequests {
-		return time.Time{}, 0, d.statusError("reading "+path, r)
-	}
-	if r.status >= http.StatusMultipleChoices {
-		return time.Time{}, bmcSettleTime, nil
+	if err != nil || r.status != http.StatusOK {
+		return time.Time{}, bmcSettleTime
 	}
 	resource, err := parseObject(r.body)
 	if err != nil {
-		return time.Time{}, 0, err
+		return time.Time{}, bmcSettleTime
 	}
 	began, err := time.Parse(time.RFC3339, resource.getString("LastResetTime"))
 	if err != nil {
-		return time.Time{}, bmcSettleTime, nil
+		return time.Time{}, bmcSettleTime
 	}
 	now, err := time.Parse(time.RFC3339, cmp.Or(resource.getString("DateTime"), r.date))
 	if err != nil || now.Before(began) {
-		return time.Time{}, bmcSettleTime, nil
+		return time.Time{}, bmcSettleTime
 	}
 	if began.Year() < firstPlausibleYear {
-		return time.Time{}, now.Sub(began), nil
+		return time.Time{}, now.Sub(began)
 	}
-	return began, now.Sub(began), nil
+	return began, now.Sub(began)
 }
