@@ -259,11 +259,13 @@ func (e undeliveredError) Unwrap() error { return e.error }
 // isUndelivered reports whether a failed request to a single witness certainly had no effect.
 func isUndelivered(err error) bool { return errors.As(err, new(undeliveredError)) }
 
-// isTLSAlert reports whether the server rejected the connection. With TLS 1.3, a client learns that
-// its certificate was rejected only after it has written the request.
-func isTLSAlert(err error) bool {
+// isCertificateAlert reports whether the server rejected the client's certificate. With TLS 1.3, a
+// client learns that only after it has written the request. Other alerts can arrive after the
+// server has executed the request. crypto/tls does not export the type of an alert, so its text is
+// used.
+func isCertificateAlert(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error"
+	return ok && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate")
 }
 
 // unwrapURLError strips the method and the URL that net/http adds to an error, and returns the
@@ -291,7 +293,7 @@ func (a *app) sendToServer(ctx context.Context, server string, c apiCall) ([]byt
 	})
 	res, err := a.sendHTTPRequest(ctx, server, c)
 	if err != nil {
-		if !connected.Load() || isTLSAlert(err) {
+		if !connected.Load() || isCertificateAlert(err) {
 			err = undeliveredError{err}
 		}
 		return nil, err

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -81,5 +83,14 @@ func TestSendReportsAnUnknownOutcome(t *testing.T) {
 	if err := (&app{servers: []string{silent}}).send(ctx, change, nil); err == nil ||
 		!strings.HasPrefix(err.Error(), unknown) {
 		t.Errorf("no response: want %q, got: %v", unknown, err)
+	}
+}
+
+func TestOnlyCertificateAlertsShowThatARequestHadNoEffect(t *testing.T) {
+	// The numbers are those of RFC 8446, section 6.
+	for alert, want := range map[tls.AlertError]bool{20: false, 42: true, 45: true, 48: true, 80: false, 116: true} {
+		if got := isCertificateAlert(&net.OpError{Op: "remote error", Err: alert}); got != want {
+			t.Errorf("%v: got %t, want %t", alert, got, want)
+		}
 	}
 }
