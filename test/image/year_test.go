@@ -104,13 +104,13 @@ func (r *dhcpRack) setUpCluster() {
 	must.NoError(r.t, err)
 	_, err = p.postSettings(ctx, "/take", true, first)
 	must.NoError(r.t, err)
-	recordStep("the page has taken w1, north, 10.0.2.11/24")
+	recordStep("the setup page has accepted w1, north, 10.0.2.11/24")
 	r.addToTranscript("$ unzip quorate-identity.zip -d ~/.config/quorate")
 	extractZip(r.t, file, r.clientDir)
 	r.clientTLS = loadAdminTLS(r.t, r.clientDir)
 	r.waitForScreen(1, "state: leading")
 	invited := joinTokenPattern.FindAllString(r.pollCtlOutput("witness invite w2 w3", "--name w3"), -1)
-	recordStep("the tokens are there")
+	recordStep("two join tokens are ready")
 	for i, site := range []string{"south", "west"} {
 		name := fmt.Sprint("w", i+2)
 		_, err := bootToSetupPage(i+2, fmt.Sprint("10.0.2.1", i+2)).postSettings(ctx, "/take", false, map[string]string{
@@ -119,10 +119,10 @@ func (r *dhcpRack) setUpCluster() {
 			"join": invited[i],
 		})
 		must.NoError(r.t, err)
-		recordStep("the page has taken " + name + ", " + site + " and its token")
+		recordStep("the setup page has accepted " + name + ", " + site + " and the join token")
 	}
 	r.pollCtlOutput("status", allWitnessesUp)
-	recordStep("all three vote")
+	recordStep("all three witnesses are voters")
 	r.writeTranscriptSVG("first-boot")
 	if strings.Contains(runCommand(r.t, nil, "mdir", "-i", r.disks[2]+"@@1M"), "appliance.yaml") {
 		r.t.Error("a file whose slip was mended on the page is still on the partition")
