@@ -166,6 +166,7 @@ func adaptHandlers[T any](featureTx func(*applier) T, handlers []entry.Handler[T
 // hostTx returns the current transaction, limited to the state of the hosts. The methods below do
 // the same for the other features.
 func (tx *applier) hostTx() host.Tx { return host.Tx{Tx: &tx.Tx, State: &tx.State.Inventory} }
+
 func (tx *applier) clusterTx() cluster.Tx {
 	return cluster.Tx{Tx: tx.hostTx(), State: &tx.State.Registry}
 }
@@ -178,6 +179,7 @@ func (tx *applier) zoneTx() zone.Tx { return zone.Tx{Tx: tx.hostTx(), State: &tx
 func (tx *applier) accessTx() access.Tx {
 	return access.Tx{Tx: tx.hostTx(), State: &tx.State.Directory}
 }
+
 func (tx *applier) membershipTx() membership.Tx {
 	return membership.Tx{Tx: &tx.Tx, State: &tx.State.Roster}
 }

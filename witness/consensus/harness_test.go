@@ -444,6 +444,7 @@ func (s *stallStore) StoreLog(l *raft.Log) error {
 	s.waitWhileStalled()
 	return s.InmemStore.StoreLog(l)
 }
+
 func (s *stallStore) StoreLogs(l []*raft.Log) error {
 	s.writes.Add(1)
 	s.waitWhileStalled()

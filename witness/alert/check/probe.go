@@ -263,6 +263,7 @@ func (c *Checker) newHTTPProbe(s *settingsParser) probe {
 func (c *Checker) newPostgresProbe(s *settingsParser) probe {
 	return newDatabaseProbe(c, s, postgres.Open)
 }
+
 func (c *Checker) newMariaDBProbe(s *settingsParser) probe {
 	return newDatabaseProbe(c, s, mariadb.Open)
 }

@@ -196,7 +196,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 		}
 		if reason := c.DivergenceReason(other); strings.HasPrefix(reason, "it has diverged") {
 			return fmt.Errorf("Patroni would prefer %s, which has more WAL but is on a diverged timeline",
-				other.Name) //nolint:staticcheck // Patroni is a proper name.
+				other.Name)
 		}
 	}
 	return nil
