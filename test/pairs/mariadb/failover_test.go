@@ -79,7 +79,7 @@ func TestReplicaThatForgotIsUnfit(t *testing.T) {
 		t.Error("it was promoted without row 3")
 	}
 	b.execSQL("RESET SLAVE ALL")
-	b.waitStatusText("Unfit: Warnings:")
+	b.waitStatusText("IneligibleReason: Warnings:")
 }
 
 // TestReplicaGoesAndComes freezes a synchronous replica and resumes it. Commits must wait until the

@@ -135,7 +135,7 @@ func (n *node) mustFollow(h driver.Holder) {
 	if lost, err := n.Follow(n.t.Context(), h); lost != "" || err != nil {
 		n.t.Fatalf("%s does not follow: %q, %v", n.Name, lost, err)
 	}
-	n.waitStatusText("Unfit: Warnings:", "Source:"+h.Address)
+	n.waitStatusText("IneligibleReason: Warnings:", "Source:"+h.Address)
 }
 
 // waitInSync switches a primary to synchronous replication, and waits until every commit also
