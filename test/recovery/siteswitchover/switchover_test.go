@@ -268,7 +268,7 @@ func (r *rig) killLeaderAtStep(t *testing.T, leader *lab.Node, step string) (beg
 			case id == 0 && strings.Contains(text, "started plan "+planName):
 				_, _ = fmt.Sscanf(text, "%d", &id)
 				began <- id
-			case strings.HasPrefix(text, fmt.Sprintf("%d, step %s ", id, step)):
+			case strings.HasPrefix(text, fmt.Sprintf(`%d, step \"%s\" `, id, step)):
 				leader.Kill()
 				var body struct{ Execution api.Execution }
 				state := "begun, which only the leader had applied"
@@ -278,7 +278,8 @@ func (r *rig) killLeaderAtStep(t *testing.T, leader *lab.Node, step string) (beg
 				}
 				killed <- state
 				return
-			case strings.HasPrefix(text, fmt.Sprintf("%d: stopped", id)):
+			case strings.HasPrefix(text, fmt.Sprintf("%d: stopped", id)),
+				strings.HasPrefix(text, fmt.Sprintf("%d: completed", id)):
 				return
 			}
 		}
