@@ -27,8 +27,7 @@ linters:
         - name: unreachable-code
     staticcheck:
       # SA5011 does not know that testing.TB.Fatal never returns.
-      # ST1005 rejects errors that start with a proper name, such as Patroni or Raft.
-      checks: [all, -QF*, -SA5011, -ST1000, -ST1003, -ST1005, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
+      checks: [all, -QF*, -SA5011, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
   exclusions:
     rules:
       # A scenario test is easier to read as one sequence of steps.

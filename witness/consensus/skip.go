@@ -74,8 +74,10 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 	provenByCrash := r.Crashed != nil && r.Crashed.Entry == at && r.Crashed.NeverApplied
 	switch {
 	case applied >= at.Index:
+		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Raft log entry %d cannot be skipped, because this witness has already applied it", at.Index)
 	case at.Index <= r.VersionFrom && !provenByCrash:
+		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Raft log entry %d cannot be skipped. The Quorate version that previously ran on this "+
 			"witness may already have applied the entry. "+
 			"To get past the entry without skipping it, start that version again",

@@ -199,6 +199,7 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 		enabled := slices.Contains([]string{"true", "on", "yes", "y", "1"}, value)
 		switch {
 		case p.Name == "no-quorum-policy" && value == "ignore":
+			//nolint:staticcheck // The message starts with a proper name.
 			return errors.New(
 				"Pacemaker has no-quorum-policy=ignore. After SBD resets an isolated node, " +
 					"the node could boot and start its resources again. Choose another policy",

@@ -70,6 +70,7 @@ func ParsePatroniResponses(cluster, patroniStatus, config []byte, namespace stri
 	for _, m := range list.Members {
 		port, err := strconv.ParseUint(m.Port.String(), 10, 16)
 		if err != nil || m.Host == "" {
+			//nolint:staticcheck // The message starts with a proper name.
 			return nil, fmt.Errorf("Patroni member %s has not published its address. "+
 				"Adopt the cluster when all members are running", m.Name)
 		}

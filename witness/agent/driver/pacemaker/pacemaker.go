@@ -135,6 +135,7 @@ func (p *pacemaker) Promote(ctx context.Context, _ driver.Holder) error {
 		return err
 	}
 	if !pollUntil(ctx, func() bool { return p.hasMarker(markerActive) }) {
+		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Pacemaker did not start the ocf:quorate:lease resource on this node. "+
 			"The resource's ticket %s is already granted. "+
 			"Check `crm_mon -1 --include=all`", p.Ticket)

@@ -195,6 +195,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 			continue
 		}
 		if reason := c.DivergenceReason(other); strings.HasPrefix(reason, "it has diverged") {
+			//nolint:staticcheck // The message starts with a proper name.
 			return fmt.Errorf("Patroni would prefer %s, which has more WAL but is on a diverged timeline",
 				other.Name)
 		}
