@@ -146,7 +146,7 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 	zone.setSerialAndKeys(index, spec)
 	var errs []error
 	if _, ok := dns.IsDomainName(zone.Admin); !ok || strings.ContainsAny(zone.Admin, " \t\r\n;()\"") {
-		errs = append(errs, fmt.Errorf("zone %s: admin %q is not a valid email address, so %s is used instead",
+		errs = append(errs, fmt.Errorf("zone %s: admin %q is not a valid email address. The SOA record uses %s instead",
 			apex, spec.Admin, adminName("", apex)))
 		zone.Admin = adminName("", apex)
 	}
@@ -154,7 +154,8 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 		name := absoluteName(ns.Name, apex)
 		if err := checkName(name, false); err != nil {
 			errs = append(errs,
-				fmt.Errorf("zone %s: a name server in `ns` is ignored: %w", apex, err))
+				fmt.Errorf("zone %s: a name server in `ns` is ignored because its name is invalid. "+
+					"Cause: %w", apex, err))
 			continue
 		}
 		zone.NS = append(zone.NS, NameServer{Name: name, Addrs: ns.Addrs})

@@ -113,7 +113,7 @@ func TestBuildDefaults(t *testing.T) {
 	c.run(t, mustIndex(t, []ZoneSpec{zone}))
 }
 
-func TestBuildLeavesOutWhatIsFaulty(t *testing.T) {
+func TestBuildOmitsInvalidEntries(t *testing.T) {
 	good := benchCluster()
 	zones := append(benchZones(), ZoneSpec{Name: "bad zone", NS: []NameServer{{Name: "ns"}}})
 	zones[0].Records = append(zones[0].Records,
@@ -134,7 +134,7 @@ func TestBuildLeavesOutWhatIsFaulty(t *testing.T) {
 		`member "node.with.dots" gets no DNS name`, `name "replica" is reserved`, `cluster "pg" of zone `+
 			`example.test. appears twice`,
 		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `unknown value "sometimes". `+
-			`The setting is ignored for the DNS name of the primary`, "no fixed address is set",
+			`The setting is ignored for the DNS name of the primary`, "requires a fallback address, but none is set",
 	)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 5432 primary.pg.example.test.")
@@ -176,7 +176,7 @@ func TestPrimaryNameIsQuoted(t *testing.T) {
 	}
 }
 
-func TestBuildFindsAllFaults(t *testing.T) {
+func TestBuildReportsAllErrors(t *testing.T) {
 	ns := []NameServer{{Name: "ns", Addrs: parseAddrs("192.0.2.1")}}
 	rr := func(name string, typ uint16, values ...string) RRset {
 		return RRset{Name: name, Type: typ, Values: values}
@@ -254,7 +254,7 @@ func TestBuildFindsAllFaults(t *testing.T) {
 			"2147483647",
 			"is defined twice",
 			"coexist with other records (A)",
-			"is marked as generated for a cluster or a pool",
+			"A configured record is marked as generated",
 			"does not fit into one DNS response",
 		}},
 	} {

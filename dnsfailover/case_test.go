@@ -209,7 +209,7 @@ var staticCases = []testCase{
 		answer:   []string{"a.b.deep.example.test. 60 A 192.0.2.9"},
 	},
 	{
-		name:     "beside an empty non-terminal",
+		name:     "next to an empty non-terminal",
 		question: "c.deep.example.test. A",
 		rcode:    dns.RcodeNameError,
 		ns:       []string{soa7},
@@ -296,7 +296,7 @@ var redirectCases = []testCase{
 	},
 	{name: "no ds", question: "far.wild.example.test. DS", ns: []string{soa7}},
 	{
-		name:     "delegation beside a wildcard",
+		name:     "delegation next to a wildcard",
 		question: "x.far.wild.example.test. A",
 		noAA:     true,
 		ns:       []string{"far.wild.example.test. 60 NS ns.other.test."},

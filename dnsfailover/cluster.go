@@ -143,7 +143,7 @@ func (b *clusterBuilder) sanitizePolicy(role string, policy RolePolicy) RolePoli
 			*value = ""
 		}
 		if *value == PolicyFixed && len(policy.Fallback) == 0 {
-			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` is `fixed`, but no fixed address is set. "+
+			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s: fixed` requires a fallback address, but none is set. "+
 				"The setting is ignored for the DNS name of the %s", b.view.Name, field, role))
 			*value = ""
 		}

@@ -71,7 +71,7 @@ func TestCookieIsValidForItsClientAndHour(t *testing.T) {
 		"too late":        {"192.0.2.1", now + cookieLifetime + 1, nil, false},
 		"clocks differ":   {"192.0.2.1", now - cookieMaxSkew, nil, true},
 		"from the future": {"192.0.2.1", now - cookieMaxSkew - 1, nil, false},
-		"somebody else":   {"192.0.2.2", now, nil, false},
+		"another address": {"192.0.2.2", now, nil, false},
 		"another client":  {"192.0.2.1", now, func(b []byte) { b[0]++ }, false},
 		"another version": {"192.0.2.1", now, func(b []byte) { b[8]++ }, false},
 		"a reserved bit":  {"192.0.2.1", now, func(b []byte) { b[9] = 1 }, false},

@@ -195,7 +195,7 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 		loaded, err := k.loadKey(zs.apex, z.NSTTL)
 		if err != nil {
 			errs = append(errs,
-				fmt.Errorf("cannot load DNSSEC key %d of the %d that the zone has: %w", i+1, len(z.Keys), err))
+				fmt.Errorf("cannot load DNSSEC key %d of %d: %w", i+1, len(z.Keys), err))
 			continue
 		}
 		zs.keys = append(zs.keys, loaded)
@@ -204,7 +204,7 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 	}
 	if len(errs) == 0 && !sep {
 		errs = append(errs, errors.New("the zone has no active key-signing key. "+
-			"Under `dns.keys` in witnessd.yaml, set `ksk: true` on a key that is not `publish_only`"))
+			"Set `ksk: true` on a key under `dns.keys` in witnessd.yaml. That key must not have `publish_only` set"))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)

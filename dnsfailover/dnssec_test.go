@@ -122,8 +122,8 @@ func TestEverythingIsSigned(t *testing.T) {
 			}
 			plain := resolve(ix, 0, newQuestion(name, typ), false)
 			for _, rr := range append(plain.answer, plain.authority...) {
-				if rr.Header().Rrtype == dns.TypeRRSIG ||
-					rr.Header().Rrtype == dns.TypeNSEC && typ != dns.TypeNSEC && typ != dns.TypeANY {
+				isUnrequestedNSEC := rr.Header().Rrtype == dns.TypeNSEC && typ != dns.TypeNSEC && typ != dns.TypeANY
+				if rr.Header().Rrtype == dns.TypeRRSIG || isUnrequestedNSEC {
 					t.Errorf("%s %s without DO: %s", name, typeName(typ), rr)
 				}
 			}
@@ -259,7 +259,7 @@ func TestDeleteDSKeyRequestsDeletion(t *testing.T) {
 
 // A managed name that has lost all its records gets a placeholder, and its NSEC record must not
 // list a denied type. This includes TXT, which is the usual type of the placeholder.
-func TestWithdrawnTextsAreDenied(t *testing.T) {
+func TestNSECOmitsWithdrawnTXT(t *testing.T) {
 	at := time.Date(2026, 12, 17, 10, 0, 0, 0, time.UTC)
 	pg1 := Target{
 		Name:    "pg1",
@@ -291,7 +291,7 @@ func TestWithdrawnTextsAreDenied(t *testing.T) {
 
 // In random signed zones, the NSEC record of a name lists a type exactly if the answer has records
 // of that type.
-func TestDenialsAreTrueAtRandom(t *testing.T) {
+func TestNSECMatchesAnswersInRandomZones(t *testing.T) {
 	g := newGenerator(t)
 	declared := []string{"TXT", "MX", "x TXT", "x MX", "x HTTPS", "y CNAME", "_z._tcp SRV"}
 	values := map[string]string{"TXT": "text", "MX": "1 mail", "HTTPS": "1 .", "CNAME": "mail", "SRV": "0 0 1 mail"}
@@ -364,8 +364,8 @@ func TestDenialsAreTrueAtRandom(t *testing.T) {
 				if !has {
 					denied++
 				}
-				if has != slices.Contains(types, typ) ||
-					!has && typ != dns.TypeCNAME && slices.Contains(types, dns.TypeCNAME) {
+				deniesDespiteCNAME := !has && typ != dns.TypeCNAME && slices.Contains(types, dns.TypeCNAME)
+				if has != slices.Contains(types, typ) || deniesDespiteCNAME {
 					t.Fatalf("%s %s: %v, and the proof is %s\n%+v\n%+v",
 						name, typeName(typ), a.answer, proof.rrs[0], clusters, pools)
 				}

@@ -80,7 +80,7 @@ func TestExtraRecordsWithoutPrimary(t *testing.T) {
 }
 
 // CheckCluster reports all errors of all members at once.
-func TestClusterDataFaults(t *testing.T) {
+func TestClusterDataErrors(t *testing.T) {
 	if errs := CheckCluster(richCluster()); len(errs) > 0 {
 		t.Error(errs)
 	}

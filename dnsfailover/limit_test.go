@@ -34,7 +34,7 @@ func TestLimiter(t *testing.T) {
 	}
 	if limitKey(netip.MustParseAddr("192.0.2.1"), 7) != limitKey(netip.MustParseAddr("192.0.2.254"), 7) ||
 		limitKey(netip.MustParseAddr("2001:db8:0:100::1"), 7) != limitKey(netip.MustParseAddr("2001:db8:0:1ff::2"), 7) {
-		t.Error("addresses of one network are told apart")
+		t.Error("two addresses of one network have different rate limit keys, want the same key")
 	}
 	if limitKey(netip.MustParseAddr("2001:db8:0:100::1"), 7) == limitKey(netip.MustParseAddr("2001:db8:0:200::1"), 7) {
 		t.Error("two networks are one")

@@ -141,8 +141,8 @@ func reportDestination(c *net.UDPConn) error {
 	err4 := ipv4.NewPacketConn(c).SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
 	err6 := ipv6.NewPacketConn(c).SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
 	if err4 != nil && err6 != nil { // A socket of one address family rejects the other family's option.
-		return fmt.Errorf("the system does not report which local address a query was sent to. "+
-			"Listen on a specific IP address instead of a wildcard address. Cause: %w", errors.Join(err4, err6))
+		return fmt.Errorf("this operating system cannot serve DNS on a wildcard address such as 0.0.0.0. "+
+			"Listen on a specific IP address instead. Cause: %w", errors.Join(err4, err6))
 	}
 	return nil
 }

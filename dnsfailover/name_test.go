@@ -58,6 +58,6 @@ func TestNamesThatDNSAllows(t *testing.T) {
 		t.Error("names are not in the order of RFC 4034")
 	}
 	if _, errs := ParseRecords(zone, strings.Repeat("x", 64)+" A 192.0.2.1\n"); len(errs) == 0 {
-		t.Error("a label of 64 characters is taken")
+		t.Error("a label of 64 characters was accepted, want an error")
 	}
 }

@@ -140,7 +140,7 @@ func (n *notifier) pollAndNotify(ctx context.Context, state *notifyState) {
 	case !state.done && !state.warned && deservesWarning:
 		state.warned = true
 		n.log.Warn("a secondary DNS server has an outdated copy of the zone. "+
-			"It may still send clients to a fenced host. Retrying NOTIFY",
+			"That server may still send clients to a fenced host. The witness keeps notifying it of the change",
 			"secondary", n.to.Addr, "key", n.key.Name, "zone", state.zone.apex, "reason", state.reason)
 	}
 	var longest time.Duration

@@ -83,7 +83,7 @@ func TestNotifyUntilTheSecondaryHasTheZone(t *testing.T) {
 			if tt.deaf {
 				time.Sleep(time.Hour)
 				if currentLag() < 50*time.Minute {
-					t.Errorf("it lacks the zone for an hour, and we say %s", currentLag())
+					t.Errorf("the secondary has lacked the zone for an hour, but the reported lag is %s", currentLag())
 				}
 			} else {
 				time.Sleep(tt.within)

@@ -251,7 +251,7 @@ func TestTruncation(t *testing.T) {
 
 // An answer that fits only without its additional addresses is sent without them, and is not marked
 // as truncated.
-func TestAdditionalGoesFirst(t *testing.T) {
+func TestAdditionalSectionIsDroppedFirst(t *testing.T) {
 	c := benchCluster()
 	c.Replicas = nil
 	for i := range 12 {
@@ -342,7 +342,8 @@ func checkReply(t *testing.T, query, reply []byte, via transport) {
 	if len(r.Question) == 0 && len(reply) != headerSize {
 		t.Fatalf("records without a question: %v", &r)
 	}
-	if r.Rcode == dns.RcodeSuccess && len(r.Answer) == 0 && len(r.Ns) == 0 && !r.Truncated {
+	isEmpty := len(r.Answer) == 0 && len(r.Ns) == 0
+	if r.Rcode == dns.RcodeSuccess && isEmpty && !r.Truncated {
 		t.Fatalf("NOERROR without anything: %v", &r)
 	}
 }

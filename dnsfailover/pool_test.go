@@ -104,7 +104,7 @@ func TestPoolAnswers(t *testing.T) {
 			answer:   []string{"_http._tcp.apps.example.test. 60 SRV 0 0 80 apps.example.test."},
 			extra:    []string{"apps.example.test. 60 A 198.51.100.1"},
 		},
-		{name: "nobody left", question: "gone.example.test. A", ns: []string{soa7}},
+		{name: "no member left", question: "gone.example.test. A", ns: []string{soa7}},
 		{
 			name:     "an hour without a quorum",
 			question: "apps.example.test. A",
@@ -256,7 +256,7 @@ func TestPoolByWeight(t *testing.T) {
 	}
 }
 
-func TestPoolFaults(t *testing.T) {
+func TestPoolErrors(t *testing.T) {
 	a := poolTarget("a", "198.51.100.1")
 	with := func(data ...string) PoolTarget {
 		t := a
@@ -298,7 +298,7 @@ func TestPoolFaults(t *testing.T) {
 
 // A client network keeps its target when the TTL changes, which happens when another target fails.
 // It gets both address families and the extra records from the same target.
-func TestShareOfANetworkIsOneTarget(t *testing.T) {
+func TestClientNetworkKeepsItsTarget(t *testing.T) {
 	var targets []PoolTarget
 	for i := range 3 {
 		targets = append(targets, PoolTarget{

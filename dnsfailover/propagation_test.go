@@ -59,7 +59,7 @@ func TestPropagation(t *testing.T) {
 
 // A vacant role is a CNAME, which resolvers cache like an address. Changes to and from it therefore
 // report a TTL.
-func TestPropagationHasTheTTLAroundAVacancy(t *testing.T) {
+func TestPropagationReportsTTLForVacantRole(t *testing.T) {
 	s, _ := fastServer(t, 0)
 	for i, primary := range []*Target{nil, new(newTarget("pg1", "10.0.0.9"))} {
 		c := benchCluster()

@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 takes a new one")
+var seedFlag = flag.Uint64("seed", 0, "seed of the random tests (0 picks a new seed)")
 
 // generator creates random states from a few hosts and addresses, so that they often collide.
 type generator struct{ *rand.Rand }
@@ -215,7 +215,7 @@ func (c fenceCheck) checkAnswer(t *testing.T, name string, typ uint16, a answer)
 			_, primaryTarget, _ := strings.Cut(rr.Txt[0], "primary=")
 			_, cluster, _ := strings.Cut(rr.Hdr.Name, "primary.")
 			if c.names[primaryTarget+"."+cluster] {
-				t.Errorf("%s %s names the fenced holder %s", name, typeName(typ), primaryTarget)
+				t.Errorf("%s %s points to the fenced primary %s", name, typeName(typ), primaryTarget)
 			}
 			continue
 		default:

@@ -109,7 +109,7 @@ func TestParseRecords(t *testing.T) {
 }
 
 // All errors are reported at once, each with its line number.
-func TestParseRecordsFaults(t *testing.T) {
+func TestParseRecordsErrors(t *testing.T) {
 	text := strings.TrimPrefix(`
 	A 192.0.2.1
 $INCLUDE other.zone

@@ -47,8 +47,10 @@ func TestReferralIsTruncatedIfGlueDoesNotFit(t *testing.T) {
 	for via, cut := range map[transport]bool{transportUDP: true, transportTCP: false} {
 		out, _ := responder{}.respond(ix, 0, query, via)
 		m := new(dns.Msg)
-		if err := m.Unpack(out); err != nil || m.Truncated != cut || len(m.Ns) != 12 || cut == (len(m.Extra) > 0) {
-			t.Errorf("%s: %v\n%s", via, err, m)
+		if err := m.Unpack(out); err != nil {
+			t.Errorf("%s: the reply cannot be parsed: %v", via, err)
+		} else if m.Truncated != cut || len(m.Ns) != 12 || cut == (len(m.Extra) > 0) {
+			t.Errorf("%s: want 12 NS records and truncation %t:\n%s", via, cut, m)
 		}
 	}
 }
@@ -58,7 +60,7 @@ func TestResolveBeforeTheFirstView(t *testing.T) {
 }
 
 // No query, in either letter case, modifies the records that all answers share.
-func TestAnswersShareNothing(t *testing.T) {
+func TestQueriesDoNotModifySharedRecords(t *testing.T) {
 	ix := mustIndex(t, benchZones(), benchCluster())
 	before := allRecords(ix)
 	for _, c := range slices.Concat(staticCases, redirectCases, managedCases) {

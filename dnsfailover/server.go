@@ -264,7 +264,7 @@ func (s *Server) publishView(v *View) {
 		return
 	}
 	if old != nil && v.Index < old.ix.view.Index {
-		s.cfg.Log.Warn("ignoring DNS data that is older than the data being served",
+		s.cfg.Log.Warn("ignoring an outdated copy of the DNS records. The DNS server keeps serving the newer records",
 			"index", v.Index, "serving", old.ix.view.Index)
 		return
 	}

@@ -318,7 +318,7 @@ func TestRunReportsATakenAddress(t *testing.T) {
 	wantErrors(t, server.Run(t.Context()), taken, "another program")
 }
 
-func TestConfigFaultsAreReportedTogether(t *testing.T) {
+func TestConfigErrorsAreReportedTogether(t *testing.T) {
 	_, err := NewServer(Config{Addrs: []string{"localhost:53", "::1"}})
 	wantErrors(t, err, "localhost:53", `"::1"`, "no source")
 }

@@ -90,7 +90,7 @@ func checkStatic(zone *Zone, rs *RRset) error {
 	}
 	if rs.Managed {
 		errs = append(errs, errors.New(
-			"this record comes from the zone configuration, but is marked as generated for a cluster or a pool",
+			"internal error. A configured record is marked as generated. Report this as a bug",
 		))
 	}
 	if rs.TTL > 1<<31-1 {

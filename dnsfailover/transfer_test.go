@@ -161,9 +161,9 @@ func TestTransferAccess(t *testing.T) {
 		age      time.Duration
 		ok       bool
 	}{
-		"nobody by default": {},
-		"a network":         {transfer: TransferConfig{Allow: local}, ok: true},
-		"another network":   {transfer: TransferConfig{Allow: far}},
+		"no client by default": {},
+		"a network":            {transfer: TransferConfig{Allow: local}, ok: true},
+		"another network":      {transfer: TransferConfig{Allow: far}},
 		"a key": {
 			transfer: TransferConfig{Keys: []TSIGKey{transferKey}},
 			key:      &transferKey,
@@ -237,8 +237,8 @@ func TestSignedQueries(t *testing.T) {
 			t.Errorf("%s: %v, %v", network, reply, err)
 		}
 		reply, _ = ask(network, TSIGKey{Name: "other.test", Secret: transferSecret}, time.Now().Unix())
-		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig() == nil ||
-			reply.IsTsig().Error != dns.RcodeBadKey {
+		isNotAuth := reply != nil && reply.Rcode == dns.RcodeNotAuth
+		if !isNotAuth || reply.IsTsig() == nil || reply.IsTsig().Error != dns.RcodeBadKey {
 			t.Errorf("%s, unknown key: %v", network, reply)
 		}
 		reply, _ = ask(network, TSIGKey{Name: transferKey.Name, Secret: "d3Jvbmd3cm9uZ3dyb25nd3JvbmchIQ=="},
@@ -250,14 +250,14 @@ func TestSignedQueries(t *testing.T) {
 			t.Errorf("%s, bad signature: %v", network, reply)
 		}
 		reply, _ = ask(network, transferKey, time.Now().Unix()-1000)
-		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig().Error != dns.RcodeBadTime ||
-			reply.IsTsig().OtherLen != 6 {
+		isNotAuth = reply != nil && reply.Rcode == dns.RcodeNotAuth
+		if !isNotAuth || reply.IsTsig().Error != dns.RcodeBadTime || reply.IsTsig().OtherLen != 6 {
 			t.Errorf("%s, bad time: %v", network, reply)
 		}
 	}
 }
 
-func TestTransferConfigFaults(t *testing.T) {
+func TestTransferConfigErrors(t *testing.T) {
 	_, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: new(StaticSource), Transfer: TransferConfig{
 		Keys: []TSIGKey{
 			{Name: "short", Secret: "c2VjcmV0"},
@@ -320,7 +320,8 @@ func TestNotify(t *testing.T) {
 			_ = w.WriteMsg(reply)
 			return
 		}
-		if m.Opcode != dns.OpcodeNotify || !m.Authoritative || w.TsigStatus() != nil || len(m.Answer) != 1 {
+		isNotify := m.Opcode == dns.OpcodeNotify && m.Authoritative && len(m.Answer) == 1
+		if !isNotify || w.TsigStatus() != nil {
 			t.Errorf("not a signed NOTIFY: %v, %v", m, w.TsigStatus())
 		}
 		if asked.Add(1) == 1 {
@@ -369,7 +370,7 @@ func TestNotifyComesFromTheAddressOfTheServer(t *testing.T) {
 		Allow:  []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
 		Notify: []Secondary{{Addr: secondary}},
 	}})
-	eventually(t, "the secondary is told", func() bool { return from.Load() != nil })
+	eventually(t, "the secondary is notified", func() bool { return from.Load() != nil })
 	if got := from.Load(); got != "127.0.0.2" {
 		t.Errorf("NOTIFY comes from %v, the server is 127.0.0.2", got)
 	}

@@ -30,7 +30,7 @@ func (s *stoppingSource) QuorumContactAge() time.Duration {
 
 // A reader stops even if there is always more to read, so that a flood of queries cannot keep a
 // witness from shutting down.
-func TestReaderEndsUnderLoad(t *testing.T) {
+func TestReaderStopsUnderLoad(t *testing.T) {
 	c := must.Get(listenUDP(netip.MustParseAddrPort("127.0.0.1:0"), false))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	source := &stoppingSource{end: func() {

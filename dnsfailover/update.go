@@ -124,7 +124,7 @@ func (s *Server) commitUpdate(req *dns.Msg, keyName string) (rcode int, reason e
 	for range updateTries {
 		current := s.current.Load()
 		if current == nil || s.cfg.Source.QuorumContactAge() > staleThreshold {
-			return dns.RcodeServerFailure, errors.New("this witness has no contact with a quorum")
+			return dns.RcodeServerFailure, errors.New("this witness cannot reach a majority of the witnesses")
 		}
 		z := current.ix.zones[zone]
 		if z == nil {

@@ -123,7 +123,7 @@ func TestApplyUpdate(t *testing.T) {
 			before,
 		},
 		{
-			"beside a declared one",
+			"next to a configured record",
 			func(m *dns.Msg) { m.Insert(parseRRs(t, "www.a.test. 60 A 192.0.2.2")) },
 			`_acme.www 60 TXT "one"|h 60 A 192.0.2.7|h 60 A 192.0.2.8|www 60 A 192.0.2.2`,
 		},
@@ -148,12 +148,12 @@ func TestApplyUpdate(t *testing.T) {
 			m.Insert(parseRRs(t, "h.a.test. 5 CNAME x.", "h.a.test. 5 CNAME y."))
 		}, `_acme.www 60 TXT "one"|h 5 CNAME y.`},
 		{
-			"declared",
+			"configured",
 			func(m *dns.Msg) { m.RemoveName(parseRRs(t, "www.a.test. A 0.0.0.0")) },
 			"!defined in the configuration",
 		},
 		{
-			"declared, one value",
+			"configured, one value",
 			func(m *dns.Msg) { m.Remove(parseRRs(t, "www.a.test. A 192.0.2.1")) },
 			"!defined in the configuration",
 		},

@@ -159,7 +159,7 @@ func TestIncrementalViewEqualsFullBuild(t *testing.T) {
 
 // The cost of changing one cluster does not grow with the number of clusters. Allocations serve as
 // the measure of the work for the view, index, signatures, history and change tracking.
-func TestChangeCostsWhatChanged(t *testing.T) {
+func TestChangeCostIgnoresClusterCount(t *testing.T) {
 	cost := func(n int) float64 {
 		zones, clusters := benchZones(), copiesOf("c", n)
 		zones[0].Keys = testKeys(t)
@@ -185,7 +185,7 @@ func TestChangeCostsWhatChanged(t *testing.T) {
 }
 
 // A thousand changes in one second result in about 50 views, and the served view stays recent.
-func TestStormBecomesFewViews(t *testing.T) {
+func TestRapidChangesAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, source := fastServer(t, 0)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -207,14 +207,17 @@ func TestStormBecomesFewViews(t *testing.T) {
 }
 
 // After an initial burst, each view is followed by a pause as long as the view took to build.
-func TestViewsTakeHalfTheTime(t *testing.T) {
+func TestViewBuildDutyCycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var work dutyCycle
 		for i := range 100 {
 			began := time.Now()
 			time.Sleep(time.Second)
 			rest := work.pauseAfter(began)
-			if time.Sleep(rest); i < 10 && rest != 0 || i > 10 && rest != time.Second {
+			time.Sleep(rest)
+			pausesTooEarly := i < 10 && rest != 0
+			hasWrongPause := i > 10 && rest != time.Second
+			if pausesTooEarly || hasWrongPause {
 				t.Fatalf("after view %d it rests for %s", i, rest)
 			}
 		}

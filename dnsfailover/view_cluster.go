@@ -194,7 +194,8 @@ func (z *Zone) dropReservedServerAddrs() error {
 		if c := z.enclosingCluster(z.NS[i].Name); c != nil {
 			z.NS[i].Addrs = nil
 			errs = append(errs, fmt.Errorf("name server %s gets no address record. "+
-				"The names below %s are reserved for a cluster. Rename the name server", z.NS[i].Name, c.domainName()))
+				"The names below %s are reserved for the DNS records of a database cluster. "+
+				"Rename the name server", z.NS[i].Name, c.domainName()))
 		}
 	}
 	return errors.Join(errs...)

@@ -74,10 +74,19 @@ func writeSet(out *bufio.Writer, owner string, s *recordSet, rs *RRset) {
 		if len(rrs) == 0 && s.whenEmpty == PolicyFixed {
 			rrs = s.fallback
 		}
-		fmt.Fprintf(out, "; managed by Quorate for %s (role %s, epoch %d). Response if no host is available: %s. "+
-			"Response after %s without a quorum: %s\n",
-			rs.Cluster, rs.Role,
-			rs.Epoch, cmp.Or(rs.WhenEmpty, PolicyNoData), s.maxStale, cmp.Or(rs.WhenStale, PolicyServFail))
+		whenEmpty, whenStale := cmp.Or(rs.WhenEmpty, PolicyNoData), cmp.Or(rs.WhenStale, PolicyServFail)
+		fmt.Fprintf(out, "; Quorate updates the following records automatically for %s (role %s, epoch %d).\n",
+			rs.Cluster, rs.Role, rs.Epoch)
+		// PolicyNoData replaces the configured policy while the name has addresses, so it does not
+		// show what happens when no host is available.
+		if whenEmpty != PolicyNoData {
+			fmt.Fprintf(out, ";   If no host is available, DNS queries get %s (when_empty: %s).\n",
+				describePolicy(whenEmpty), whenEmpty)
+		} else if len(rrs) == 0 {
+			fmt.Fprintln(out, ";   DNS queries for this record type currently get an empty answer.")
+		}
+		fmt.Fprintf(out, ";   If a witness has had no quorum for %s, queries to it get %s (when_stale: %s).\n",
+			s.maxStale, describePolicy(whenStale), whenStale)
 		if len(rrs) == 0 {
 			fmt.Fprintf(out, "; %s %s has no values\n", owner, typeName(s.typ))
 		}
@@ -85,6 +94,25 @@ func writeSet(out *bufio.Writer, owner string, s *recordSet, rs *RRset) {
 	for _, rr := range slices.Concat(rrs, s.sigs) {
 		fmt.Fprintln(out, rr)
 	}
+}
+
+// describePolicy returns a noun phrase for the response that a DNS query gets under a policy.
+func describePolicy(policy Policy) string {
+	switch policy {
+	case PolicyNoData:
+		return "an empty answer"
+	case PolicyServFail:
+		return "an error"
+	case PolicyDrop:
+		return "no reply"
+	case PolicyLastGood:
+		return "the last known addresses"
+	case PolicyFixed:
+		return "the configured fallback addresses"
+	case PolicyAll:
+		return "all addresses, healthy or not"
+	}
+	return string(policy)
 }
 
 // compareNames compares two canonical names in the order of RFC 4034 section 6.1, which is label by

@@ -52,8 +52,8 @@ func CheckRemoteIP(ip netip.Addr) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%w: %s is %s. A fence device at this address requires `fencing: {allow_local: true}` in "+
-		"witnessd.yaml",
+	return fmt.Errorf("%w: %s is %s. To allow a fence device at this address, set `fencing: {allow_local: "+
+		"true}` in witnessd.yaml",
 		ErrPermanent, ip, description)
 }
 

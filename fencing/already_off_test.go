@@ -51,20 +51,22 @@ func TestBMCThatJustRestarted(t *testing.T) {
 			b.scriptedDevice.state = func(time.Duration) fencing.PowerState { return offIf(b.isBlind() || !b.runs) }
 			r := powerOff(t, fencing.Level{b})
 			if r.Outcome != fencing.Confirmed || b.runs || len(b.commands) != c.orders {
-				t.Errorf("%s, orders at %v, the machine runs: %v: %s", r.Outcome, b.commands, b.runs, r.Reason)
+				t.Errorf("unexpected result %s with commands at %v and running=%v: %s",
+					r.Outcome, b.commands, b.runs, r.Reason)
 			}
 		})
 	}
 }
 
 // A machine that is already off still gets the command, and its Off state must last.
-func TestFoundOff(t *testing.T) {
+func TestHostAlreadyOff(t *testing.T) {
 	for name, answer := range map[string]error{"takes the order": nil, "is off already": fencing.ErrAlreadyInState} {
 		t.Run(name, func(t *testing.T) {
 			m := &scriptedDevice{state: constantState(fencing.PowerOff), offErr: func(int) error { return answer }}
 			r := powerOff(t, fencing.Level{m})
 			if r.Outcome != fencing.Confirmed || len(m.commands) != 1 || elapsedTime(r) != 20*time.Second {
-				t.Errorf("%s after %v, orders at %v: %s", r.Outcome, elapsedTime(r), m.commands, r.Reason)
+				t.Errorf("unexpected result %s after %v with commands at %v: %s",
+					r.Outcome, elapsedTime(r), m.commands, r.Reason)
 			}
 			if !r.Evidence.ConfirmedSince.Equal(r.Evidence.Started) ||
 				!strings.Contains(r.Reason, "for 20s after the command") {
@@ -100,7 +102,7 @@ func TestOffPhaseOfAReboot(t *testing.T) {
 				r := fencing.Off(t.Context(), newHost(fencing.Level{f}), fencing.Timing{})
 				time.Sleep(time.Minute)
 				if f.applyDueChanges(); r.Outcome != fencing.Confirmed || f.on {
-					t.Errorf("%s, and it is on: %v; orders %v", r.Outcome, f.on, f.commands)
+					t.Errorf("got %s and on=%v, want a confirmed power-off; commands: %v", r.Outcome, f.on, f.commands)
 				}
 			})
 		})
@@ -109,7 +111,7 @@ func TestOffPhaseOfAReboot(t *testing.T) {
 
 // A BMC that stops responding after it has accepted the command may have restarted and forgotten
 // the command.
-func TestSilenceAfterTheCommand(t *testing.T) {
+func TestBMCUnresponsiveAfterCommand(t *testing.T) {
 	runs := true
 	m := &scriptedDevice{}
 	m.state = func(since time.Duration) fencing.PowerState {
@@ -124,22 +126,25 @@ func TestSilenceAfterTheCommand(t *testing.T) {
 	}
 	r := powerOff(t, fencing.Level{m})
 	if r.Outcome != fencing.Confirmed || runs || len(m.commands) != 3 {
-		t.Errorf("%s, orders at %v, the machine runs: %v: %s", r.Outcome, m.commands, runs, r.Reason)
+		t.Errorf("unexpected result %s with commands at %v and running=%v: %s", r.Outcome, m.commands, runs, r.Reason)
 	}
 }
 
 // A BMC that accepted a command, did nothing, and then fails the next command may be restarting. An
 // Off that it reports afterwards is not the effect of the first command.
-func TestARepeatedOrderFails(t *testing.T) {
+func TestOffAfterFailedRetryIsNotTrusted(t *testing.T) {
 	m := &scriptedDevice{}
 	runs := func() bool { return m.commands[len(m.commands)-1]-m.commands[0] < 15*time.Second }
 	m.offErr = func(n int) error { return failIf(n == 2, errors.New("connection reset")) }
 	m.state = func(since time.Duration) fencing.PowerState {
-		return offIf(since >= 0 && !runs() || since > 5050*ms && since < 15*time.Second)
+		staysOff := since >= 0 && !runs()
+		isTemporarilyOff := since > 5050*ms && since < 15*time.Second
+		return offIf(staysOff || isTemporarilyOff)
 	}
 	r := powerOff(t, fencing.Level{m})
 	if r.Outcome != fencing.Confirmed || runs() {
-		t.Errorf("%s, orders at %v: %s", r.Outcome, m.commands, r.Reason)
+		t.Errorf("got %s with commands at %v, want a confirmed power-off and a stopped machine: %s",
+			r.Outcome, m.commands, r.Reason)
 	}
 }
 
@@ -158,7 +163,8 @@ func TestCommandExplainsOnlyOneOffPhase(t *testing.T) {
 		m.state = func(since time.Duration) fencing.PowerState { return powerState(since < 0 || runs(since)) }
 		r := fencing.Off(t.Context(), newHost(fencing.Level{m}), fencing.Timing{})
 		if time.Sleep(time.Minute); r.Outcome != fencing.Confirmed || runs(m.sinceFirstCommand()) {
-			t.Errorf("%s, orders at %v: %s", r.Outcome, m.commands, r.Reason)
+			t.Errorf("got %s with commands at %v, want a confirmed power-off and a stopped machine: %s",
+				r.Outcome, m.commands, r.Reason)
 		}
 	})
 }

@@ -331,8 +331,8 @@ func (a *attempt) recordDeviceTime() {
 // number of commands to cause, and explains an Off reading that does not count.
 func (a *attempt) failureError(cause error) error {
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. Its off reading does not count because it accepted no power-off command, "+
-			"so the host could start again", cause)
+		cause = fmt.Errorf("%w. The device reports off, but accepted no power-off command. "+
+			"The host could start again, so it is not fenced", cause)
 	}
 	state := string(a.lastReading.State)
 	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {
@@ -352,7 +352,7 @@ func withCause(ctx context.Context, err error) error {
 
 // errSuspended ends an operation whose process was suspended until after its deadline.
 var errSuspended = errors.New(
-	"the witness process was paused until the time limit had passed, so it did not send the command",
+	"the power command was not sent. Its time limit expired while the witness process was paused",
 )
 
 // isPastDeadline reports whether the deadline of ctx has passed, even if ctx is not canceled yet. A

@@ -14,7 +14,8 @@ import (
 // enough, because reported power states lag and flicker.
 const offReadings = 2
 
-var errLevelFailed = errors.New("canceled because another device of the same fencing level failed")
+var errLevelFailed = errors.New("canceled because another device of the same fencing level failed. " +
+	"All devices of a level must succeed")
 
 // Off powers the host off and confirms it by reading the state back. It tries the fencing levels in
 // order until one confirms the power-off, and closes the devices that it used.

@@ -269,7 +269,7 @@ func TestOperationDeadlineAndCancel(t *testing.T) {
 	})
 }
 
-func TestUnusableAndInvalid(t *testing.T) {
+func TestUnusableDeviceAndInvalidLevels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bad := fencing.NewUnusableDevice("bmc", errors.New("url is missing"))
 		r := fencing.Off(t.Context(), newHost(fencing.Level{bad}, fencing.Level{&scriptedDevice{}}), fencing.Timing{})
@@ -326,7 +326,7 @@ func TestEvidenceIsBounded(t *testing.T) {
 // A device that reports Off while its meter still shows the earlier load reads as unknown until the
 // meter falls. The confirmation is delayed only by that lag. If the lag exceeds one attempt, a
 // later attempt confirms the power-off.
-func TestMeterThatLags(t *testing.T) {
+func TestLaggingPowerMeter(t *testing.T) {
 	for _, c := range []struct{ lag, attempts, longer time.Duration }{
 		{lag: 100 * ms, attempts: 1, longer: 150 * ms},
 		{lag: 3 * time.Second, attempts: 1, longer: 150 * ms},
@@ -376,7 +376,7 @@ func (s *slowDevice) Read(ctx context.Context) (fencing.Reading, error) {
 
 // Readings are requested every 50 ms although each response takes 20 ms. A device that takes 90 ms
 // still gets a pause of half of the interval.
-func TestIntervalCountsTheAnswer(t *testing.T) {
+func TestPollIntervalIncludesResponseTime(t *testing.T) {
 	for takes, want := range map[time.Duration][]time.Duration{
 		20 * ms: {0, 20 * ms, 70 * ms, 120 * ms, 170 * ms, 220 * ms, 270 * ms, 320 * ms, 390 * ms},
 		90 * ms: {0, 90 * ms, 205 * ms, 320 * ms, 460 * ms},
@@ -400,7 +400,7 @@ func (suspendedContext) Deadline() (time.Time, bool) { return time.Now().Add(-ti
 
 // A process that wakes up after its deadline sends no command, because its successor may have sent
 // the opposite command since.
-func TestNoCommandAfterTheTimeIsOver(t *testing.T) {
+func TestNoCommandAfterTheDeadline(t *testing.T) {
 	ctx := suspendedContext{context.Background()}
 	f := newFeed("outlet 1", 0)
 	host := fencing.Host{Name: "db1", Levels: []fencing.Level{{f}}}

@@ -17,7 +17,7 @@ func onAfter(d time.Duration) func(time.Duration) fencing.PowerState {
 }
 
 // A BMC needs power from its outlets, so the last level is powered on first.
-func TestOnOrder(t *testing.T) {
+func TestOnStartsWithTheLastLevel(t *testing.T) {
 	bmc := &scriptedDevice{name: "bmc", state: onAfter(time.Second)}
 	a := &scriptedDevice{name: "a", state: onAfter(2 * time.Second)}
 	b := &scriptedDevice{name: "b", state: constantState(fencing.PowerOn)}
@@ -130,7 +130,7 @@ func TestOnLeavesPassiveDevicesOut(t *testing.T) {
 }
 
 // An operator who powers on a hung host must be told that it was never off.
-func TestOnSaysThatNothingWasSwitched(t *testing.T) {
+func TestOnReportsAlreadyOn(t *testing.T) {
 	m := &scriptedDevice{state: constantState(fencing.PowerOn)}
 	r := powerOn(t, fencing.Level{m})
 	if r.Outcome != fencing.Confirmed || len(m.commands) > 0 || !strings.Contains(r.Reason, "already on") {

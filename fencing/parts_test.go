@@ -47,7 +47,7 @@ func TestCombinedState(t *testing.T) {
 }
 
 // A driver that reports Off while one of its own outlets is on is not trusted.
-func TestDriverThatOverstates(t *testing.T) {
+func TestOffWithAnOutletOnIsNotTrusted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &scriptedDevice{
 			state: constantState(fencing.PowerOff),

@@ -95,7 +95,7 @@ func (f *feed) switchTimes() (off, on time.Time) {
 
 // No feed goes on again before all feeds were off at the same moment. The slower feed alone
 // determines the duration.
-func TestRebootTakesBothFeedsTogether(t *testing.T) {
+func TestRebootWaitsUntilAllFeedsAreOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newFeed("a", time.Second), newFeed("b", 4*time.Second)
 		r := fencetest.PowerCycle(t, newHost(fencing.Level{a, b}), fencing.Timing{})
@@ -108,7 +108,8 @@ func TestRebootTakesBothFeedsTogether(t *testing.T) {
 			t.Errorf("off took %v, want that of the slower feed", took)
 		}
 		if !a.commands[0].at.Equal(b.commands[0].at) {
-			t.Errorf("told at %v and %v", a.commands[0].at, b.commands[0].at)
+			t.Errorf("the feeds received their commands at %v and %v, want the same time",
+				a.commands[0].at, b.commands[0].at)
 		}
 	})
 }
@@ -135,7 +136,7 @@ func TestFeedsAreOffTogether(t *testing.T) {
 
 // A feed that is off stays off until a power-on is requested, even if the fencing as a whole
 // failed.
-func TestOffIsHeld(t *testing.T) {
+func TestFeedStaysOffAfterFailedFencing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newFeed("a", time.Second), newFeed("b", time.Second)
 		b.stuckOn = true
@@ -145,7 +146,7 @@ func TestOffIsHeld(t *testing.T) {
 		for _, f := range []*feed{a, b} {
 			for _, o := range f.commands {
 				if o.on {
-					t.Errorf("%s was told to go on at %v", f.name, o.at)
+					t.Errorf("%s received an unexpected power-on command at %v", f.name, o.at)
 				}
 			}
 		}

@@ -236,11 +236,11 @@ func playSchedule(t *testing.T, n uint64, sum *outcomes) {
 	// and after all incidents have happened.
 	time.Sleep(time.Minute + time.Duration(s.rng.IntN(2000))*time.Millisecond)
 	if s.onCommands > 0 {
-		fail("something was switched on before anybody asked for it")
+		fail("an outlet was switched on before any request to do so")
 	}
 	if s.isOn(res) {
 		if !s.isUndetectable(host.Levels[res.Evidence.Level-1]) {
-			fail("it is on again by itself: %s%s", res.Reason, s.describeRun(res))
+			fail("the host powered on again without a request: %s%s", res.Reason, s.describeRun(res))
 		}
 		sum.Hidden++
 	}

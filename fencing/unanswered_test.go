@@ -63,7 +63,7 @@ func (p *slowPDU) Check(context.Context) (fencing.Readiness, error) { return fen
 
 // A PDU that was on answers every command later than the timeouts allow. The power-off is confirmed
 // once Off has lasted, even if the PDU was unresponsive in between.
-func TestOrdersThatAreNeverAnswered(t *testing.T) {
+func TestCommandsThatAlwaysTimeOut(t *testing.T) {
 	for _, takes := range []time.Duration{3200 * time.Millisecond, 5 * time.Second, 7500 * time.Millisecond} {
 		for _, hears := range []time.Duration{400 * time.Millisecond, 5 * time.Second} {
 			t.Run(fmt.Sprintf("%s, read for %s", takes, hears), func(t *testing.T) {
@@ -124,14 +124,14 @@ func TestRefusedIsNotUnanswered(t *testing.T) {
 		bmc := &restartingBMC{began: time.Now()}
 		if r := fencing.Off(t.Context(), newHost(fencing.Level{bmc}), fencing.Timing{}); r.Outcome ==
 			fencing.Confirmed {
-			t.Error("confirmed, though no order was taken")
+			t.Error("the power-off was confirmed although no command was accepted")
 		}
 	})
 }
 
 // A command that was not answered may have been executed. No further command is sent until the
 // device has reported its state.
-func TestNoCommandIntoSilence(t *testing.T) {
+func TestNoRetryUntilDeviceReportsState(t *testing.T) {
 	m := &scriptedDevice{
 		state:  offAfter(0),
 		offErr: func(n int) error { return failIf(n == 1, errors.New("not answered")) },

@@ -4,7 +4,7 @@ package hw
 
 import "testing"
 
-func TestGeneration(t *testing.T) {
+func TestVMGenerationID(t *testing.T) {
 	root := loadBoard(t, "vm")
 	if id, err := root.VMGenerationID(); id != "" || err != nil {
 		t.Errorf("without one: %q, %v", id, err)

@@ -101,7 +101,7 @@ func TestWatchdog(t *testing.T) {
 	time.Sleep(4 * time.Second) // The disarmed watchdog must not fire, although it is not fed.
 }
 
-func TestLines(t *testing.T) {
+func TestGPIOLines(t *testing.T) {
 	const chip = "9030000.pl061"
 	lines := Root("/").GPIOLines()
 	if _, driven, err := lines.Read(chip, 5); err != nil || driven {
@@ -117,7 +117,7 @@ func TestLines(t *testing.T) {
 		t.Errorf("by name: %t %t %v", high, driven, err)
 	}
 	if _, _, err := Root("/").GPIOLines().Read(chip, 5); err == nil {
-		t.Error("a line was taken twice")
+		t.Error("a GPIO line was acquired twice, want an error")
 	}
 	for _, c := range []struct {
 		chip string

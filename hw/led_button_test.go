@@ -39,7 +39,7 @@ func TestLED(t *testing.T) {
 		t.Errorf("%v", shown)
 	}
 	if err := led.Close(); err != nil || r.readText("sys/class/leds/ACT/trigger") != "mmc0" {
-		t.Errorf("the lamp is left with %q, %v", r.readText("sys/class/leds/ACT/trigger"), err)
+		t.Errorf("the LED was left with the trigger %q (%v), want mmc0", r.readText("sys/class/leds/ACT/trigger"), err)
 	}
 	// A keyboard LED must not be selected automatically.
 	if _, err := loadBoard(t, "pc").LED(AutoLED); !errors.Is(err, ErrNoLED) ||
@@ -90,7 +90,7 @@ func TestButton(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := hold(ctx, func(bool) {}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("nobody presses: %v", err)
+		t.Errorf("got %v without a button press, want a timeout", err)
 	}
 	// A stuck button, caused by a bent pin or a cable, must have no effect.
 	for _, code = range []uint16{0, 116} {

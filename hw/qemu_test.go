@@ -86,12 +86,12 @@ func TestKernel(t *testing.T) {
 	let()
 	presses.Wait()
 	if err := c.Wait(); err != nil {
-		t.Errorf("the machine did not end by itself: %v", err)
+		t.Errorf("the machine did not shut down cleanly: %v", err)
 	}
 	all := strings.Join(log, "\n")
 	for _, want := range []string{"tests end with 0", "the watchdog has restarted the machine"} {
 		if !strings.Contains(all, want) {
-			t.Errorf("the machine never said %q", want)
+			t.Errorf("the console output does not contain %q", want)
 		}
 	}
 }

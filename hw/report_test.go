@@ -110,8 +110,8 @@ func TestProblems(t *testing.T) {
 	}
 }
 
-// TestThisMachine checks that polling works on whichever real machine runs the test.
-func TestThisMachine(t *testing.T) {
+// TestMonitorPollsRealMachine checks that polling works on whichever real machine runs the test.
+func TestMonitorPollsRealMachine(t *testing.T) {
 	dir := must.Get(os.Getwd())(t)
 	m := NewMonitor("/", dir)
 	m.Poll(time.Now())

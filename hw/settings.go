@@ -34,10 +34,12 @@ const (
 
 // SettingsChange is a request to an appliance to start a [Trial] with new settings.
 type SettingsChange struct {
-	Named  map[string]string // Named holds the new values by name; "" restores a default.
-	By     string
-	Limit  float64 // Limit is the time allowed for the confirmation, in seconds.
-	DryRun bool
+	// Settings holds the new values by name. An empty value restores the default.
+	Settings map[string]string
+	By       string
+	// ConfirmTimeout is the time allowed for the confirmation, in seconds.
+	ConfirmTimeout float64
+	DryRun         bool
 }
 
 // ProblemsFile is the file, relative to the [Root], in which the init process of an appliance lists

@@ -132,7 +132,7 @@ func TestPartitionTable(t *testing.T) {
 	}
 	parts[1].FirstSector = 100
 	if WriteGPT(disk, sectors, GUID{}, parts) == nil {
-		t.Error("partitions that overlap are taken")
+		t.Error("overlapping partitions were accepted, want an error")
 	}
 }
 

@@ -9,6 +9,6 @@ func TestWriteMBR(t *testing.T) {
 		t.Error(err)
 	}
 	if WriteMBR(disk, 7, []byte{mbrFAT, mbrLinux}, []Partition{good[1], good[0]}) == nil {
-		t.Error("partitions that overlap are taken")
+		t.Error("overlapping partitions were accepted, want an error")
 	}
 }

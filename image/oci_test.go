@@ -31,7 +31,7 @@ func writeOCI(t *testing.T, o *OCI) []byte {
 	var buf bytes.Buffer
 	n := must.Get(o.WriteTo(&buf))(t)
 	if int(n) > buf.Len() || n == 0 {
-		t.Fatalf("WriteTo says %d bytes, wrote %d", n, buf.Len())
+		t.Fatalf("WriteTo returned %d bytes, but wrote %d", n, buf.Len())
 	}
 	return buf.Bytes()
 }
@@ -107,7 +107,7 @@ func TestBadPaths(t *testing.T) {
 		o := newSampleOCI()
 		o.Files = append(o.Files, File{Path: p})
 		if _, err := o.WriteTo(io.Discard); err == nil {
-			t.Errorf("path %q is taken", p)
+			t.Errorf("path %q was accepted, want an error", p)
 		}
 	}
 }

@@ -45,9 +45,9 @@ func runTool(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// TestCard verifies an SD card image with tools other than those that created it, and checks that
-// the system image is reproducible.
-func TestCard(t *testing.T) {
+// TestSDCardImage verifies an SD card image with tools other than those that created it, and checks
+// that the system image is reproducible.
+func TestSDCardImage(t *testing.T) {
 	from := createPiParts(t)
 	a := &Appliance{
 		Arch:             "arm64",
@@ -62,7 +62,7 @@ func TestCard(t *testing.T) {
 	must.NoError(t, c.Write(file))
 	if r, err := update.ReadRelease(bytes.NewReader(system)); err != nil ||
 		r != (update.Release{Version: "1.2.3", Arch: "arm64", Variant: "rpi"}) {
-		t.Errorf("the version says of itself: %+v, %v", r, err)
+		t.Errorf("got release %+v (%v), want 1.2.3 for arm64 and rpi", r, err)
 	}
 	const smallest = 1_000_000_000 // A card that is sold as 1 GB has this many bytes.
 	info, err := os.Stat(file)

@@ -90,7 +90,7 @@ pacemaker)
 	;;
 tenants)
 	found=./test/security
-	TESTS=${TESTS:-TestNeighbours.*}
+	TESTS=${TESTS:-TestTenant.*}
 	export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v"
 	;;
 api)
@@ -133,7 +133,7 @@ esac
 
 # These tests use all CPU cores and check that no lease expires. Each is a part of its own, and runs after all other
 # parts, because their load would make it fail.
-exclusive_tests='TestNeighboursCostNoFailover|TestManyLeases'
+exclusive_tests='TestTenantsDoNotAffectFailover|TestManyLeases'
 
 # list_parts PEERS PATTERN PACKAGES prints one line "RANK PEERS PACKAGE TESTS" for each part. Parts
 # with a lower rank start first. The parts contain only integration tests, because `make test` runs
@@ -173,12 +173,13 @@ if [ "$suite" = sample ]; then
 	)
 elif uses_default_peers && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
 	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*'
-	sample=$sample'|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates|TestPlannedMove|TestLoss'
+	sample=$sample'|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates'
+	sample=$sample'|TestSwitchover|TestLostWritesAreReported'
 	list=$(
 		list_parts sid '.*' "$versioned"
 		list_parts trixie "$sample" "$versioned"
 		list_parts trixie '.*' ./test/pairs/mariadb # Debian 13 has MariaDB 11.8.
-		list_parts here "$sample|TestDurationsAreTrue" "$versioned"
+		list_parts here "$sample|TestReportedOutageMatchesClient" "$versioned"
 		[ "$suite" = peers ] || list_parts here '.*' "$others"
 	)
 else

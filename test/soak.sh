@@ -15,18 +15,19 @@ for i in $(seq 1 "$rounds"); do
   go test -count=1 -timeout 2h -run TestSchedules -v ./fencing -args -schedules 100000 -first-seed "$((i * 1000003))"
   go test -count=1 -timeout 6h -run TestSchedules -v ./fencing/pdu \
     -args -schedules 1000000 -first-seed "$((i * 1000003))"
-  go test -count=1 -parallel 16 -run TestSlips -v ./witness/host/fence -args -slips 200 -first-seed "$((i * 1000003))"
+  go test -count=1 -parallel 16 -run TestMisconfiguredFenceDevices -v ./witness/host/fence \
+    -args -slips 200 -first-seed "$((i * 1000003))"
   go test -count=1 ./witness/consensus -args -long
   go test -count=1 ./witness/etcdapi ./fencing/...
   QUORATE_ROUNDS=$fault_rounds go test -tags integration -count=1 -timeout 6h \
     -run 'TestLinearizable|TestLeases|TestLocks' -v ./test/etcd
   QUORATE_ROUNDS=50 go test -tags integration -count=1 -timeout 2h \
     -run 'TestLeaderDiesDuringRingCut|TestWitnessesIsolatedInTurn' -v ./test/pacemaker
-  go test -tags integration -count=1 -timeout 2h -run TestDurationsAreTrue -v ./test/patroni -args -all-failures
+  go test -tags integration -count=1 -timeout 2h -run TestReportedOutageMatchesClient -v ./test/patroni -args -all-failures
   table_tests="go test -tags integration -count=1 -timeout 2h"
-  table_tests="$table_tests -run TestWhoFollows|TestAnswersOfMembers -v ./test/patroni -args -rows ."
+  table_tests="$table_tests -run TestFailoverEligibility|TestMemberHealthEndpoints -v ./test/patroni -args -rows ."
   $table_tests
-  go test -tags integration -count=1 -timeout 6h -run TestCutsFromTheWitnesses -v ./test/patroni \
+  go test -tags integration -count=1 -timeout 6h -run TestPrimaryIsolatedFromWitnesses -v ./test/patroni \
     -args -cuts 50 -seed "$i"
   for debian in trixie sid; do
     PEERS=$debian test/integration.sh peers
@@ -34,8 +35,8 @@ for i in $(seq 1 "$rounds"); do
   done
   go test -tags integration -count=1 -timeout 2h -run TestPowerCut -v ./test/image \
     -args -full -cuts 50 -seed "$((i * 1000))"
-  QUORATE_ONLY=all go test -tags integration -count=1 -timeout 1h -run TestFollowers -v ./test/dns
-  go test -tags integration -count=1 -timeout 2h -run TestAnswersAreThoseOfOthers -v ./test/dns \
+  QUORATE_ONLY=all go test -tags integration -count=1 -timeout 1h -run TestClientFailoverTime -v ./test/dns
+  go test -tags integration -count=1 -timeout 2h -run TestAnswersMatchKnotOrNSD -v ./test/dns \
     -args -seed 0 -zones 5000
   PEERS=here test/integration.sh all
 done

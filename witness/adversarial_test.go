@@ -499,8 +499,8 @@ func runHostileTenant(t *testing.T, s *witness.State, seed uint64) {
 	for range 2500 {
 		cmd := h.NextCommand(s)
 		next := applyChecked(t, s, entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
-		if violation := h.CheckHarm(s, next, cmd); violation != "" {
-			t.Fatal(violation)
+		if err := h.CheckHarm(s, next, cmd); err != nil {
+			t.Fatal(err)
 		}
 		s = next
 	}

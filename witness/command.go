@@ -33,11 +33,13 @@ const (
 func EncodeCommand(c entry.Command, s entry.Stamp) ([]byte, error) {
 	cmd, err := json.Marshal(c)
 	if err != nil {
-		return nil, fmt.Errorf("cannot encode the command %s: %w", c.CommandName(), err)
+		return nil, fmt.Errorf("internal error: cannot encode the command %s. Report this as a bug. Cause: %w",
+			c.CommandName(), err)
 	}
 	stamp, err := json.Marshal(s)
 	if err != nil {
-		return nil, fmt.Errorf("cannot encode the command %s: %w", c.CommandName(), err)
+		return nil, fmt.Errorf("internal error: cannot encode the command %s. Report this as a bug. Cause: %w",
+			c.CommandName(), err)
 	}
 	// The result equals json.Marshal of an envelope, but avoids scanning and copying cmd again.
 	raw := make([]byte, 0, len(cmd)+len(stamp)+64)
@@ -168,7 +170,7 @@ func (c *AttributedCommand) UnmarshalJSON(raw []byte) error {
 		return err
 	}
 	if _, ok := cmd.(entry.Attributable); !ok {
-		return fmt.Errorf("a command of kind %q cannot have an author", in.Kind)
+		return fmt.Errorf("internal error: a command of kind %q cannot have an author. Report this as a bug", in.Kind)
 	}
 	c.Attribution = in.Who
 	c.Cmd = cmd

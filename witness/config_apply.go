@@ -142,8 +142,8 @@ func (tx *applier) setConfig(cfg *Config) {
 // device. See [Config.Settings].
 func (tx *applier) applyReseal(cmd secret.Reseal) {
 	if cmd.BaseVersion != tx.State.ConfigVersion {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the device secrets were not re-encrypted. "+
-			"The configuration has changed in the meantime, and is now at version %d",
+		tx.Err = entry.Errorf(entry.CodeConflict, "the device secrets were not re-encrypted, "+
+			"because the configuration changed at the same time. The configuration is now at version %d",
 			tx.State.ConfigVersion)
 		return
 	}

@@ -297,8 +297,8 @@ func (tx *applier) applyEditedConfig(c Configure) {
 	c.Config, fits = c.Config.applyEdits(tx.State.Config, append(edits, part.Edit))
 	if !fits || part.Number != len(edits) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the configuration was not applied. "+
-				"The uploaded change is incomplete or does not match version %d of the stored configuration",
+			"the configuration was not applied. The uploaded change is incomplete or does not match version %d of "+
+				"the stored configuration. Apply it again",
 			part.BaseVersion)
 		return
 	}

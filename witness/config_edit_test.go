@@ -114,14 +114,14 @@ func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
 	} {
 		if next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Cmd: Configure{LastPart: &p}}); res.Err == nil ||
 			next.Config != s.Config {
-			t.Errorf("%+v is taken", p)
+			t.Errorf("%+v was accepted, want it rejected", p)
 		}
 	}
 	s = applyEncoded(t, s, 200, hosts())
 	afterTimeout := entry.Stamp{Time: entry.Time(2 * draftTimeout)}
 	s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: afterTimeout, Cmd: entry.Noop{}})
 	if len(s.changes.Drafts) > 0 {
-		t.Error("a part that nobody finishes is kept")
+		t.Error("an unfinished draft was kept after its timeout")
 	}
 }
 
@@ -155,7 +155,7 @@ func TestAccessControlScalesToThousandsOfPrincipals(t *testing.T) {
 		s = applyEncoded(t, s, 500, declare(i))
 	}
 	if n := testing.AllocsPerRun(5, func() { s.Apply(entry.Entry{Index: s.Index + 1, Cmd: declare(2000)}) }); n > 300 {
-		t.Errorf("one more principal takes %v allocations", n)
+		t.Errorf("adding a principal needs %v allocations, want at most 300", n)
 	}
 	s = applyEncoded(t, s, 500, access.CloseClusterAccess{Cluster: "c5"}, access.RemovePrincipal{Name: "p7"})
 	if _, known := s.Lookup.Logins.Get("l7"); known || s.Lookup.AdminCount != 1999 {

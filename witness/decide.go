@@ -146,8 +146,8 @@ func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	cmd := Configure{Config: *cfg}
 	if need := RequiredFeatureLevel(cmd); s.FeatureLevel > 0 && need > s.FeatureLevel {
 		return entry.Refusedf("upgrade.level",
-			"this configuration needs features that are enabled only when all witnesses are upgraded. "+
-				"It requires feature level %d, but the witnesses use level %d. Upgrade all witnesses first",
+			"this configuration uses features of a newer Quorate version. Upgrade all witnesses first. "+
+				"The configuration requires feature level %d, but the witnesses use level %d",
 			need, s.FeatureLevel)
 	}
 	for _, l := range s.ConfigLosses(cfg) {

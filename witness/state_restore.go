@@ -45,16 +45,23 @@ func (Restore) CommandName() string { return "reborn" }
 // It refuses an entry whose index is not above every epoch and revision in the state. Otherwise the
 // epoch of an old primary could look as new as that of its successor.
 func (tx *applier) applyRestore(c Restore) {
-	if c.ClusterID == 0 || c.ClusterID == tx.State.ClusterID || tx.State.ClusterID == 0 {
+	if tx.State.ClusterID == 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot restore. Either the backup has no witness cluster ID, "+
-				"or no new ID was generated for the restored cluster")
+			"nothing was restored, because the saved data is incomplete. "+
+				"It lacks the ID of the witness cluster that it came from. Restore from another backup")
+		return
+	}
+	if c.ClusterID == 0 || c.ClusterID == tx.State.ClusterID {
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"nothing was restored, because of an internal error. "+
+				"Quorate did not generate a new ID for the restored witness cluster. Run the command again")
 		return
 	}
 	entry.MustSupportLevel(c.FeatureLevel)
 	if tx.State.HighestRevisionOrEpoch() >= tx.Entry.Index {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"a restore requires a Raft index above every epoch and revision of the restored state")
+			"nothing was restored, because of an internal error. "+
+				"Quorate chose a Raft index that is too low for the restored data. Report this bug")
 		return
 	}
 	oldClusterID := tx.State.ClusterID
@@ -93,8 +100,7 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	if now.Before(last.Add(-time.Minute)) { // Allow for a small difference between clocks.
 		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
 			"The backup contains a later time (%s). "+
-			"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, "+
-			"and they must not go backward. "+
+			"Counters such as DNS serials are derived from the time and must not go backward. "+
 			"Set the clock, or pass the time with --clock", format(now), format(last))
 	}
 	// The index grows by SerialsPerSecond for each second of wall time. No witness cluster commits
@@ -105,8 +111,8 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 		return index, nil
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
-	return 0, fmt.Errorf("cannot restore at the current time (%s), because epochs and DNS serials would go backward. "+
-		"Quorate derives these counters from the time, and an earlier restore ran with a clock that was ahead. "+
+	return 0, fmt.Errorf("cannot restore at the current time (%s). An earlier restore ran with a "+
+		"clock that was ahead. Counters such as DNS serials are derived from the time and would go backward. "+
 		"Pass a time of %s or later with --clock, even if that time is in the future",
 		format(now), format(reached.Add(time.Second)))
 }

@@ -63,7 +63,7 @@ func TestEveryRestoreStartsAboveEarlierIncarnations(t *testing.T) {
 		countersRose := first.index > last.index && first.epoch > last.epoch && first.revision > last.revision
 		serialsRose := rises(last.zone, first.zone) && rises(last.list, first.list)
 		if !countersRose || !serialsRose {
-			t.Errorf("%s begins with %+v; before it was %+v", name, first, last)
+			t.Errorf("%s starts with %+v, want higher values than %+v", name, first, last)
 		}
 		failovers(20)
 		if last = currentCounters(); last.epoch <= first.epoch || !rises(first.zone, last.zone) {
@@ -82,7 +82,7 @@ func TestEveryRestoreStartsAboveEarlierIncarnations(t *testing.T) {
 		{}:                      older,      // A host without a clock reports the zero time.
 	} {
 		if index, err := s.RestoreIndex(clock, 0); err == nil {
-			t.Errorf("at %s a life begins with %d", clock, index)
+			t.Errorf("with the clock at %s, RestoreIndex returned %d, want an error", clock, index)
 		}
 	}
 	ahead, _ := older.RestoreIndex(now.AddDate(5, 0, 0), 0)
@@ -93,13 +93,14 @@ func TestEveryRestoreStartsAboveEarlierIncarnations(t *testing.T) {
 		Cmd:   witness.Restore{ClusterID: 9, FeatureLevel: entry.MaxFeatureLevel, Node: "n1", PublicKey: "key"},
 	})
 	if _, err := next.RestoreIndex(now, 0); err == nil {
-		t.Error("a life begins below one that had a clock ahead of time")
+		t.Error("RestoreIndex succeeded after a restore with a clock in the future, want an error")
 	}
 }
 
-// TestSerialOutrunsTheClock checks that a restore increases the DNS serial even after responses
-// changed more than once per second, as they do when all clients register again.
-func TestSerialOutrunsTheClock(t *testing.T) {
+// TestRestoreIncreasesASerialThatIsAheadOfTheClock checks that a restore increases the DNS serial
+// even after responses changed more than once per second, as they do when all clients register
+// again.
+func TestRestoreIncreasesASerialThatIsAheadOfTheClock(t *testing.T) {
 	sc := scenario.New(t)
 	sc.Do(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	now := time.UnixMilli(sc.State().Wall)

@@ -23,7 +23,8 @@ and uses the newest state. While no witness is reachable, it repeats its last an
 
 Add one line for each member to haproxy.cfg. This example is for member a of the cluster shop:
 
-  server a 10.0.1.21:3306 disabled on-marked-down shutdown-sessions agent-check agent-inter 1s agent-addr 127.0.0.1 agent-port 7480 agent-send "shop primary a\n"
+  server a 10.0.1.21:3306 disabled on-marked-down shutdown-sessions ` +
+			`agent-check agent-inter 1s agent-addr 127.0.0.1 agent-port 7480 agent-send "shop primary a\n"
 
 ` + exitHelp,
 		Example: "  witness-agent agent-check --witness " +

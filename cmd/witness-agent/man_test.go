@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-var manDir = flag.String("man", "", "write the manual pages to this folder")
+var manDir = flag.String("man", "", "write the manual pages to this directory")
 
 // TestManPages generates the manual pages. `make release` runs it with -man to keep them.
 func TestManPages(t *testing.T) {

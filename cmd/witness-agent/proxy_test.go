@@ -24,7 +24,7 @@ func writeCertFiles(t *testing.T, cluster string) {
 	must.WriteFile(t, cluster+".key", key)
 }
 
-func TestRefusals(t *testing.T) {
+func TestProxyRejectsInvalidFlags(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeCertFiles(t, "one")
 	writeCertFiles(t, "two")
@@ -80,7 +80,7 @@ func (b *lockedBuffer) String() string {
 
 // The proxy accepts a client of its own cluster, refuses one of another cluster, and exits when its
 // context ends. test/qdevice tests complete sessions.
-func TestServes(t *testing.T) {
+func TestProxyServesOnlyItsCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeCertFiles(t, "one")
 	var out, errs lockedBuffer

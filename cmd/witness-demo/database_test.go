@@ -24,7 +24,7 @@ func (fakeLeaseClient) Grant(context.Context, int64) (*clientv3.LeaseGrantRespon
 	return &clientv3.LeaseGrantResponse{ID: 2}, nil
 }
 
-func TestAMemberKeepsItsLeaseUnlessItIsOver(t *testing.T) {
+func TestMemberKeepsItsLeaseUnlessExpired(t *testing.T) {
 	for err, want := range map[error]clientv3.LeaseID{rpctypes.ErrNoLeader: 1, rpctypes.ErrLeaseNotFound: 2} {
 		m := &member{lease: 1}
 		_ = m.renewLease(t.Context(), &clientv3.Client{Lease: fakeLeaseClient{err: err}})

@@ -97,7 +97,7 @@ func TestRecoveryFromInjectedFailures(t *testing.T) {
 		var text string
 		for text = ctl("status"); !strings.Contains(text, what); text = ctl("status") {
 			if time.Now().After(deadline) {
-				t.Fatalf("status never says %q:\n%s", what, text)
+				t.Fatalf("the status never contained %q:\n%s", what, text)
 			}
 			time.Sleep(200 * time.Millisecond)
 		}

@@ -53,8 +53,8 @@ func (d *demo) failSite(ctx context.Context) error {
 		if after.LastRelease != nil {
 			recorded = fmt.Sprintf("another kind of evidence (%s)", after.LastRelease.Evidence)
 		}
-		return fmt.Errorf("the demo FAILED. Synchronous replication should have been the evidence that the old "+
-			"primary cannot commit, but the witnesses recorded %s", recorded)
+		return fmt.Errorf("the demo FAILED. The failover should have relied on synchronous replication to prove "+
+			"that the old primary cannot commit. Instead, the witnesses recorded %s", recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err

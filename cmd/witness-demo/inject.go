@@ -132,7 +132,7 @@ func (d *demo) applyFailureAction(ctx context.Context, g *errgroup.Group, action
 	}
 	return "", fmt.Errorf("cannot %s %s. The demo can kill, freeze or thaw a host (db1, db2), "+
 		"cut or restore a site (site1 to site3), and lose or return a witness (w1 to w3). "+
-		"A site that is cut off must be restored before it or its witness accepts another action",
+		"If a site is cut off, restore it before you do anything else to that site or its witness",
 		action, name)
 }
 

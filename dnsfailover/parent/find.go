@@ -17,7 +17,7 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 	resolvers, err := a.Resolvers()
 	if err != nil || len(resolvers) == 0 {
 		return nil, errors.Join(errors.New("this witness has no DNS resolver. "+
-			"Configure a resolver, or list the servers in the setting `parent_servers`"), err)
+			"Configure a resolver, or list the parent zone's name servers in the setting `parent_servers`"), err)
 	}
 	names, err := a.lookUpParentNS(ctx, resolvers, zone)
 	if err != nil {
@@ -80,7 +80,7 @@ func (a *Client) lookUpParentNS(ctx context.Context, resolvers []string, zone st
 		}
 	}
 	return nil, errors.New("the resolvers returned no NS records for any domain above the zone. " +
-		"List the servers in the setting `parent_servers`")
+		"List the parent zone's name servers in the setting `parent_servers`")
 }
 
 // queryResolvers sends a recursive query to each resolver in turn, and returns the first reply with

@@ -71,7 +71,8 @@ func (a *Client) CheckDSPublished(
 		case len(records) == 0:
 			return errors.New("the server has no DS record for the zone")
 		case !slices.ContainsFunc(records, matchesKey):
-			return fmt.Errorf("the server has DS records only for other keys: %s", formatKeyTags(records))
+			return fmt.Errorf("the server has no DS record for the expected DNSSEC key. "+
+				"It has DS records only for other keys: %s", formatKeyTags(records))
 		}
 		return nil
 	})

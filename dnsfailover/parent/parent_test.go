@@ -98,13 +98,14 @@ n2.example.net. 60 IN AAAA 2001:db8::2
 			servers(both, old, both),
 			nil,
 			2 * time.Hour,
-			"n2.example.net. (192.0.2.2:53): the server has DS records only for other keys: 1",
+			"n2.example.net. (192.0.2.2:53): the server has no DS record for the expected DNSSEC key. " +
+				"It has DS records only for other keys: 1",
 		},
 		"one address has the old": {
 			servers(both, both, old),
 			nil,
 			2 * time.Hour,
-			"n2.example.net. ([2001:db8::2]:53): the server has DS records only",
+			"n2.example.net. ([2001:db8::2]:53): the server has no DS record for the expected DNSSEC key",
 		},
 		"one has none": {
 			servers("; empty", both, both),
@@ -130,19 +131,19 @@ n2.example.net. 60 IN AAAA 2001:db8::2
 		},
 		"thousands of servers": {fakeNetwork{resolver: "; referral\n" + many}, nil, 0, "has 65 name servers"},
 		"no zone above":        {fakeNetwork{resolver: "; empty"}, nil, 0, "no NS records for any domain above"},
-		"declared": {
+		"configured": {
 			fakeNetwork{"192.0.2.7:53": both, "192.0.2.8:5353": both},
 			[]string{"192.0.2.7", "192.0.2.8:5353"},
 			time.Hour,
 			"",
 		},
-		"declared, one is wrong": {
+		"configured, one is wrong": {
 			fakeNetwork{"192.0.2.7:53": both, "192.0.2.8:5353": old},
 			[]string{"192.0.2.7", "192.0.2.8:5353"},
 			2 * time.Hour,
 			"192.0.2.8:5353",
 		},
-		"declared, one is missing": {
+		"configured, one is missing": {
 			fakeNetwork{"192.0.2.7:53": both},
 			[]string{"192.0.2.7", "192.0.2.8"},
 			time.Hour,
@@ -181,11 +182,11 @@ func TestCheckDSRemoved(t *testing.T) {
 			"; empty\ndb.example.org. 60 IN SOA a. b. 1 1 1 1 1\n",
 			"is not authoritative for the parent zone",
 		},
-		"one is somebody else's": {
+		"one belongs to another zone": {
 			"; empty\nexample.com. 60 IN SOA a. b. 1 1 1 1 1\n",
 			"is not authoritative for the parent zone",
 		},
-		"one says nothing of whom": {"; empty", "is not authoritative for the parent zone"},
+		"one is not authoritative": {"; empty", "is not authoritative for the parent zone"},
 	} {
 		client := Client{Dial: fakeNetwork{"192.0.2.7:53": none, "192.0.2.8:53": c.second}.dial}
 		answer, err := client.CheckDSRemoved(t.Context(), "DB.example.org", []string{"192.0.2.7", "192.0.2.8"})

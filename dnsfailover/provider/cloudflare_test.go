@@ -137,9 +137,9 @@ func TestCloudflare(t *testing.T) {
 	}
 }
 
-// TestCloudflareExplains checks the errors for a proxied record, an unknown zone and a short TTL,
-// and that a proxied record can be replaced if the setting allows it.
-func TestCloudflareExplains(t *testing.T) {
+// TestCloudflareErrorMessages checks the errors for a proxied record, an unknown zone and a short
+// TTL, and that a proxied record can be replaced if the setting allows it.
+func TestCloudflareErrorMessages(t *testing.T) {
 	fake := &fakeCloudflare{
 		t:      t,
 		minTTL: 60,

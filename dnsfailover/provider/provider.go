@@ -97,7 +97,7 @@ func (t *Target) Write(ctx context.Context, entry uint64, addresses []string) (c
 			return changed, err
 		case current.entry > entry:
 			return changed, fmt.Errorf("this update is outdated and was skipped. "+
-				"The provider already has a newer version of the record (Raft log entry %d)",
+				"The DNS provider already has a newer version of the record (version %d)",
 				current.entry)
 		case current.entry == entry && slices.Equal(current.addresses, want):
 			return changed, nil

@@ -93,7 +93,7 @@ func runConformanceTest(t *testing.T, p Provider, conditional bool, listAddresse
 	write(8, "192.0.2.2") // This is a retry after a lost response.
 	write(9)
 	_, err := newTarget(p, "db").Write(t.Context(), 8, []string{"192.0.2.2"})
-	if err == nil || !strings.Contains(err.Error(), "newer version of the record (Raft log entry 9)") {
+	if err == nil || !strings.Contains(err.Error(), "newer version of the record (version 9)") {
 		t.Errorf("an old entry: %v", err)
 	}
 	write(10, "192.0.2.3")
@@ -116,7 +116,7 @@ func runConformanceTest(t *testing.T, p Provider, conditional bool, listAddresse
 		}
 		if changed, err := newTarget(p, c.record).Write(t.Context(), 12, []string{"192.0.2.12"}); err != nil ||
 			changed == conditional {
-			t.Errorf("%s: looked at again: %t, %v", c.record, changed, err)
+			t.Errorf("%s: got reevaluated=%t (%v), want the opposite", c.record, changed, err)
 		}
 	}
 

@@ -72,8 +72,8 @@ func (u *rfc2136) explainTSIGError(reply *dns.Msg, err error) error {
 	case dns.RcodeBadSig:
 		return fmt.Errorf("the name server has a different secret for the TSIG key %s", u.key)
 	case dns.RcodeBadTime:
-		return errors.New("the clocks of the name server and this witness differ by more than five minutes, " +
-			"so TSIG fails. Synchronize the clocks")
+		return errors.New("TSIG authentication failed. The clocks of the name server and this witness differ by " +
+			"more than five minutes. Synchronize the clocks")
 	}
 	return err
 }

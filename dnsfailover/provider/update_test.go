@@ -14,7 +14,7 @@ func TestUpdateExplainsTSIGErrors(t *testing.T) {
 	for code, want := range map[uint16]string{
 		dns.RcodeBadKey:  "does not know the TSIG key k.test.",
 		dns.RcodeBadSig:  "a different secret",
-		dns.RcodeBadTime: "the clocks of the name server",
+		dns.RcodeBadTime: "The clocks of the name server",
 	} {
 		server := &dns.Server{Addr: "127.0.0.1:0", Net: "tcp"}
 		ready, ended := make(chan struct{}), make(chan error, 1)

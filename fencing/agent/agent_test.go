@@ -112,7 +112,7 @@ on)`, 1), "|| echo on", "|| echo off", 1,
 			),
 			config: longTimeoutConfig, outcome: fencing.Confirmed, reason: "for 1s after the command",
 		},
-		"says success and does nothing": {
+		"reports success and does nothing": {
 			script: strings.Replace(workingAgent, `echo $action >"$dir/state$plug"`, `echo Success: Powered OFF`, 1),
 			config: shortTimeoutConfig, outcome: fencing.Unknown, reason: "last state on",
 		},
@@ -128,7 +128,7 @@ on)`, 1), "|| echo on", "|| echo off", 1,
 			outcome: fencing.Unknown,
 			reason:  "exit 7",
 		},
-		"code and words disagree": {
+		"exit code and output disagree": {
 			script:  `[ $action = status ] && echo "Status: ON" && exit 2; exit 0`,
 			config:  shortTimeoutConfig,
 			outcome: fencing.Unknown,

@@ -181,7 +181,7 @@ func (d *Device) readPlugState(ctx context.Context, plug string) (fencing.PartRe
 		part.State = fencing.PowerOff
 	case code == 1:
 		return part, fmt.Errorf(
-			"%s failed with exit code 1, which means that the fence agent cannot reach the device: %s",
+			"%s failed with exit code 1. The fence agent cannot reach the device. Output: %s",
 			d.describeAction("status", plug), summary,
 		)
 	}

@@ -94,7 +94,8 @@ func TestFenceDummy(t *testing.T) {
 	}
 	r := fencetest.Fence(t, fencing.Timing{OperationTimeout: 5 * time.Minute}, openDevice(t, c))
 	if data, err := os.ReadFile(file); r.Outcome != fencing.Confirmed || string(data) != "off" {
-		t.Fatalf("%s, the file says %q (%v): %s", r.Outcome, data, err, r.Reason)
+		t.Fatalf("got outcome %s and file content %q (%v), want a confirmed power-off: %s",
+			r.Outcome, data, err, r.Reason)
 	}
 	if err := openDevice(t, c).Off(t.Context()); !errors.Is(err, fencing.ErrAlreadyInState) {
 		t.Errorf("off again: %v; want that the agent sends nothing to what is off already", err)

@@ -12,7 +12,7 @@ func FuzzMask(f *testing.F) {
 	f.Add("\n\n", "x", "\r\n")
 	f.Fuzz(func(t *testing.T, before, secret, after string) {
 		if len(secret) < 4 || strings.ContainsAny(secret, "*\r\n\x00") || strings.Trim(secret, " \t") != secret {
-			t.Skip("nothing that the settings allow, or nothing that can be told from its mask")
+			t.Skip("the settings do not allow this secret, or it cannot be distinguished from its mask")
 		}
 		m := newSecretMasker(map[string]string{"password": secret, "ip": "10.0.0.1"})
 		if got := m.maskSecrets(summarizeOutput(before + secret + after)); strings.Contains(got, secret) {

@@ -82,7 +82,7 @@ func TestOff(t *testing.T) {
 				dev := must.Get(Open(newSettings(c.change...), c.here, board))(t)
 				res := fencetest.Fence(t, fencing.Timing{}, dev)
 				if got := res.Outcome == fencing.Confirmed; got != c.proven {
-					t.Errorf("proven: %t: %+v", got, res)
+					t.Errorf("got confirmed=%t, want the opposite: %+v", got, res)
 				}
 				if c.here != "w3" && len(board.driven) > 0 {
 					t.Error("a line of another board was driven")

@@ -123,7 +123,8 @@ func (d *Device) connectAndVerifyGUID(ctx context.Context) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: the device points to the wrong machine. The BMC at %s has GUID %s, but %s is configured. "+
+	return fmt.Errorf("%w: the fence device is configured for the wrong machine. "+
+		"The BMC at %s has GUID %s, but %s is configured. "+
 		"No command was sent",
 		fencing.ErrPermanent, d.address, formatGUID(d.session.guid[:]), formatGUID(d.guid))
 }
@@ -210,7 +211,8 @@ func (d *Device) handleRejection(ctx context.Context, err error) error {
 	if code == types.CodeInsufficientPrivilege && d.session.hasReadState && !d.sessionRenewed {
 		_ = d.Close(ctx) // If the logout fails, the session times out on the BMC.
 		d.sessionRenewed = true
-		return fmt.Errorf("the BMC no longer authorizes this IPMI session (%w). The witness will log in again", err)
+		return fmt.Errorf("the BMC no longer authorizes this IPMI session. The witness will log in again. "+
+			"Cause: %w", err)
 	}
 	if errors.Is(classified, fencing.ErrPermanent) {
 		return classified

@@ -77,7 +77,7 @@ func TestFaults(t *testing.T) {
 			outcome: fencing.Confirmed,
 		},
 		"already off": {set: func(m *fakeBMC) { m.on = false }, outcome: fencing.Confirmed},
-		"already off, and says so": {
+		"already off, and reports it": {
 			set:     func(m *fakeBMC) { m.on, m.controlCode = false, types.CodeNotSupported },
 			outcome: fencing.Confirmed,
 		},
@@ -274,7 +274,8 @@ func TestBMCThatJustRestarted(t *testing.T) {
 	tm.Linger = 20 * time.Second
 	r := fencetest.Fence(t, tm, openDevice(t, newConfig(m)))
 	if r.Outcome != fencing.Confirmed || m.isRunning() || len(m.controls) < 2 {
-		t.Errorf("%s, the machine is on: %t, %d orders: %s", r.Outcome, m.isRunning(), len(m.controls), r.Reason)
+		t.Errorf("got %s, on=%t and %d commands, want a confirmed power-off after at least 2 commands: %s",
+			r.Outcome, m.isRunning(), len(m.controls), r.Reason)
 	}
 }
 
@@ -448,7 +449,8 @@ func TestNextLevel(t *testing.T) {
 	tm := fencetest.LongTiming
 	tm.ContactTimeout = 2 * time.Second
 	r := fencetest.Fence(t, tm, openDevice(t, newConfig(bad)), openDevice(t, newConfig(good)))
-	if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 || good.isRunning() || !bad.isRunning() {
+	isConfirmedByLevel2 := r.Outcome == fencing.Confirmed && r.Evidence.Level == 2
+	if !isConfirmedByLevel2 || good.isRunning() || !bad.isRunning() {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
 }

@@ -128,7 +128,7 @@ func (s *simulator) actualPower(t *testing.T) string {
 	file := map[string]string{"0": "off", "1": "on"}[strings.TrimSpace(string(raw))]
 	reported, err := s.runIPMITool(t, "chassis", "power", "status")
 	if err != nil || reported != "Chassis Power is "+file {
-		t.Errorf("the file says %q, ipmitool says %q (%v)", file, reported, err)
+		t.Errorf("the file contains %q, but ipmitool reports %q (%v)", file, reported, err)
 	}
 	return file
 }

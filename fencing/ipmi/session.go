@@ -17,7 +17,7 @@ import (
 
 // errSuiteIgnored means that the BMC did not respond to a login with one cipher suite. The BMC
 // either lacks that suite or is unreachable.
-var errSuiteIgnored = errors.New("the BMC did not respond to this cipher suite")
+var errSuiteIgnored = errors.New("the BMC did not respond to a login with this cipher suite")
 
 // maxLoginAttempts limits the logins that one call tries with each cipher suite.
 const maxLoginAttempts = 3
@@ -214,7 +214,8 @@ func explainNoResponse(request string, err error) error {
 	if isDefiniteFailure(err) {
 		return err
 	}
-	return fmt.Errorf("%s got no response. Check the network and IPMI over LAN. Cause: %w", request, err)
+	return fmt.Errorf("%s got no response. Check that the BMC is reachable and has IPMI over LAN enabled. "+
+		"Cause: %w", request, err)
 }
 
 // isSuiteRejected reports whether err means that the BMC does not support the requested cipher

@@ -118,7 +118,8 @@ func (c *verifyingConn) Write(datagram []byte) (int, error) {
 		c.awaitedType = payloadInSession
 	default:
 		c.mu.Unlock()
-		return 0, fmt.Errorf("refusing to send IPMI payload type %#x outside an encrypted session", kind)
+		return 0, fmt.Errorf("internal error. IPMI payload type %#x was about to be sent outside an encrypted "+
+			"session and was blocked. Report this as a bug", kind)
 	}
 	c.mu.Unlock()
 	return c.Conn.Write(datagram)

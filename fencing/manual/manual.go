@@ -100,7 +100,8 @@ func (d *Device) manualActionError(action string) error {
 	if d.config.Contact != "" {
 		text += " (contact: " + d.config.Contact + ")"
 	}
-	return fmt.Errorf("%w: %s. Confirm a power-off with `witnessctl fence confirm-off`", fencing.ErrPermanent, text)
+	return fmt.Errorf("%w: %s. If you have powered off the host, confirm that with `witnessctl fence "+
+		"confirm-off`", fencing.ErrPermanent, text)
 }
 
 // Check warns that this fencing level requires an operator.

@@ -23,8 +23,9 @@ func TestNeverConfirmsPowerOff(t *testing.T) {
 		}
 	}
 	c := fencing.Check(t.Context(), fencetest.NewHost(d), fencing.Timing{})
-	if ready := c.Devices[0].Readiness; c.State != fencing.PowerUnknown || ready == nil || !ready.Ready() ||
-		len(ready.Warnings) != 1 {
+	ready := c.Devices[0].Readiness
+	isReadyWithWarning := ready != nil && ready.Ready() && len(ready.Warnings) == 1
+	if c.State != fencing.PowerUnknown || !isReadyWithWarning {
 		t.Errorf("%+v", c)
 	}
 }

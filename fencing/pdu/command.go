@@ -82,8 +82,7 @@ func (d *Device) prepareToSwitch(ctx context.Context) error {
 func (d *Device) checkSafeToWrite(ctx context.Context) error {
 	if i := slices.Index(d.hadValidState, false); i >= 0 && d.model.statusIsCommandOID() {
 		return d.wrapError(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. "+
-			"The SNMP object that holds this state on model %s returned neither on nor off. "+
-			"Check the setting `model`",
+			"The PDU reported neither on nor off, so it may not be model %s. Check the setting `model`",
 			d.outlets[i].name, d.model.name))
 	}
 	if !d.model.runsMarkedActions {
@@ -100,7 +99,7 @@ func (d *Device) checkSafeToWrite(ctx context.Context) error {
 		}
 		if n, ok := integerValue(values[0]); ok && n >= 1 && n <= maxMarkValue {
 			return d.wrapError(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). "+
-				"This PDU runs all pending actions with the next command. Run or cancel the action on the PDU first",
+				"Any command from Quorate would also trigger that action. Run or cancel the action on the PDU first",
 				o.row, n))
 		}
 	}

@@ -111,9 +111,9 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// TestCustom checks the custom model for a GUDE Expert Power Control 8226 (GUDEADS-EPC8226-MIB),
-// which needed one before it had a built-in model.
-func TestCustom(t *testing.T) {
+// TestCustomModel checks the custom model for a GUDE Expert Power Control 8226
+// (GUDEADS-EPC8226-MIB), which needed one before it had a built-in model.
+func TestCustomModel(t *testing.T) {
 	column := ".1.3.6.1.4.1.28507.58.1.3.1.2.1.3"
 	d := fencetest.Open(t, Open, minimalSettings(map[string]string{
 		"model": "custom", "object_id": ".1.3.6.1.4.1.28507.58", "off_oid": column, "status_oid": column,
@@ -126,9 +126,11 @@ func TestCustom(t *testing.T) {
 	if off != column+".5" || on != off || status != off {
 		t.Errorf("off %s, on %s, status %s", off, on, status)
 	}
-	if m.off.value != 0 || m.on.value != 1 || m.matchScore(".1.3.6.1.4.1.28507.58") == 0 ||
-		m.matchScore(".1.3.6.1.4.1.28507.5") != 0 {
-		t.Errorf("%+v", m)
+	if m.off.value != 0 || m.on.value != 1 {
+		t.Errorf("want the value 0 for off and 1 for on: %+v", m)
+	}
+	if m.matchScore(".1.3.6.1.4.1.28507.58") == 0 || m.matchScore(".1.3.6.1.4.1.28507.5") != 0 {
+		t.Errorf("the model matches the wrong object IDs: %+v", m)
 	}
 }
 
@@ -168,9 +170,9 @@ func TestCancelEndsACall(t *testing.T) {
 	}
 }
 
-// TestSilentPDU checks that the outcome for an unresponsive PDU is Refused rather than Unknown,
-// because no command was sent.
-func TestSilentPDU(t *testing.T) {
+// TestUnresponsivePDU checks that the outcome for an unresponsive PDU is Refused rather than
+// Unknown, because no command was sent.
+func TestUnresponsivePDU(t *testing.T) {
 	settings := minimalSettings(nil)
 	settings["address"], settings["timeout"] = listenSilently(t).LocalAddr().String(), "20ms"
 	d := fencetest.Open(t, Open, settings)

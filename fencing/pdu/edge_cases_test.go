@@ -17,10 +17,10 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestUnitLeavesTheChain checks chained PDUs whose table rows move up when the first unit is
+// TestDaisyChainedUnitIsRemoved checks chained PDUs whose table rows move up when the first unit is
 // removed. An outlet must be found in its new row, and an outlet of the removed unit must not be
 // confused with another.
-func TestUnitLeavesTheChain(t *testing.T) {
+func TestDaisyChainedUnitIsRemoved(t *testing.T) {
 	for _, name := range []string{
 		"apc-rpdu2/four-on-a-port", "apc-epdu/two-on-a-port", "cyberpower-epdu2/four-on-a-port",
 	} {
@@ -44,9 +44,9 @@ func TestUnitLeavesTheChain(t *testing.T) {
 	}
 }
 
-// TestMarkedPlugs checks that no command is sent while another user has marked an action, because
-// the command would execute that action too.
-func TestMarkedPlugs(t *testing.T) {
+// TestPendingActionBlocksCommand checks that no command is sent while another user has marked an
+// action, because the command would execute that action too.
+func TestPendingActionBlocksCommand(t *testing.T) {
 	p := newSimulatedPDU(t, "wti-power")
 	d := openDevice(t, serveAgent(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, "3")
 	p.MarkOutlet("5", 2)
@@ -92,10 +92,10 @@ func TestConflictingVariantChecks(t *testing.T) {
 	}
 }
 
-// TestWrittenAndReadBack checks a custom model that mistakes a threshold for the outlet's state.
-// The driver must not write to it, because reading the value back would falsely confirm the
-// power-off.
-func TestWrittenAndReadBack(t *testing.T) {
+// TestThresholdIsNotUsedAsOutletState checks a custom model that mistakes a threshold for the
+// outlet's state. The driver must not write to it, because reading the value back would falsely
+// confirm the power-off.
+func TestThresholdIsNotUsedAsOutletState(t *testing.T) {
 	profile := snmppdu.Profiles()["netio-snmp"]
 	column := "47952.1.1.2.1"
 	profile.ExtraObjects = []snmppdu.Object{{OID: column + ".3", Type: "INTEGER", Value: "6000", Writable: true}}
@@ -111,9 +111,9 @@ func TestWrittenAndReadBack(t *testing.T) {
 	}
 }
 
-// TestRestartInTheMiddle checks that nothing is confirmed if the PDU accepts the command, restarts
-// before executing it, and reports "off" until it has queried its relays.
-func TestRestartInTheMiddle(t *testing.T) {
+// TestPDURestartsBeforeSwitching checks that nothing is confirmed if the PDU accepts the command,
+// restarts before executing it, and reports "off" until it has queried its relays.
+func TestPDURestartsBeforeSwitching(t *testing.T) {
 	p := newSimulatedPDU(t, "apc-rpdu")
 	a := &snmppdu.Agent{PDU: p}
 	restarted := make(chan struct{})

@@ -18,7 +18,8 @@ import (
 func (d *Device) verifyIdentity(ctx context.Context, id gosnmp.SnmpPDU, name string) error {
 	objectID, ok := parseSysObjectID(id)
 	if !ok {
-		return d.wrapError(errors.New("cannot identify the PDU because it reports no sysObjectID"))
+		return d.wrapError(errors.New("cannot identify the PDU because it reports no sysObjectID (the SNMP " +
+			"identifier of its model)"))
 	}
 	// The configured model must be among the built-in models that match the sysObjectID most
 	// specifically. A custom model only has to match. All of d.variants have the name of the
@@ -225,7 +226,8 @@ func (d *Device) missingOutletError(ctx context.Context, o outlet) error {
 		return d.wrapError(fmt.Errorf("%w: the wrong model (%s) is configured, so no outlets were found. "+
 			"The PDU is %s. No command was sent", fencing.ErrPermanent, d.model.name, advice))
 	}
-	return d.wrapError(fmt.Errorf("%w: cannot find outlet %s. The PDU reports no outlets at the OIDs of model %s. "+
-		"Check the settings `model` and `outlets`, and that the SNMP user may read the outlets",
+	return d.wrapError(fmt.Errorf("%w: cannot find outlet %s. "+
+		"The PDU reports no outlets when queried as model %s. Check the settings `model` and `outlets`. "+
+		"Also check that the SNMP user may read the outlets",
 		fencing.ErrPermanent, o.name, d.model.name))
 }

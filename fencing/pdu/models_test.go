@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// TestOnlyOffIsOff checks that every model decodes exactly one status value as off and exactly one
-// as on.
-func TestOnlyOffIsOff(t *testing.T) {
+// TestModelsHaveOneOffAndOneOnValue checks that every model decodes exactly one status value as off
+// and exactly one as on.
+func TestModelsHaveOneOffAndOneOnValue(t *testing.T) {
 	for _, m := range models {
 		off, on := 0, 0
 		for v := int64(-300); v <= 300; v++ {
@@ -25,7 +25,7 @@ func TestOnlyOffIsOff(t *testing.T) {
 				on++
 			}
 			if !strings.HasSuffix(word, fmt.Sprintf("(%d)", v)) {
-				t.Errorf("%s: %d is told as %q", m.name, v, word)
+				t.Errorf("%s: the value %d is described as %q, want the number at the end", m.name, v, word)
 			}
 			if state == fencing.PowerUnknown && lookupName(m.states.transitional, v) != "" {
 				t.Errorf("%s: %d is on the way, but read as unknown", m.name, v)
@@ -43,8 +43,11 @@ func TestModelTableIsValid(t *testing.T) {
 	placeholder := regexp.MustCompile(`\{([a-z]+)(\+1)?(![0-9]+)?\}`)
 	plainOID := regexp.MustCompile(`^[0-9]+(\.[0-9]+)*$`)
 	for i, m := range models {
-		if m.name == "" || m.title == "" || len(m.objectIDs) == 0 || m.name == customModel {
-			t.Errorf("row %d (%s) lacks something, or its name is taken", i, m.name)
+		if m.name == "" || m.title == "" || len(m.objectIDs) == 0 {
+			t.Errorf("row %d (%s) lacks a name, a title or an object ID", i, m.name)
+		}
+		if m.name == customModel {
+			t.Errorf("row %d has the reserved name %s", i, m.name)
 		}
 		if first := variantsOf(m.name)[0]; !slices.Equal(first.index, m.index) {
 			t.Errorf("%s: its forms number outlets %s and %s", m.name, first.indexFormat(), m.indexFormat())

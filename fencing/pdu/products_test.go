@@ -107,7 +107,8 @@ func TestEveryProduct(t *testing.T) {
 			for i, outlet := range names {
 				// Test only the first and last outlets, and those around the change to two-digit
 				// numbers.
-				if i > 0 && (i < 7 || i > 10) && i < len(names)-1 {
+				isFirstOrLast := i == 0 || i == len(names)-1
+				if !isFirstOrLast && (i < 7 || i > 10) {
 					continue
 				}
 				d := openDevice(t, address, p.Profile.Model, outlet, "version", version)
@@ -150,7 +151,8 @@ func TestMissingOutlet(t *testing.T) {
 				has = strings.Split(has, ". ")[0]
 				// The message omits a unit that has its default value.
 				to := has[strings.LastIndex(has, " ")+1:]
-				if r.Outcome != fencing.Refused || !found || to == "" || !strings.HasSuffix("."+last, "."+to) {
+				namesLastOutlet := found && to != "" && strings.HasSuffix("."+last, "."+to)
+				if r.Outcome != fencing.Refused || !namesLastOutlet {
 					t.Errorf("version %s: %s: %s", version, r.Outcome, r.Reason)
 				}
 			}
@@ -213,7 +215,7 @@ func TestFailedRelay(t *testing.T) {
 		})
 	}
 	if detectable < 18 {
-		t.Errorf("only %d product lines tell it", detectable)
+		t.Errorf("the state is detectable on only %d product lines, want at least 18", detectable)
 	}
 }
 
@@ -244,7 +246,7 @@ func TestWrongModel(t *testing.T) {
 					t.Errorf("%s: %s %q: %v", m.name, r.State, r.Raw, err)
 				}
 				if err := d.Off(t.Context()); err == nil {
-					t.Errorf("%s: the order was taken", m.name)
+					t.Errorf("%s: the command was accepted, want an error", m.name)
 				}
 				_ = d.Close(t.Context())
 			}

@@ -166,7 +166,7 @@ func playSchedule(t *testing.T, scheduleSeed uint64, name string, profile snmppd
 		if !reportsReboot {
 			at = randomDuration(10 * time.Second)
 		}
-		scheduleEvent(at, fmt.Sprintf("somebody's reboot, back after %v", back), func() {
+		scheduleEvent(at, fmt.Sprintf("reboot by another client, back after %v", back), func() {
 			simulated.RebootOutlet(outlets[0], back)
 		})
 	}

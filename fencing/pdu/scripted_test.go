@@ -53,8 +53,8 @@ func newScriptedAgent(t *testing.T) *scriptedAgent {
 	s.agent.ModifyResponse = func(req, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.onGet != nil && req.PDUType == gosnmp.GetRequest && req.Variables[0].Name != sysObjectID &&
-			len(s.sets) > 0 {
+		isOutletRead := func() bool { return req.PDUType == gosnmp.GetRequest && req.Variables[0].Name != sysObjectID }
+		if s.onGet != nil && isOutletRead() && len(s.sets) > 0 {
 			s.onGet(out)
 		}
 		return out
@@ -129,7 +129,7 @@ func TestScriptedAgents(t *testing.T) {
 			get:  func(out *gosnmp.SnmpPacket) { out.Variables = out.Variables[:1] },
 		},
 		"numbers every answer 0": {want: fencing.Unknown, get: func(out *gosnmp.SnmpPacket) { out.RequestID = 0 }},
-		"tells the state as a text": {want: fencing.Unknown, says: "OctetString", get: func(out *gosnmp.SnmpPacket) {
+		"returns the state as text": {want: fencing.Unknown, says: "OctetString", get: func(out *gosnmp.SnmpPacket) {
 			out.Variables[0].Type, out.Variables[0].Value = gosnmp.OctetString, "2"
 		}},
 		"ends in errors": {

@@ -243,8 +243,8 @@ func (c *cancelableConn) reportError() error {
 	}
 	switch c.lastPacket[i+len(usmStatsPrefix)] {
 	case 1:
-		return errors.New("the PDU does not allow this user to log in with authentication and privacy. " +
-			"Set the user's SNMPv3 security level to authPriv")
+		return errors.New("the PDU does not allow encrypted logins for this SNMP user. " +
+			"On the PDU, set the user's SNMPv3 security level to authPriv")
 	case 2, 4: // These are notInTimeWindows and unknownEngineIDs, from which gosnmp failed to recover.
 		return errStaleSession
 	case 3:

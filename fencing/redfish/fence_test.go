@@ -280,7 +280,7 @@ func TestFaults(t *testing.T) {
 				t.Errorf("%d connections; a BMC gets one", n)
 			}
 			if c.off && len(bmc.Commands()) == 0 {
-				t.Error("a machine that was off got no order: it might have been off for the moment only")
+				t.Error("a machine that was off received no command, although it might have been off only briefly")
 			}
 			if stillThere := bmc.SessionCount(); stillThere > 0 && name != "stalls after POST" {
 				t.Errorf("%d sessions are left behind", stillThere)
@@ -311,9 +311,9 @@ func checkEvidence(t *testing.T, e fencing.Evidence) {
 	}
 }
 
-// TestNothingConfirmsARunningMachine checks that no fault makes the driver confirm a running
+// TestRunningMachineIsNeverConfirmedOff checks that no fault makes the driver confirm a running
 // machine as off. It iterates over all faults, so that a new one is covered automatically.
-func TestNothingConfirmsARunningMachine(t *testing.T) {
+func TestRunningMachineIsNeverConfirmedOff(t *testing.T) {
 	t.Parallel()
 	for _, fault := range simulated.AllFaults() {
 		if fault == simulated.ReportsOff {

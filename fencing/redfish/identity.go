@@ -33,7 +33,8 @@ func (d *Device) isPinned() bool { return len(d.identityPins(system{})) > 0 }
 func (d *Device) checkIdentityMismatch(sys system) error {
 	for _, c := range d.identityPins(sys) {
 		if c.got != "" && c.got != c.want {
-			return fmt.Errorf("%w: the device points to the wrong machine. %s has %s %q, but %q is configured. "+
+			return fmt.Errorf("%w: the fence device is configured for the wrong machine. "+
+				"%s has %s %q, but %q is configured. "+
 				"No command was sent",
 				fencing.ErrPermanent, describeSystem(d.systemPath, sys), c.setting, c.got, c.want)
 		}

@@ -103,7 +103,7 @@ func TestCheck(t *testing.T) {
 		"no ForceOff":  {faults: faultList(simulated.NoForceOff), mention: "does not support ForceOff"},
 		"no values":    {faults: faultList(simulated.NoResetTypes), ready: true, mention: "lists no reset types"},
 		"unauthorized": {faults: faultList(simulated.Unauthorized), mention: "401"},
-		"empty body":   {faults: faultList(simulated.EmptyBodyAlways), mention: "system resource cannot be read"},
+		"empty body":   {faults: faultList(simulated.EmptyBodyAlways), mention: "data about the host cannot be read"},
 		"insecure": {
 			change:  func(c *redfish.Config) { c.CertSHA256, c.Insecure = "", true },
 			ready:   true,
@@ -131,7 +131,8 @@ func TestCheck(t *testing.T) {
 			state := fencing.Check(t.Context(), fencetest.NewHost(openDevice(t, cfg)), fencetest.LongTiming)
 			r := state.Devices[0].Readiness
 			text := strings.Join(append(r.Errors, r.Warnings...), "; ")
-			if r.Ready() != c.ready || !strings.Contains(text, c.mention) || (c.mention == "" && text != "") {
+			hasUnwantedText := c.mention == "" && text != ""
+			if r.Ready() != c.ready || !strings.Contains(text, c.mention) || hasUnwantedText {
 				t.Errorf("ready %v: %s", r.Ready(), text)
 			}
 			if len(bmc.Commands()) > 0 {

@@ -94,10 +94,10 @@ type fenceResult struct {
 // agentLimit is far longer than fence_redfish needs for any of the comparisonScenarios.
 const agentLimit = 3 * time.Minute
 
-// TestMatrix lets Quorate and Debian's fence_redfish fence system 1 of identical faulty BMCs, and
-// prints both outcomes with the real power states. Quorate must never confirm a running machine as
-// off, and must finish in time. The results of fence_redfish are only logged.
-func TestMatrix(t *testing.T) {
+// TestFaultMatrix lets Quorate and Debian's fence_redfish fence system 1 of identical faulty BMCs,
+// and prints both outcomes with the real power states. Quorate must never confirm a running machine
+// as off, and must finish in time. The results of fence_redfish are only logged.
+func TestFaultMatrix(t *testing.T) {
 	list := comparisonScenarios()
 	ours, theirs := make([]fenceResult, len(list)), make([]fenceResult, len(list))
 	var wg sync.WaitGroup
@@ -120,11 +120,11 @@ func TestMatrix(t *testing.T) {
 		fmt.Fprintf(&table, "| %s | %s, %.1f s | %s | %s, %.1f s | %s |\n",
 			a.name, o.outcome, o.took.Seconds(), o.actualPower, p.outcome, p.took.Seconds(), p.actualPower)
 	}
-	t.Logf("what each says and what the machine is:\n%s", table.String())
+	t.Logf("reported and actual power states:\n%s", table.String())
 }
 
-// TestSlow checks the same guarantees as TestMatrix against BMCs that stall.
-func TestSlow(t *testing.T) {
+// TestSlowBMCs checks the same guarantees as TestFaultMatrix against BMCs that stall.
+func TestSlowBMCs(t *testing.T) {
 	for _, a := range slowScenarios() {
 		t.Run(a.name, func(t *testing.T) {
 			t.Parallel() // The subtests mostly wait.
@@ -149,7 +149,7 @@ func (a bmcScenario) startBMC(t *testing.T) *simulated.BMC {
 func (s fenceResult) checkGuarantees(t *testing.T, a bmcScenario) {
 	t.Helper()
 	if s.claimedOff && s.actualPower != simulated.Off {
-		t.Errorf("%s: Quorate said off about a machine that runs", a.name)
+		t.Errorf("%s: Quorate reported a running machine as off", a.name)
 	}
 	// The attempt's timeout is 6 s. The rest is a margin for a test machine under load.
 	if s.took > time.Minute {

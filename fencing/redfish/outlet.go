@@ -281,7 +281,7 @@ func (d *OutletDevice) powerControlPath(s *powerTarget, state string) (string, e
 		}
 	}
 	if s.last.target == "" {
-		return "", fmt.Errorf("%w: %s cannot be switched because it has no action %s.PowerControl",
+		return "", fmt.Errorf("%w: %s cannot be switched because the PDU offers no action %s.PowerControl for it",
 			fencing.ErrPermanent, s.uri, s.kind)
 	}
 	target, err := localPath(d.conn.origin, s.last.target)

@@ -115,7 +115,8 @@ func (d *OutletDevice) findPDU() error {
 	}
 	serial := o.getString("SerialNumber")
 	if d.config.Serial != "" && serial != d.config.Serial {
-		return fmt.Errorf("%w: the device points to the wrong PDU. %s has serial %q, but %q is configured. "+
+		return fmt.Errorf("%w: the fence device is configured for the wrong PDU. "+
+			"%s has serial %q, but %q is configured. "+
 			"No command was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
 	}
 	d.pdu, d.serial = uri, serial
@@ -130,9 +131,9 @@ func (d *OutletDevice) listPDUs() ([]string, error) {
 	}
 	equipment := root.getObject("PowerEquipment").getString("@odata.id")
 	if equipment == "" {
-		return nil, fmt.Errorf("%w: the Redfish service root has no PowerEquipment. "+
-			"The device is not a Redfish PDU, or its firmware is old. "+
-			"If it is a PDU, list the full Redfish paths in `outlets`",
+		return nil, fmt.Errorf("%w: cannot find the outlets, because the device reports no PowerEquipment. "+
+			"Check that the device is a Redfish PDU. For a PDU with old firmware, list the full Redfish paths "+
+			"in `outlets`",
 			fencing.ErrPermanent)
 	}
 	if equipment, err = localPath(d.conn.origin, equipment); err != nil {

@@ -72,13 +72,17 @@ func TestOutlets(t *testing.T) {
 		"428 without it":       {faults: faultList(simulated.RequireIfMatch), want: confirmed},
 		"500, acts":            {faults: faultList(simulated.ErrorButActs), want: confirmed},
 		"nothing listed":       {faults: faultList(simulated.NoResetTypes), want: confirmed},
-		"a foreign target":     {faults: faultList(simulated.ForeignTarget), want: refused, says: "another origin"},
+		"a foreign target": {
+			faults: faultList(simulated.ForeignTarget),
+			want:   refused,
+			says:   "has a different scheme",
+		},
 		"a foreign target, group": {
 			pdu:    simulated.PDU{Groups: pair},
 			change: group,
 			faults: faultList(simulated.ForeignTarget),
 			want:   refused,
-			says:   "another origin",
+			says:   "has a different scheme",
 		},
 		"no Off offered": {
 			faults: faultList(simulated.NoForceOff),

@@ -52,7 +52,7 @@ func TestParseSystem(t *testing.T) {
 		`{"@odata.type":"#Outlet.v1_4_4.Outlet","PowerState":"Off"}`,
 	} {
 		if sys, err := parseSystem([]byte(text)); err == nil {
-			t.Errorf("%q was taken for %+v", text, sys)
+			t.Errorf("%q was parsed as %+v, want an error", text, sys)
 		}
 	}
 }

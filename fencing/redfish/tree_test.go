@@ -28,9 +28,9 @@ func loadTree(t *testing.T, name string) simulated.Config {
 	return simulated.Config{Systems: file.Systems}
 }
 
-// TestTrees fences every kind of machine found in recorded Redfish trees, and checks that either
-// the intended machine is powered off or none is.
-func TestTrees(t *testing.T) {
+// TestRecordedResourceTrees fences every kind of machine found in recorded Redfish trees, and
+// checks that either the intended machine is powered off or none is.
+func TestRecordedResourceTrees(t *testing.T) {
 	t.Parallel()
 	const path = "/redfish/v1/Systems/"
 	for name, c := range map[string]struct {
@@ -154,7 +154,7 @@ func TestTrees(t *testing.T) {
 			pin:     redfish.Config{Serial: "IPC-1"},
 			goes:    "IPC",
 			says:    "may still be running",
-			checked: "has no PowerState",
+			checked: "reports no PowerState",
 			unready: true,
 		},
 		"H: a GPU board is no choice": {tree: "gpu-board", goes: "Node", checked: `serial "NODE-1"`},
@@ -163,8 +163,8 @@ func TestTrees(t *testing.T) {
 		"H: the board itself": {
 			tree:    "gpu-board",
 			pin:     redfish.Config{System: path + "HGX_Baseboard_0"},
-			says:    "has no action",
-			checked: "has no action",
+			says:    "no action",
+			checked: "no action",
 			unready: true,
 		},
 		"J: On is not offered": {

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func TestTrust(t *testing.T) {
+func TestCertificateVerification(t *testing.T) {
 	bmc := startBMC(t, simulated.Config{})
 	cert := must.Get(bmc.Certificate())(t)
 	spki := sha256.Sum256(cert.RawSubjectPublicKeyInfo)

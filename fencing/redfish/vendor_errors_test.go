@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// TestOffWhenOff checks which refusals of a power-off count as "already off", and that similar
-// refusals do not.
-func TestOffWhenOff(t *testing.T) {
+// TestAlreadyOffResponses checks which refusals of a power-off count as "already off", and that
+// similar refusals do not.
+func TestAlreadyOffResponses(t *testing.T) {
 	const extended = `{"error":{"code":"x.ExtendedInfo","message":"See @Message.ExtendedInfo for more ` +
 		`information.","@Message.ExtendedInfo":[`
 	for name, c := range map[string]struct {

@@ -80,17 +80,21 @@ func TestFaults(t *testing.T) {
 			on:      true,
 			reason:  "the device did not respond within",
 		},
-		"unauthorized":   {fault: "unauthorized", outcome: fencing.Refused, on: true},
-		"wrong password": {config: func(c *relay.Config) { c.Password = "wrong" }, outcome: fencing.Refused, on: true},
-		"redirect":       {fault: "redirect", outcome: fencing.Unknown, on: true},
-		"500":            {fault: "500", outcome: fencing.Unknown, on: true, reason: ""},
-		"a login page":   {fault: "html", outcome: fencing.Unknown, on: true},
-		"empty":          {fault: "empty", outcome: fencing.Unknown, on: true},
-		"lie":            {fault: "lie", outcome: fencing.Unknown, on: true, reason: "last state on"},
-		"state null":     {answer: "null", outcome: fencing.Unknown},
-		"state a word":   {answer: `"of"`, outcome: fencing.Unknown},
-		"state a number": {answer: "2", outcome: fencing.Unknown},
-		"vanishes":       {fault: "vanish", outcome: fencing.Unknown, reason: "stopped responding"},
+		"unauthorized": {fault: "unauthorized", outcome: fencing.Refused, on: true},
+		"wrong password": {
+			config:  func(c *relay.Config) { c.Password = "wrong" },
+			outcome: fencing.Refused,
+			on:      true,
+		},
+		"redirect":                   {fault: "redirect", outcome: fencing.Unknown, on: true},
+		"500":                        {fault: "500", outcome: fencing.Unknown, on: true, reason: ""},
+		"a login page":               {fault: "html", outcome: fencing.Unknown, on: true},
+		"empty":                      {fault: "empty", outcome: fencing.Unknown, on: true},
+		"lie":                        {fault: "lie", outcome: fencing.Unknown, on: true, reason: "last state on"},
+		"state null":                 {answer: "null", outcome: fencing.Unknown},
+		"state is an invalid string": {answer: `"of"`, outcome: fencing.Unknown},
+		"state a number":             {answer: "2", outcome: fencing.Unknown},
+		"vanishes":                   {fault: "vanish", outcome: fencing.Unknown, reason: "stopped responding"},
 		"wrong device": {
 			config:  func(c *relay.Config) { c.Identity = "00:00:00:00:00:01" },
 			outcome: fencing.Refused,
@@ -199,8 +203,9 @@ func TestCheck(t *testing.T) {
 	c := deviceConfig(s, 1)
 	c.Identity = ""
 	ready, err := openDevice(t, c).Check(t.Context())
-	if err != nil || !ready.Ready() || ready.Reading.State != fencing.PowerOn || !s.isOn(1) {
-		t.Fatalf("%+v, %v", ready, err)
+	must.NoError(t, err)
+	if !ready.Ready() || ready.Reading.State != fencing.PowerOn || !s.isOn(1) {
+		t.Fatalf("want a ready device whose relay is still on: %+v", ready)
 	}
 	if all := strings.Join(ready.Warnings, "\n"); !strings.Contains(all, "not protected") ||
 		!strings.Contains(all, "not pinned") {
@@ -259,8 +264,8 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestLoginIsNotHammered checks that a rejected login ends the attempt at the first output.
-func TestLoginIsNotHammered(t *testing.T) {
+// TestRejectedLoginIsNotRetried checks that a rejected login ends the attempt at the first output.
+func TestRejectedLoginIsNotRetried(t *testing.T) {
 	t.Parallel()
 	s := startRelay(t, "netio", 1, 2, 3)
 	c := deviceConfig(s, 1, 2, 3)

@@ -147,8 +147,8 @@ func checkTasmotaMeter(responses []byte, _ int) error {
 	if !hasMeter || !stopsWhileOff {
 		return nil
 	}
-	return errors.New("stuck relay contacts cannot be detected, " +
-		"because the power meter stops while the relay is off. " +
+	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. " +
+		"The relay's power meter stops while the relay is off. " +
 		"To keep the meter running, send the Tasmota command `SetOption21 1` to the relay")
 }
 

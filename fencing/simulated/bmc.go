@@ -41,9 +41,9 @@ type System struct {
 	ActionInfo      bool
 	ChassisReset    bool // ChassisReset moves the reset action from the system to its chassis.
 
-	// Says overrides properties of the system resource, and a nil value removes the property.
-	// SaysOff does the same, but only while the system is off.
-	Says, SaysOff map[string]any
+	// Overrides replaces properties of the system resource, and a nil value removes the property.
+	// OverridesWhenOff does the same, but only while the system is off.
+	Overrides, OverridesWhenOff map[string]any
 	// Needs is the ID of another system. While that system is off, reads of this one return 503.
 	Needs  string
 	Silent bool // Silent makes reads of this system hang.

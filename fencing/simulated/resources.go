@@ -204,8 +204,8 @@ func (b *BMC) serveSystem(w http.ResponseWriter, r *http.Request) {
 }
 
 // systemResource returns the ComputerSystem resource as the BMC currently reports it. The system's
-// configuration can override properties: m.Says always, and m.SaysOff while the system is reported
-// as off. A nil value removes the property. The caller must hold b.mu.
+// configuration can override properties: m.Overrides always, and m.OverridesWhenOff while the
+// system is reported as off. A nil value removes the property. The caller must hold b.mu.
 func (b *BMC) systemResource(m *machine) object {
 	path := "/Systems/" + m.ID
 	reset := object{"target": serviceRoot + path + "/Actions/ComputerSystem.Reset"}
@@ -243,9 +243,9 @@ func (b *BMC) systemResource(m *machine) object {
 			}
 		}
 	}
-	applyOverrides(m.Says)
+	applyOverrides(m.Overrides)
 	if m.reported == Off {
-		applyOverrides(m.SaysOff)
+		applyOverrides(m.OverridesWhenOff)
 	}
 	return o
 }

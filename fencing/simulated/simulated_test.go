@@ -182,7 +182,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-func TestVanishAndComeBack(t *testing.T) {
+func TestUnreachableBMCRecovers(t *testing.T) {
 	bmc := Start(t, Config{}, VanishAfterPost)
 	if status := postReset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Errorf("the command was answered %d", status)

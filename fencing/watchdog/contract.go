@@ -125,26 +125,28 @@ func (c Contract) IsSelfFenced(status HostStatus) (bool, time.Duration, error) {
 	}
 	switch {
 	case !status.Armed:
-		return false, 0, errors.New("cannot assume self-fencing because the host never reported an armed watchdog")
+		return false, 0, errors.New("the host may still be running, because it never reported an armed watchdog")
 	case status.Maintenance:
-		return false, 0, errors.New("cannot assume self-fencing in maintenance mode. " +
-			"In this mode, the watchdog may not reset a host that has lost its lease")
+		return false, 0, errors.New("the host may still be running. " +
+			"In maintenance mode, the watchdog might not reset the host")
 	case !status.RenewalsRejected:
 		return false, 0, errors.New(
-			"cannot assume self-fencing because the witnesses still accept lease renewals from the host",
+			"the host may still be running, because the witnesses still accept lease renewals from it",
 		)
 	case !status.OtherLevelsTried:
-		return false, 0, errors.New("cannot assume self-fencing until the other fencing levels have been tried")
+		return false, 0, errors.New("the host may still be running. " +
+			"Quorate relies on the watchdog only after the other fencing levels have been tried")
 	case c.Kind == Software && !c.Nowayout:
-		return false, 0, errors.New("cannot assume self-fencing because the software watchdog can be disarmed. " +
+		return false, 0, errors.New("the host may still be running, because its software watchdog can be disarmed. " +
 			"Load softdog with nowayout=1")
 	case status.Now < status.LastRenewal:
-		return false, 0, errors.New("cannot assume self-fencing because the clock is inconsistent. " +
+		return false, 0, errors.New("the host may still be running. " +
+			"The clock is inconsistent, so the time of the watchdog reset is unknown. " +
 			"The last lease renewal appears to be in the future")
 	}
 	left := c.ResetDelay() - (status.Now - status.LastRenewal)
 	if left > 0 {
-		return false, left, fmt.Errorf("cannot assume self-fencing yet. "+
+		return false, left, fmt.Errorf("the host may still be running. "+
 			"The watchdog may need another %v to reset the host", left)
 	}
 	return true, 0, nil

@@ -67,8 +67,8 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 // host needs to fence itself.
 func (d *Device) Off(context.Context) error {
 	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. "+
-		"A cluster fails over anyway only if it is set to `on_unconfirmed_fencing: lease-expiry`. "+
-		"The reset is due %v after the last lease renewal",
+		"The reset is due %v after the host's last lease renewal. "+
+		"Failover without confirmation requires `on_unconfirmed_fencing: lease-expiry`",
 		fencing.ErrPermanent, d.config.ResetDelay())
 }
 

@@ -56,7 +56,7 @@ func TestHostIsResetWithinResetDelay(t *testing.T) {
 		// This is the true time at which ResetDelay has passed on the clock of the Raft log.
 		proven := acknowledged + time.Duration(float64(c.ResetDelay())/logDrift)
 		if proven < reset {
-			t.Fatalf("%+v: proven at %v, but it runs until %v", c, proven, reset)
+			t.Fatalf("%+v: the host counts as fenced at %v, but it runs until %v", c, proven, reset)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestIsSelfFenced(t *testing.T) {
 		change(&c, &status)
 		ok, left, err := c.IsSelfFenced(status)
 		if ok || err == nil {
-			t.Errorf("%s: proven", name)
+			t.Errorf("%s: the host counts as fenced or there is no error, want an error", name)
 		}
 		if (left == 1) != (name == "a moment before") {
 			t.Errorf("%s: %v left", name, left)

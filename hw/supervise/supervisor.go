@@ -136,7 +136,8 @@ func (m *Supervisor) startGrace(d time.Duration) { m.graceUntil.Store(time.Now()
 func (m *Supervisor) RecordStart() {
 	last, end, err := m.root.MarkRunning(m.dataDir)
 	if err != nil {
-		m.log.Warn("cannot record that the witness is running, so the next start cannot detect a crash", "err", err)
+		m.log.Warn("cannot update the crash detection file. "+
+			"If this witness crashes, it will not report the crash after restarting", "err", err)
 	}
 	m.monitor.LastShutdown, m.clearRunningMark = last, end
 	switch last {
@@ -169,7 +170,7 @@ func (m *Supervisor) feedWhileHealthy(ctx context.Context) {
 		if err := m.checkHealth(ctx, interval); err != nil {
 			if m.failedChecks.Add(1) == 1 {
 				m.log.Error("the witness is unhealthy. "+
-					"If a watchdog is armed, it reboots this machine unless the witness recovers", "err", err)
+					"If the problem persists, the watchdog (if enabled) will reboot this machine", "err", err)
 			}
 			continue
 		}
@@ -178,7 +179,8 @@ func (m *Supervisor) feedWhileHealthy(ctx context.Context) {
 			continue
 		}
 		if err := m.watchdog.Feed(); err != nil {
-			m.log.Error("cannot feed the watchdog, so it may reboot this machine", "err", err)
+			m.log.Error("cannot feed the watchdog. The watchdog may reboot this machine when its timer "+
+				"expires", "err", err)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestReportsStateToInit(t *testing.T) {
 	defer socket.Close()
 	t.Setenv("NOTIFY_SOCKET", socket.LocalAddr().String())
 	if OnAppliance() {
-		t.Error("this machine takes itself for an appliance")
+		t.Error("the test machine was detected as an appliance")
 	}
 	t.Setenv(hw.NotifyStateEnv, "1")
 	m := Open(Config{LED: hw.AutoLED, Root: hw.Root(root)}, t.TempDir(), slog.New(slog.DiscardHandler))
@@ -41,11 +41,11 @@ func TestReportsStateToInit(t *testing.T) {
 	for _, want := range []hw.LEDState{hw.LEDStarting, hw.LEDLeading, hw.LEDNoQuorum} {
 		n, err := socket.Read(buf)
 		if got := string(buf[:n]); err != nil || got != hw.NotifyStatePrefix+string(want) {
-			t.Errorf("told %q, %v; want %s", got, err, want)
+			t.Errorf("got notification %q (%v), want %s", got, err, want)
 		}
 	}
 	if got, _ := os.ReadFile(filepath.Join(root, trigger)); !strings.Contains(string(got), "mmc0") {
-		t.Errorf("the lamp was touched: %s", got)
+		t.Errorf("the LED trigger changed to %s, want mmc0", got)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestOneFailedCheckIsTolerated(t *testing.T) {
 		for i, want := range []bool{false, false, false, true, false} {
 			time.Sleep(minWatchdogTimeout / 3)
 			if got := m.isFailing(); got != want {
-				t.Errorf("answer %d: the lamp says failed: %t", i+1, got)
+				t.Errorf("answer %d: the LED shows failing=%t, want the opposite", i+1, got)
 			}
 		}
 		stop()

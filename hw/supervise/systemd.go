@@ -18,8 +18,9 @@ import (
 func NotifySystemd(ctx context.Context, healthy func(context.Context) error, log *slog.Logger) error {
 	watchdogTimeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("systemd may restart this witness because it sends no watchdog keep-alives. "+
-			"The environment variable WATCHDOG_USEC or WATCHDOG_PID is invalid", "err", err)
+		log.Warn("systemd may restart this witness even while it is healthy. "+
+			"The witness cannot send watchdog keep-alives, because the environment variable WATCHDOG_USEC or "+
+			"WATCHDOG_PID is invalid", "err", err)
 	}
 	checkInterval := watchdogTimeout / 2 // The interval is 0 if systemd expects no keep-alives.
 	notify := func(state string) {
@@ -59,7 +60,7 @@ func NotifySystemd(ctx context.Context, healthy func(context.Context) error, log
 			notify(daemon.SdNotifyWatchdog)
 		case ctx.Err() == nil:
 			unhealthy = true
-			log.Error("the witness is unhealthy. systemd restarts it unless it recovers", "err", err)
+			log.Error("this service is unhealthy. systemd will restart it unless it recovers", "err", err)
 			notify("STATUS=" + err.Error())
 		}
 	}

@@ -56,7 +56,7 @@ func TestNotifySystemd(t *testing.T) {
 	}
 	for range 3 {
 		if got := next(); got != "STATUS=the disk is gone" {
-			t.Fatalf("a broken witness says %q", got)
+			t.Fatalf("an unhealthy witness reported %q, want the cause as its status", got)
 		}
 	}
 	stop()

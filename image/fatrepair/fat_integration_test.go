@@ -50,10 +50,10 @@ func TestRepair(t *testing.T) {
 	defer f.Close()
 	whole := must.ReadFile(t, file)
 	if freed, err := Repair(f, "OTHER   TMP"); freed != 0 || err != nil {
-		t.Errorf("one in order: %d, %v", freed, err)
+		t.Errorf("repairing an intact file system freed %d (%v), want 0", freed, err)
 	}
 	if now, _ := os.ReadFile(file); !bytes.Equal(now, whole) {
-		t.Error("one in order is written to")
+		t.Error("repairing an intact file system modified it")
 	}
 	// Cut the cluster chain of new.tmp in the middle, so that the remaining clusters belong to no
 	// file.

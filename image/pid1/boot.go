@@ -134,9 +134,9 @@ func (sup *supervisor) configureAndRunWitness(ctx context.Context, drivers *driv
 		return err
 	}
 	config, state := importSettings(drivers)
-	if len(state.Faults) > 0 {
+	if len(state.Errors) > 0 {
 		// The valid settings still apply, because one wrong line must not lock the operator out.
-		logf("continuing to boot despite problems with the settings or the boot partition: %v", state.Faults)
+		logf("continuing to boot despite problems with the settings or the boot partition: %v", state.Errors)
 	}
 	logIfError("cannot set the host name", unix.Sethostname([]byte(config.hostname())))
 	drivers.load("nf_tables", "nft_ct")

@@ -144,14 +144,14 @@ func (c *settingsManager) beginTrial(ctx context.Context, request hw.SettingsCha
 			"Wait until that change is confirmed or rolled back", c.lastTrial.By, c.lastTrial.Change)
 	}
 	fromDHCP, oldAddr := c.machine.currentNetwork()
-	next, err := mergeWitnessSettings(&c.saved, fromDHCP, request.Named)
+	next, err := mergeWitnessSettings(&c.saved, fromDHCP, request.Settings)
 	if err != nil || c.saved.Diff(next) == "" {
 		return nil, err
 	}
 	if err := c.machine.checkAddressesFree(ctx, next); err != nil {
 		return nil, err
 	}
-	timeout := min(max(time.Duration(request.Limit)*time.Second, minTrialTimeout), maxTrialTimeout)
+	timeout := min(max(time.Duration(request.ConfirmTimeout)*time.Second, minTrialTimeout), maxTrialTimeout)
 	trial := &settingsTrial{Before: c.saved, After: *next, Was: oldAddr, Trial: hw.Trial{
 		ID: rand.Text(), State: hw.TrialPlanned, Change: c.saved.Diff(next), By: request.By, Timeout: timeout.Seconds(),
 		Risky: c.saved.Differs(next, settings.DisruptiveNames...) || c.saved.Differs(next, "gateway"),

@@ -57,9 +57,9 @@ func (b *fakeMachine) startManager() *settingsManager {
 	return c
 }
 
-// TestTrialOfSettings changes the address of a witness, reboots its machine, and checks whether the
-// change was kept or rolled back.
-func TestTrialOfSettings(t *testing.T) {
+// TestSettingsAreKeptOrRolledBack changes the address of a witness, reboots its machine, and checks
+// whether the change was kept or rolled back.
+func TestSettingsAreKeptOrRolledBack(t *testing.T) {
 	const old, moved = "10.0.2.12 []", "10.0.2.22 [10.0.2.1]"
 	const undone = old + ", returned, " + old
 	for name, c := range map[string]struct {
@@ -77,8 +77,8 @@ func TestTrialOfSettings(t *testing.T) {
 			b := &fakeMachine{dir: t.TempDir(), address: netip.MustParseAddr("10.0.2.12"), verifyErr: c.fault}
 			ctx, cut := context.WithCancel(t.Context())
 			changes, request := b.startManager(), hw.SettingsChange{
-				Named: map[string]string{"address": "10.0.2.22/24"},
-				Limit: 60,
+				Settings:       map[string]string{"address": "10.0.2.22/24"},
+				ConfirmTimeout: 60,
 			}
 			trial := must.Get(changes.beginTrial(ctx, request))(t)
 			if _, err := changes.beginTrial(ctx, request); err == nil {
@@ -86,7 +86,7 @@ func TestTrialOfSettings(t *testing.T) {
 			}
 			time.Sleep(c.confirm)
 			if _, err := changes.confirmTrial(ctx, "another"); err == nil {
-				t.Error("confirmed by who has begun another one")
+				t.Error("a trial was confirmed with the ID of another trial, want an error")
 			}
 			must.Get(changes.confirmTrial(ctx, trial.ID))(t)
 			time.Sleep(c.cut)
@@ -100,7 +100,7 @@ func TestTrialOfSettings(t *testing.T) {
 	}
 }
 
-func TestReaddress(t *testing.T) {
+func TestReplaceAddress(t *testing.T) {
 	const config = `peers: {w1: "%[1]s:7400", w2: "10.0.2.11:7400", w3: "110.0.2.1:7400"}` + "\n" +
 		`http: {advertise: "https://%[1]s:8080"}`
 	v4, v6 := netip.MustParseAddr("10.0.2.1"), netip.MustParseAddr("fd00::1")
@@ -111,9 +111,9 @@ func TestReaddress(t *testing.T) {
 	}
 }
 
-// TestSecondSeed checks that changed NoCloud data is imported again, and unchanged data is not. A
-// machine whose token had expired used to ignore a new one.
-func TestSecondSeed(t *testing.T) {
+// TestChangedSeedIsImportedAgain checks that changed NoCloud data is imported again, and unchanged
+// data is not. A machine whose token had expired used to ignore a new one.
+func TestChangedSeedIsImportedAgain(t *testing.T) {
 	dir := t.TempDir()
 	for i, join := range []string{"late", "late", "new"} {
 		if got, err := importSeed(&machineSettings{Settings: settings.Settings{Join: join}}, dir); err != nil ||
@@ -123,9 +123,9 @@ func TestSecondSeed(t *testing.T) {
 	}
 }
 
-// TestClockByToken checks that the issue time of a join token advances the earliest possible time,
-// unless it is implausibly late.
-func TestClockByToken(t *testing.T) {
+// TestJoinTokenAdvancesClock checks that the issue time of a join token advances the earliest
+// possible time, unless it is implausibly late.
+func TestJoinTokenAdvancesClock(t *testing.T) {
 	built := time.Unix(1_700_000_000, 0)
 	for years, want := range map[int]int{-1: 0, 3: 3, 50: 0} {
 		token := &pki.JoinToken{Servers: []string{"https://10.0.1.11:8080"}, Issued: built.AddDate(years, 0, 0)}

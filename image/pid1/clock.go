@@ -208,7 +208,7 @@ func measureClockOffset(servers []string) (time.Duration, error) {
 	wg.Wait()
 	offset, err := majorityOffset(offsets)
 	if err == nil && time.Now().Add(offset).Before(buildTime()) {
-		err = errors.New("the time servers report a time before the build date of this Quorate version")
+		err = errors.New("the time servers are wrong. They report a date before this Quorate version was built")
 	}
 	return offset, err
 }

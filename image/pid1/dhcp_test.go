@@ -48,13 +48,14 @@ func TestLeaseIsRemembered(t *testing.T) {
 		}
 	}
 	if _, err := readSavedLease(file, netip.MustParseAddr("10.0.2.16")); err == nil {
-		t.Error("a witness takes an address by which nobody knows it")
+		t.Error("a saved lease for a different address was accepted, want an error")
 	}
 }
 
-// TestTokenOfIPv4 checks the detection of tokens that list only IPv4 witnesses. A new machine with
-// a slow DHCP server used to take a permanent IPv6 address, from which it could never reach them.
-func TestTokenOfIPv4(t *testing.T) {
+// TestIPv4OnlyToken checks the detection of tokens that list only IPv4 witnesses. A new machine
+// with a slow DHCP server used to take a permanent IPv6 address, from which it could never reach
+// them.
+func TestIPv4OnlyToken(t *testing.T) {
 	for _, c := range []struct {
 		servers []string
 		want    bool

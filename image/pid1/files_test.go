@@ -29,9 +29,10 @@ func putFile(t *testing.T, dir, name, text string) {
 	must.WriteFile(t, filepath.Join(dir, name), text)
 }
 
-// TestForgetAttempt checks that only the private key of a failed join remains. With a leftover
-// certificate, `witnessctl join` would consider the machine a witness, whatever token it gets.
-func TestForgetAttempt(t *testing.T) {
+// TestFailedJoinKeepsOnlyTheKey checks that only the private key of a failed join remains. With a
+// leftover certificate, `witnessctl join` would consider the machine a witness, whatever token it
+// gets.
+func TestFailedJoinKeepsOnlyTheKey(t *testing.T) {
 	// Before the first attempt, there is nothing to remove.
 	must.NoError(t, removePartialIdentity(t.TempDir()))
 	dir := tempDirWith(t, map[string]string{"identity/node.key": "", "identity/node.pem": "", "identity/ca.key": ""})
@@ -62,8 +63,9 @@ func TestRevisedConfiguration(t *testing.T) {
 	}
 }
 
-// TestQnetdPart checks that the generated qnetd section opens its port, and is added only once.
-func TestQnetdPart(t *testing.T) {
+// TestQnetdConfigSection checks that the generated qnetd section opens its port, and is added only
+// once.
+func TestQnetdConfigSection(t *testing.T) {
 	const config = "name: w2\nhttp: {listen: \"10.0.2.12:8080\"}\n"
 	more := must.Get(missingQnetdConfig([]byte(config)))(t)
 	whole := append([]byte(config), more...)

@@ -45,7 +45,9 @@ func hypervisorClockOffset(floor time.Time) (time.Duration, error) {
 	}
 	host := time.Unix(now.Unix())
 	if host.Before(floor) {
-		return 0, errors.New("the clock of the hypervisor is wrong. It is behind the last known time of this machine")
+		return 0, errors.New("the clock of the hypervisor is wrong. " +
+			"It shows a time earlier than one that this machine has already seen. " +
+			"Correct the hypervisor's clock")
 	}
 	return time.Until(host), nil
 }

@@ -37,9 +37,9 @@ const (
 )
 
 var (
-	errAlreadyWitness = errors.New("this machine is already a witness. " +
-		"Only if you want to erase this machine and set it up again, " +
-		"put a file named factory-reset on the boot partition (QUORATE)")
+	errAlreadyWitness = errors.New("this machine is already a witness. Setting it up again requires a factory " +
+		"reset, which erases its data. To reset the machine, put a file named factory-reset on the boot partition " +
+		"(QUORATE)")
 	seedLabels = []string{"cidata", "CIDATA"}
 )
 
@@ -52,7 +52,7 @@ var (
 // setup page.
 func importSettings(drivers *driverLoader) (*machineSettings, settings.SetupState) {
 	s, state := &machineSettings{}, settings.SetupState{}
-	recordError := func(err error) { state.Faults = append(state.Faults, settings.AsValidationErrors(err)...) }
+	recordError := func(err error) { state.Errors = append(state.Errors, settings.AsValidationErrors(err)...) }
 	recordError(applyFactoryReset())
 	if raw, err := os.ReadFile(savedSettingsFile); err == nil {
 		before, err := parseSettings(raw)
@@ -79,8 +79,8 @@ func importSettings(drivers *driverLoader) (*machineSettings, settings.SetupStat
 	}
 	overrides, err := s.importSettingsFile(wasWitness)
 	recordError(err)
-	state.Texts = s.ToMap()
-	maps.Copy(state.Texts, overrides)
+	state.Settings = s.ToMap()
+	maps.Copy(state.Settings, overrides)
 	return s, state
 }
 

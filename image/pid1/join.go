@@ -48,7 +48,7 @@ func (session *setupSession) reportSetupError(setting, reason string) {
 	logf("%s", reason)
 	state := *session.state.Load()
 	next := &machineSettings{Settings: session.current.Load().Settings}
-	state.Faults = append(slices.Clone(state.Faults), settings.ValidationError{Setting: setting, Text: reason})
+	state.Errors = append(slices.Clone(state.Errors), settings.ValidationError{Setting: setting, Text: reason})
 	if setting == "address" {
 		next.Address = nil
 		next.Gateway = nil

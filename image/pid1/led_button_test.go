@@ -32,9 +32,9 @@ func newLEDBoard(t *testing.T) (board hw.Root, expectLED func(when, want string)
 	}
 }
 
-// TestWitnessTellsItsState checks that the LED shows the state that the witness reports, except
+// TestLEDShowsWitnessState checks that the LED shows the state that the witness reports, except
 // while the button is held.
-func TestWitnessTellsItsState(t *testing.T) {
+func TestLEDShowsWitnessState(t *testing.T) {
 	root, expectLED := newLEDBoard(t)
 	sup := &supervisor{bootTime: time.Now(), led: statusLED{root: root}}
 	socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{

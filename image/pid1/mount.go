@@ -132,10 +132,10 @@ func mountDisk(ctx context.Context, drivers *driverLoader) error {
 	}
 	// The witness syncs its own writes. Updating access times would wear out the flash memory.
 	if err := unix.Mount(data, dataDir, "ext4", secureMountFlags|unix.MS_NOATIME, "errors=remount-ro"); err != nil {
-		return fmt.Errorf("cannot mount the data partition %s (%w). The disk may be damaged. "+
-			"If so, replace it and write the appliance image to the new disk. "+
-			"The witness's identity is lost with the old disk, "+
-			"so join this machine to the witness cluster under a new name",
+		return fmt.Errorf("cannot mount the data partition %s. "+
+			"The disk may be damaged. To replace the disk, write the appliance image to a new one. "+
+			"Then join this machine to the witness cluster under a new name, because the old identity is lost with "+
+			"the disk. Cause: %w",
 			data, err)
 	}
 	for _, dir := range []string{configDir, witnessDataDir} {

@@ -73,7 +73,7 @@ func TestAddressConflict(t *testing.T) {
 		l.waitFor("[eth0 10.9.0.7 via 10.9.0.1]", kernelNetwork)
 		l.waitFor("has the address fd00::1", reportedProblems)
 	})
-	inLAN(t, "a network that answers for everybody", func(l *testLAN) {
+	inLAN(t, "a network that answers for every address", func(l *testLAN) {
 		l.runOnSwitch("ip link set lo up; ip route add local 10.9.0.0/24 dev sw0")
 		l.startNetwork("", "address: 10.9.0.7/24")
 		l.waitFor("[eth0 10.9.0.7]", kernelNetwork)

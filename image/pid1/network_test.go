@@ -8,9 +8,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// TestPick checks that an interface with a link is preferred to one whose state is unknown, and
-// that a configured interface is always used.
-func TestPick(t *testing.T) {
+// TestInterfaceSelection checks that an interface with a link is preferred to one whose state is
+// unknown, and that a configured interface is always used.
+func TestInterfaceSelection(t *testing.T) {
 	newLink := func(name string, state netlink.LinkOperState) netlink.Link {
 		return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name, OperState: state}}
 	}

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// TestRestartsThatDoNotHelp checks that the time between automatic reboots doubles, and is reset
+// TestRebootBackoff checks that the time between automatic reboots doubles, and is reset
 // only after a long healthy period. A problem that no reboot fixes used to cause a reboot every
 // five minutes forever.
-func TestRestartsThatDoNotHelp(t *testing.T) {
+func TestRebootBackoff(t *testing.T) {
 	dir := t.TempDir()
 	file, publishedFile := filepath.Join(dir, "restarts"), filepath.Join(dir, "news")
 	start := func() *supervisor {
@@ -57,9 +57,9 @@ func TestRestartsThatDoNotHelp(t *testing.T) {
 	}
 }
 
-// TestRestartThatDidNotCome checks that a counted reboot is forgotten if the witness recovers just
-// before the watchdog expires.
-func TestRestartThatDidNotCome(t *testing.T) {
+// TestAvertedRebootIsNotCounted checks that a counted reboot is forgotten if the witness recovers
+// just before the watchdog expires.
+func TestAvertedRebootIsNotCounted(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "restarts")
 	sup := &supervisor{bootTime: time.Now().Add(-time.Hour)}
 	sup.countReboot(file)
@@ -72,9 +72,9 @@ func TestRestartThatDidNotCome(t *testing.T) {
 	}
 }
 
-// TestTriesAreNotCounted checks that reboots during the trial of a new version are not counted.
-// They used to make the timeout eight times as long for the previous version.
-func TestTriesAreNotCounted(t *testing.T) {
+// TestTrialRebootsAreNotCounted checks that reboots during the trial of a new version are not
+// counted. They used to make the timeout eight times as long for the previous version.
+func TestTrialRebootsAreNotCounted(t *testing.T) {
 	for _, trying := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "restarts")
@@ -95,6 +95,6 @@ func TestTriesAreNotCounted(t *testing.T) {
 
 func TestLongUnhealthyTimeoutIsKept(t *testing.T) {
 	if got := backOffTimeout(6*time.Hour, 3); got != 6*time.Hour {
-		t.Errorf("somebody who wants to wait for six hours waits for %s", got)
+		t.Errorf("a configured timeout of six hours became %s, want it unchanged", got)
 	}
 }

@@ -42,7 +42,7 @@ func (session *setupSession) restoreFromBoot() {
 	if s.Name == "" {
 		err = errors.Join(err, fmt.Errorf("this witness has no name yet, so set `name` in %s", settingsFile))
 	}
-	if len(session.state.Load().Faults) > 0 {
+	if len(session.state.Load().Errors) > 0 {
 		err = errors.Join(err, errors.New("the files on the boot partition have errors. Correct them first"))
 	}
 	for name, raw := range files {

@@ -38,7 +38,7 @@ func TestRouter(t *testing.T) {
 	}
 	for n := range raw {
 		if _, err := parseRouterAdvertisement(raw[:n], "eth0"); err == nil && (n-16)%8 != 0 {
-			t.Errorf("%d bytes of it are taken for a whole one", n)
+			t.Errorf("a message truncated to %d bytes was accepted, want an error", n)
 		}
 	}
 }

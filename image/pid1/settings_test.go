@@ -37,7 +37,8 @@ bond: [eth0, eth1]
 // TestSourcesAgree checks that a file, NoCloud and the kernel command line give the same settings.
 func TestSourcesAgree(t *testing.T) {
 	file := must.Get(parseSettings([]byte(fullSettings)))(t)
-	if len(file.Address) != 2 || len(file.DNS) != 2 || file.DNS[1].String() != "10.0.2.2" || len(file.Gateway) != 1 {
+	hasDNSServers := len(file.DNS) == 2 && file.DNS[1].String() == "10.0.2.2"
+	if len(file.Address) != 2 || !hasDNSServers || len(file.Gateway) != 1 {
 		t.Errorf("settings = %+v", file)
 	}
 	cloud, err := fromUserData([]byte(
@@ -70,18 +71,18 @@ func TestOfferedTimeServers(t *testing.T) {
 	s := must.Get(parseSettings([]byte("name: w2")))(t)
 	s.uplink.Store(&uplink{Settings: *settingsFromLease(ack)})
 	if got := s.timeServers(); !reflect.DeepEqual(got, []string{"10.0.2.3"}) {
-		t.Errorf("asks %v", got)
+		t.Errorf("got time servers %v, want 10.0.2.3", got)
 	}
 	if raw, err := yaml.Marshal(s); err != nil || string(raw) != "name: w2\n" {
 		t.Errorf("keeps %q, %v", raw, err)
 	}
 	s.NTP = []string{"ntp.example.org"}
 	if got := s.timeServers(); !reflect.DeepEqual(got, []string{"ntp.example.org"}) {
-		t.Errorf("the owner has named one, and it asks %v", got)
+		t.Errorf("got time servers %v, want only the configured server", got)
 	}
 }
 
-func TestOwnAddress(t *testing.T) {
+func TestLinkLocalPrefix(t *testing.T) {
 	for mac, want := range map[string]string{
 		"52:54:00:12:34:56": "169.254.53.86/16",
 		"52:54:00:12:ff:00": "169.254.2.0/16",
@@ -107,7 +108,7 @@ func TestValidationErrors(t *testing.T) {
 	}
 	for _, bad := range []string{"adress: 10.0.0.1/24", "address: 10.0.0.1", "gateway: router", "name: w 2"} {
 		if _, err := parseSettings([]byte(bad)); err == nil {
-			t.Errorf("%q is taken", bad)
+			t.Errorf("%q was accepted, want an error", bad)
 		}
 	}
 }
@@ -126,7 +127,7 @@ dns: {listen: "10.0.2.15:53"}
 		t.Errorf("ports = %v, %v; want %v", got, err, want)
 	}
 	if _, err := configuredPorts([]byte("http: {listen: 8080}")); err == nil {
-		t.Error("an address without a port is taken")
+		t.Error("an address without a port was accepted, want an error")
 	}
 }
 
@@ -169,7 +170,7 @@ func TestLastWrite(t *testing.T) {
 		t.Errorf("last write %s, want %s", got, newest)
 	}
 	if got := newestModTime(filepath.Join(dir, "none"), wrong); !got.IsZero() {
-		t.Errorf("a folder that is not there was written at %s", got)
+		t.Errorf("a missing directory has the modification time %s, want zero", got)
 	}
 }
 

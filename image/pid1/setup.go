@@ -64,10 +64,10 @@ func (sup *supervisor) setUp(
 	ctx context.Context, s *machineSettings, state settings.SetupState, drivers *driverLoader,
 ) (*machineSettings, error) {
 	if fileExists(witnessConfigFile) {
-		if len(state.Faults) > 0 {
+		if len(state.Errors) > 0 {
 			reportProblem("file", hw.HardwareProblem{
 				Text: "cannot process the files on the boot partition (QUORATE): " +
-					settings.FormatError(state.Faults),
+					settings.FormatError(state.Errors),
 				NextStep: "correct or delete the files on that partition",
 			})
 		}
@@ -112,7 +112,7 @@ func (sup *supervisor) setUp(
 	s = session.applied.Load()
 	// The operator has corrected the invalid settings file on the setup page. Remove the file,
 	// because it may contain a join token.
-	if len(state.Faults) > 0 && fileExists(bootDir, settingsFile) {
+	if len(state.Errors) > 0 && fileExists(bootDir, settingsFile) {
 		if err := removeFromBoot([]string{filepath.Join(bootDir, settingsFile)}); err != nil {
 			logf("%v", err)
 		}

@@ -132,7 +132,7 @@ func (t *trybootLoader) trialName() string {
 func (t *trybootLoader) confirmVersion() error {
 	runningPart, _ := t.bootPartitions()
 	if runningPart == 0 {
-		return errors.New("cannot tell which partition of the SD card it was booted from. " +
+		return errors.New("the appliance cannot tell which partition of the SD card it booted from. " +
 			"The next reboot may return to the previous version")
 	}
 	return withWritableMount(t.dir, func() error { return t.setDefaultPartition(runningPart) })
@@ -161,8 +161,8 @@ func (t *trybootLoader) setDefaultPartition(part int) error {
 func (t *trybootLoader) stageVersion(running, _ string, from versionSource) error {
 	runningPart, defaultPart := t.bootPartitions()
 	if runningPart == 0 || runningPart != defaultPart {
-		return fmt.Errorf("a rollback would be impossible if the update failed. "+
-			"The current version %s is not the SD card's default boot entry. "+
+		return fmt.Errorf("the update was refused, because a rollback would be impossible if it failed. "+
+			"The running version %s is not the SD card's default boot entry. "+
 			"Write the appliance image to the SD card again", running)
 	}
 	f, err := t.open(systemA + systemB - runningPart)
@@ -204,7 +204,8 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	readBack := make([]byte, len(firstSector))
 	err = to.Sync()
 	if _, rerr := to.ReadAt(readBack, 0); err == nil && !bytes.Equal(readBack, firstSector) {
-		err = errors.Join(errors.New("verification of the first sector failed after writing"), rerr)
+		err = errors.Join(errors.New("the first sector read back differently than it was written, so the SD card "+
+			"may be faulty"), rerr)
 	}
 	return err
 }

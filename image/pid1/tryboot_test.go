@@ -168,10 +168,11 @@ func TestTryboot(t *testing.T) {
 				t.Errorf("a part of %s would start", step.next)
 			}
 		}); n < 20 {
-			t.Errorf("only %d moments were looked at", n)
+			t.Errorf("only %d interruption points were checked, want at least 20", n)
 		}
 		if got := c.bootedVersion(t, true); old.rebootArgument() != "0 tryboot" || got != step.next {
-			t.Errorf("the firmware is told %q, and starts %q", old.rebootArgument(), got)
+			t.Errorf("with the reboot argument %q, the firmware booted %q, which does not match this step",
+				old.rebootArgument(), got)
 		}
 		upgraded := c.loaderFor(step.next)
 		if upgraded.trialName() == "" || upgraded.rebootArgument() != "" {

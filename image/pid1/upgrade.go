@@ -59,9 +59,8 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 // function fills in the version and the key of event, and removes updateFile once it has opened it.
 func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	if sup.isOnTrial() {
-		return errors.New("the witness is still testing the version that it last installed. " +
-			"It keeps that version once it is healthy, and otherwise returns to the previous one. " +
-			"Try again when the test has ended")
+		return errors.New("the witness is still testing the previous update, so another update cannot be installed " +
+			"yet. Try again after the previous update has been kept or rolled back")
 	}
 	key, err := os.ReadFile(updateKeyFile)
 	if err != nil {
@@ -129,8 +128,9 @@ func stageEFIFile(dir, running, version string, efi versionSource) error {
 	}
 	isRunning := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
 	if !slices.ContainsFunc(files, isRunning) {
-		return fmt.Errorf("a rollback would be impossible, because the boot partition has no file quorate-%s.efi. "+
-			"If the file in EFI/Linux on that partition was renamed, restore its name", running)
+		return fmt.Errorf("the update was refused, because a rollback would be impossible. "+
+			"The running version's file quorate-%s.efi is missing from EFI/Linux on the boot partition. "+
+			"If you renamed the file, restore its name", running)
 	}
 	for _, f := range files {
 		if !isRunning(f) {
@@ -181,7 +181,7 @@ func (o offeredUpdate) checkCopy(copied *io.SectionReader) error {
 		return err
 	}
 	if r, err := update.ReadRelease(copied); err != nil || r != o.release {
-		return errors.Join(fmt.Errorf("the copy reads back as version %s instead of %s",
+		return errors.Join(fmt.Errorf("the update that was written to disk reads back as version %s instead of %s",
 			r.Version, o.release.Version), err)
 	}
 	return nil

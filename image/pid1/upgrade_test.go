@@ -56,9 +56,10 @@ func TestStage(t *testing.T) {
 	}
 }
 
-// TestStageBesideATag checks that the running version is recognized in a file that an operator has
-// named after its tag, such as v0.3.0-rc1. Such a name used to block all updates over the network.
-func TestStageBesideATag(t *testing.T) {
+// TestStageWithFileNamedAfterTag checks that the running version is recognized in a file that an
+// operator has named after its tag, such as v0.3.0-rc1. Such a name used to block all updates over
+// the network.
+func TestStageWithFileNamedAfterTag(t *testing.T) {
 	for _, name := range []string{"quorate-0.3.0-rc1.efi", "quorate-v0.3.0-rc1+2-1.efi", "quorate-0.3.0~rc1.efi"} {
 		dir := tempDirWith(t, map[string]string{name: ""})
 		if err := stageEFIFile(dir, update.NormalizeVersion("v0.3.0-rc1"), "0.3.0", newTextSource("new")); err != nil ||
@@ -72,15 +73,15 @@ func TestStageBesideATag(t *testing.T) {
 func TestStageDamaged(t *testing.T) {
 	dir := tempDirWith(t, map[string]string{"quorate-0.2.0.efi": ""})
 	if err := stageEFIFile(dir, "0.2.0", "0.2.1", textSource{strings.NewReader("n3w"), "new"}); err == nil {
-		t.Error("a damaged copy is taken")
+		t.Error("a damaged copy was accepted, want an error")
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
 		t.Errorf("%v, %v", files, err)
 	}
 }
 
-// TestCountedPath parses the boot count variable in the format that systemd-boot writes.
-func TestCountedPath(t *testing.T) {
+// TestBootCountPath parses the boot count variable in the format that systemd-boot writes.
+func TestBootCountPath(t *testing.T) {
 	raw := []byte{6, 0, 0, 0}
 	for _, c := range `\EFI\Linux\quorate-0.2.1+2-1.efi` + "\x00" {
 		raw = append(raw, byte(c), 0)
@@ -104,7 +105,7 @@ func TestCheckConfirmedRequest(t *testing.T) {
 		return err == nil
 	}
 	if !kept(&supervisor{loader: old}) {
-		t.Error("a version that starts by itself is on trial")
+		t.Error("a version that was booted by default is on trial, want it confirmed")
 	}
 	upgraded := &supervisor{loader: sdCard.loaderFor("1.1.0")}
 	if kept(upgraded) {
@@ -116,9 +117,9 @@ func TestCheckConfirmedRequest(t *testing.T) {
 	}
 }
 
-// TestTrialEnds checks that the machine reboots into the previous version after trialTime if the
-// witness starts but never becomes healthy.
-func TestTrialEnds(t *testing.T) {
+// TestTrialTimeoutRollsBack checks that the machine reboots into the previous version after
+// trialTime if the witness starts but never becomes healthy.
+func TestTrialTimeoutRollsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCard(t, "1.0.0")
 		source := newTextSource(string(systemImage("1.1.0")))

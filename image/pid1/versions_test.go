@@ -40,7 +40,7 @@ func TestNextVersion(t *testing.T) {
 			t.Errorf("%s: it remembers version %s", c.name, after.Runs)
 		}
 		if again, twice := after.afterBoot(c.running, c.counted, false); !c.on && (twice != nil || again != after) {
-			t.Errorf("%s: it is told twice", c.name)
+			t.Errorf("%s: a second boot reported the result again, want one report", c.name)
 		}
 	}
 }

@@ -63,7 +63,8 @@ func (sup *supervisor) handleWitnessRequest(ctx context.Context, request, text s
 		return sup.installUpdate(fmt.Sprintf("%.200s", text))
 	case sup.isOnTrial() && (request == settings.RequestCheckConfirmed || request == settings.RequestChange):
 		return "", errors.New("this appliance accepts no changes while it is testing its last upgrade. " +
-			"The upgrade may still be rolled back, and becomes permanent when the witness is healthy. Try again then")
+			"The test ends when the witness is healthy or the upgrade is rolled back. " +
+			"Try again after the test")
 	case request == settings.RequestCheckConfirmed:
 		return "", nil
 	case manager == nil:

@@ -32,7 +32,9 @@ func TestMerge(t *testing.T) {
 		if err == nil {
 			next, err = before.Merge(overrides)
 		}
-		if err != nil && err.Error() != want || err == nil && before.Diff(next) != want {
+		hasWrongError := err != nil && err.Error() != want
+		hasWrongDiff := err == nil && before.Diff(next) != want
+		if hasWrongError || hasWrongDiff {
 			t.Errorf("%.30q: %s, %v", file, before.Diff(next), err)
 		}
 	}

@@ -49,8 +49,8 @@ const (
 // SetupState holds the settings that a new machine received before its setup page started, and the
 // errors that kept it from becoming a witness with them.
 type SetupState struct {
-	Texts  map[string]string
-	Faults ValidationErrors
+	Settings map[string]string
+	Errors   ValidationErrors
 }
 
 // maxRequestBytes is the most that ServeRequest reads of one request.

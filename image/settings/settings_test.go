@@ -51,7 +51,7 @@ unhealthy_timeout: 5s
 	}
 	for _, empty := range []string{"", "# nothing\n", "[]", "text"} {
 		if _, err := Parse([]byte(empty)); err == nil {
-			t.Errorf("%q is taken", empty)
+			t.Errorf("%q was accepted, want an error", empty)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func TestParseSyslogServer(t *testing.T) {
 	}
 	for _, bad := range []string{"10.0.1.5", "udp", "http 10.0.1.5", "udp :514", "tls siem", "tls siem 8f", "udp a b"} {
 		if c, err := ParseSyslogServer(bad); err == nil {
-			t.Errorf("%q is taken: %+v", bad, c)
+			t.Errorf("%q was parsed as %+v, want an error", bad, c)
 		}
 	}
 }

@@ -33,8 +33,7 @@ type codeVerifier struct {
 
 var (
 	errWrongCode    = errors.New("wrong setup code. Enter the code shown on the machine's console")
-	errRetryTooSoon = errors.New("this code was not checked, because it came too soon after a wrong setup code. " +
-		"Wait one second and try again")
+	errRetryTooSoon = errors.New("too soon after a wrong setup code. Wait one second, then enter the code again")
 )
 
 // currentCode returns the valid setup code. It generates a new code if the old one has expired or

@@ -172,8 +172,8 @@ func (p *Server) handleOpen(w http.ResponseWriter, r *http.Request, _ *setupRequ
 		return
 	}
 	writeResponse(w, http.StatusOK, setupResponse{
-		Settings:   state.Texts,
-		Errors:     state.Faults,
+		Settings:   state.Settings,
+		Errors:     state.Errors,
 		Interfaces: listInterfaces(),
 	})
 }

@@ -43,7 +43,7 @@ type fakeMachine struct {
 }
 
 func (b *fakeMachine) State(context.Context) (*settings.SetupState, error) {
-	return &settings.SetupState{Texts: map[string]string{"site": "south"}}, nil
+	return &settings.SetupState{Settings: map[string]string{"site": "south"}}, nil
 }
 
 func (b *fakeMachine) ShowOnConsoles(_ context.Context, text string) error {
@@ -114,7 +114,7 @@ func startServer(t *testing.T, m *fakeMachine) (*browser, <-chan error) {
 	text := <-m.shown
 	code := codeLine.FindStringSubmatch(text)
 	if code == nil || !strings.Contains(text, "https://"+m.address.String()) {
-		t.Fatalf("the screen does not say where the page is:\n%s", text)
+		t.Fatalf("the console does not show the setup code and the address of the setup page:\n%s", text)
 	}
 	var sum strings.Builder
 	for _, part := range fingerprintLine.FindAllStringSubmatch(text, -1) {
@@ -157,7 +157,7 @@ func TestJoin(t *testing.T) {
 		}
 	}
 	if len(a.Errors) != 4 {
-		t.Errorf("something is said twice:\n%v", a.Errors)
+		t.Errorf("want 4 errors without duplicates, got:\n%v", a.Errors)
 	}
 	fine := setupRequest{Settings: map[string]string{"join": newJoinToken(t), "name": "w2", "address": "10.0.2.11/24"}}
 	m.applyErr = errors.New("there was a witness w2 before")
@@ -173,7 +173,7 @@ func TestJoin(t *testing.T) {
 		t.Errorf("taken: %+v", m.applied)
 	}
 	if _, err := b.client.Get(b.url); err == nil {
-		t.Error("the page is still there")
+		t.Error("the setup page is still served, want it closed")
 	}
 }
 
@@ -188,11 +188,11 @@ func TestBootstrapReportsItsAddress(t *testing.T) {
 			Settings:  map[string]string{"name": "w1", "address": address},
 		})
 		if got := res.Header.Get(addressHeader); got != want {
-			t.Errorf("%q: the page hears of the address %q, not %s", address, got, want)
+			t.Errorf("%q: the setup page received the address %q, want %s", address, got, want)
 		}
 	}
 	if !strings.Contains(pageHTML, "'"+addressHeader+"'") {
-		t.Error("the page does not look for the address")
+		t.Error("the setup page does not read the address header")
 	}
 }
 
@@ -245,8 +245,8 @@ func TestWrongCode(t *testing.T) {
 	b, _ := startServer(t, m)
 	for _, path := range []string{"/open", "/identity", "/take"} {
 		status, a, _ := b.post(path, setupRequest{Code: "00000-00000", Settings: map[string]string{"name": "w2"}})
-		if status != http.StatusForbidden && status != http.StatusTooManyRequests ||
-			a.Errors.ForSetting("code") == "" || a.Settings != nil {
+		isRejected := status == http.StatusForbidden || status == http.StatusTooManyRequests
+		if !isRejected || a.Errors.ForSetting("code") == "" || a.Settings != nil {
 			t.Errorf("%s: %d %+v", path, status, a)
 		}
 	}
@@ -259,7 +259,7 @@ func TestWrongCode(t *testing.T) {
 	}
 	for _, outside := range []string{"http:", "https:", "//"} {
 		if bytes.Contains(page, []byte(`src="`+outside)) || bytes.Contains(page, []byte(`href="`+outside)) {
-			t.Errorf("the page loads something from outside: %s", outside)
+			t.Errorf("the setup page loads an external resource: %s", outside)
 		}
 	}
 }
@@ -317,7 +317,7 @@ func TestScreen(t *testing.T) {
 		text := ansiColor.ReplaceAllString(renderSetupScreen(url, "0123456789", strings.Repeat("ABCDEF01", 8)), "")
 		lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 		if len(lines) > 24 {
-			t.Errorf("%s takes %d lines", url, len(lines))
+			t.Errorf("%s needs %d lines, want at most 24", url, len(lines))
 		}
 		for _, line := range lines {
 			if utf8.RuneCountInString(line) > 80 {

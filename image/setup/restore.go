@@ -25,7 +25,8 @@ func (p *Server) handleUpload(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("file")
 	limit, known := settings.RestoreLimits[name]
 	if !known {
-		writeError(w, errors.New("the uploaded file is not one of the files that a restore uses"))
+		writeError(w, errors.New("cannot use the uploaded file for a restore, because the file name is not "+
+			"recognized"))
 		return
 	}
 	p.mu.Lock()

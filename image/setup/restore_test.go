@@ -42,7 +42,7 @@ func TestRestore(t *testing.T) {
 			{b.code, settings.ClockFile, strings.Repeat("x", 101)},
 		} {
 			if b.upload(bad[0], bad[1], bad[2]) == http.StatusOK {
-				t.Errorf("%q is taken", bad)
+				t.Errorf("%q was accepted, want an error", bad)
 			}
 		}
 		o.Restore = restore

@@ -78,8 +78,8 @@ func (p *Server) Serve(ctx context.Context, listener net.Listener) error {
 		}
 		// Repeat the errors, because the QR code has pushed the log off the screen.
 		state, stateErr := p.Machine.State(ctx)
-		if stateErr == nil && len(state.Faults) > 0 {
-			text += escape.Lines(state.Faults.Error()) + "\n"
+		if stateErr == nil && len(state.Errors) > 0 {
+			text += escape.Lines(state.Errors.Error()) + "\n"
 		}
 		if text != shown {
 			if err := p.Machine.ShowOnConsoles(ctx, text); err != nil {

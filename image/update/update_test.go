@@ -31,11 +31,11 @@ func TestSignature(t *testing.T) {
 	}
 	opened, err := Open(bytes.NewReader(signed), int64(len(signed)), public)
 	if err != nil || opened.VerifyCopy(bytes.NewReader(efi[1:])) == nil {
-		t.Errorf("a copy without its first byte is taken: %v", err)
+		t.Errorf("want a copy without its first byte to fail verification: %v", err)
 	}
 	otherKey, _, _ := ed25519.GenerateKey(nil)
 	if _, err := readVerified(signed, otherKey); err == nil {
-		t.Error("somebody else's signature is taken")
+		t.Error("an update that was signed with another key was accepted")
 	}
 	for name, bad := range map[string][]byte{
 		"cut off": signed[:len(signed)-100],
@@ -43,14 +43,14 @@ func TestSignature(t *testing.T) {
 		"empty":   nil,
 	} {
 		if _, err := readVerified(bad, public); err == nil {
-			t.Errorf("%s is taken", name)
+			t.Errorf("%s was accepted, want an error", name)
 		}
 	}
 	for _, at := range []int{0, 3000, len(efi) - 1, len(efi), len(signed) - 1} {
 		bad := bytes.Clone(signed)
 		bad[at] ^= 1
 		if _, err := readVerified(bad, public); err == nil {
-			t.Errorf("a changed byte at %d is taken", at)
+			t.Errorf("a changed byte at %d was accepted, want an error", at)
 		}
 	}
 }
@@ -63,9 +63,9 @@ func TestKeyFile(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	if _, err := ParseKey([]byte("no key")); err == nil {
-		t.Error("a text is taken for a key")
+		t.Error("arbitrary text was accepted as a key")
 	}
 	if _, err := ReadRelease(strings.NewReader("no program")); err == nil {
-		t.Error("a text is taken for an EFI file")
+		t.Error("arbitrary text was accepted as an EFI file")
 	}
 }

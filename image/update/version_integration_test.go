@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestNewerAsSystemd checks that the boot loader orders our versions as IsNewer does.
-func TestNewerAsSystemd(t *testing.T) {
+// TestIsNewerMatchesSystemd checks that the boot loader orders our versions as IsNewer does.
+func TestIsNewerMatchesSystemd(t *testing.T) {
 	for i := range len(ascendingVersions) - 1 {
 		older, newer := NormalizeVersion(ascendingVersions[i]), NormalizeVersion(ascendingVersions[i+1])
 		if !isNewerForSystemd(t, newer, older) || isNewerForSystemd(t, older, newer) {
@@ -19,9 +19,9 @@ func TestNewerAsSystemd(t *testing.T) {
 	}
 }
 
-// TestCompareAsSystemd checks that compareVersions also agrees with systemd on random strings that
-// are not realistic versions.
-func TestCompareAsSystemd(t *testing.T) {
+// TestCompareMatchesSystemd checks that compareVersions also agrees with systemd on random strings
+// that are not realistic versions.
+func TestCompareMatchesSystemd(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	version := func() (s string) {
 		for range 1 + random.IntN(6) {

@@ -44,7 +44,7 @@ func Parse(settings map[string]string) (Policy, error) {
 			"Set `tls: require`, or remove those settings", mode))
 	}
 	if !policy.hasCA && len(policy.names) > 0 {
-		errs = append(errs, errors.New("server_name is set without ca, so the server's name cannot be verified. "+
+		errs = append(errs, errors.New("`server_name` requires `ca`, which is needed to verify the server's name. "+
 			"Set `ca` to the CA certificate of the server, or remove `server_name`"))
 	}
 	// Database members are reached by IP address, which their certificates seldom contain. The

@@ -11,7 +11,8 @@ import (
 // ErrQuotaExceeded is returned when reading a request body would exceed the memory quota of the
 // client. That quota limits the bytes that the client's connections hold together, beyond the
 // BaseBytesPerConn that each connection may always use.
-var ErrQuotaExceeded = errors.New("this client has too many unfinished requests on this witness at the same time")
+var ErrQuotaExceeded = errors.New("this client has too many unfinished requests on this witness. " +
+	"Send fewer requests at the same time")
 
 // LimitRequestBodies returns a handler that counts the bytes that next reads from a request body
 // against the memory quota of the connection, until next returns.

@@ -15,18 +15,27 @@ func TestWhichConnectionIsEvicted(t *testing.T) {
 		flood, flooders string // These are the address format and the owner of the flooding connections.
 		stays           bool
 	}{
-		"a stranger beside one address":       {flood: "192.0.2.9:%d", stays: true},
-		"a stranger beside one IPv6 network":  {flood: "[2001:db8::%d]:1", stays: true},
-		"a stranger beside many networks":     {flood: "198.51.100.%d:1"},
-		"who was known beside many networks":  {before: "pg", flood: "198.51.100.%d:1", stays: true},
-		"who is known beside its own address": {owner: "pg", flood: "192.0.2.1:1%d", stays: true},
-		"who is known beside another known one": {
+		"unauthenticated client, flood from one address":      {flood: "192.0.2.9:%d", stays: true},
+		"unauthenticated client, flood from one IPv6 network": {flood: "[2001:db8::%d]:1", stays: true},
+		"unauthenticated client, flood from many networks":    {flood: "198.51.100.%d:1"},
+		"previously authenticated client, flood from many networks": {
+			before: "pg",
+			flood:  "198.51.100.%d:1",
+			stays:  true,
+		},
+		"authenticated client, flood from its own address": {owner: "pg", flood: "192.0.2.1:1%d", stays: true},
+		"authenticated client, flood from another principal": {
 			owner:    "pg",
 			flood:    "198.51.100.%d:1",
 			flooders: "wild",
 			stays:    true,
 		},
-		"who is at work beside its own newcomer": {owner: "pg", flood: "198.51.100.%d:1", flooders: "pg", stays: true},
+		"active client, flood from its own principal": {
+			owner:    "pg",
+			flood:    "198.51.100.%d:1",
+			flooders: "pg",
+			stays:    true,
+		},
 	} {
 		l, gone := &Limiter{MaxUnauthenticated: 4, MaxAuthenticated: 4}, map[string]bool{}
 		var all []*Conn
@@ -81,7 +90,8 @@ func TestQuotaSharesAndUnauthenticatedLimit(t *testing.T) {
 	connsWithinLimits := unauthenticated <= maxUnauthenticatedWithAuth+1 && authenticated == ConnsPerShare+1
 	memoryWithinLimits := l.excessBytes.unauthenticated <= 1<<20 && l.excessBytes.withQuota <= BytesPerShare+1<<20
 	if !connsWithinLimits || !memoryWithinLimits {
-		t.Errorf("%d strangers, %d known, they hold %+v", unauthenticated, authenticated, l.excessBytes)
+		t.Errorf("%d unauthenticated and %d authenticated connections use %+v, want all within the limits",
+			unauthenticated, authenticated, l.excessBytes)
 	}
 	haveBaseBytes := declared.TryReserveBytes(BaseBytesPerConn) && sibling.TryReserveBytes(BaseBytesPerConn)
 	ownerIsLimited := !sibling.TryReserveBytes(1)
@@ -97,6 +107,6 @@ func TestMemoryRejectionIsReported(t *testing.T) {
 	c := l.Admit(&net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1}, nil)
 	if !c.TryReserveBytes(2*maxUnauthenticatedBytes) || c.TryReserveBytes(1) ||
 		told != "192.0.2.1:1 memory limit for requests reached" {
-		t.Errorf("told %q", told)
+		t.Errorf("got report %q, want one about the memory limit", told)
 	}
 }

@@ -60,7 +60,7 @@ func FuzzOneField(f *testing.F) {
 	})
 }
 
-func TestHarmlessTextStays(t *testing.T) {
+func TestHarmlessTextIsUnchanged(t *testing.T) {
 	const text = "Zoë's db-1 (東京): 10.0.0.1/24"
 	results := []string{
 		Line(text), TableCell(text), Markdown(text), CSV(text), SyslogParam(text), CEFValue(text), MetricLabel(text),

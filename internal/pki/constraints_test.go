@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func TestAuthorityCannotVouchForOtherNames(t *testing.T) {
+func TestCANameConstraints(t *testing.T) {
 	now := time.Now()
 	ca := must.Get(NewCA("quorate", time.Hour, now, "db.example.com", "10.0.0.0/8"))(t)
 	public := must.Get(NewKey())(t).Public()

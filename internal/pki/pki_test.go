@@ -113,13 +113,13 @@ func TestOnlyWitnessesTalkToWitnesses(t *testing.T) {
 		RootCAs:    a.Current().Pool,
 		ServerName: "127.0.0.1",
 	}); s == nil {
-		t.Error("nobody at all gets in")
+		t.Error("a client without a certificate was accepted on the peer port")
 	}
 }
 
-// TestWitnessOfAnotherClusterOfTheSameAuthority checks that the cluster name in the certificate
+// TestWitnessOfAnotherClusterWithSameCA checks that the cluster name in the certificate
 // decides when the trusted CAs cover two clusters, as a company CA may.
-func TestWitnessOfAnotherClusterOfTheSameAuthority(t *testing.T) {
+func TestWitnessOfAnotherClusterWithSameCA(t *testing.T) {
 	x, y := newTestCA(t, "x"), newTestCA(t, "y")
 	a := newWitnessIdentity(t, x, "a", WitnessCertLifetime, time.Now())
 	b := newWitnessIdentity(t, y, "b", WitnessCertLifetime, time.Now())
@@ -136,15 +136,17 @@ func TestWitnessOfAnotherClusterOfTheSameAuthority(t *testing.T) {
 func TestPrincipalOf(t *testing.T) {
 	ca := newTestCA(t, "quorate")
 	c, kind, name, ok := PrincipalOf(newPrincipalIdentity(t, ca, "admin").Current().Leaf)
-	if c != "quorate" || kind != KindPrincipal || name != "admin" || !ok {
+	isAdmin := kind == KindPrincipal && name == "admin"
+	if !ok || c != "quorate" || !isAdmin {
 		t.Error(c, kind, name, ok)
 	}
 	c, kind, name, ok = PrincipalOf(newWitnessIdentity(t, ca, "w1", WitnessCertLifetime, time.Now()).Current().Leaf)
-	if c != "quorate" || kind != KindWitness || name != "w1" || !ok {
+	isW1 := kind == KindWitness && name == "w1"
+	if !ok || c != "quorate" || !isW1 {
 		t.Error(c, kind, name, ok)
 	}
 	if _, _, _, ok := PrincipalOf(ca.Cert); ok {
-		t.Error("the authority is somebody")
+		t.Error("the CA certificate was accepted as a principal")
 	}
 	for _, bad := range []string{"", "a/b", "..", "-x", "a b", "a\x00", strings.Repeat("a", 64)} {
 		if _, err := ca.SignPrincipal(bad, ca.key.Public(), time.Hour, time.Now()); err == nil {
@@ -171,7 +173,7 @@ func TestRenewalInPlace(t *testing.T) {
 	}
 	must.WriteFile(t, a.Files().Key, "half a k")
 	if !a.Current().Leaf.Equal(fresh) || a.ReloadError() == nil {
-		t.Error("half a key is in use, or nobody is told")
+		t.Error("want the previous certificate and a reload error after a partial key was written")
 	}
 	if s, c := runHandshake(t, a.ServerTLSConfig(), withServerName(b.ClientTLSConfig(), "127.0.0.1")); s != nil ||
 		c != nil {
@@ -212,9 +214,9 @@ func TestToken(t *testing.T) {
 	}
 }
 
-// TestPinned checks that a client that knows only the CA fingerprint completes a handshake with a
-// witness of that CA and with no other server.
-func TestPinned(t *testing.T) {
+// TestPinnedCAFingerprint checks that a client that knows only the CA fingerprint completes a
+// handshake with a witness of that CA and with no other server.
+func TestPinnedCAFingerprint(t *testing.T) {
 	ca := newTestCA(t, "quorate")
 	token := must.Get(NewJoinToken(ca.Cert, []string{"https://x"}))(t)
 	var found *x509.Certificate
@@ -225,7 +227,7 @@ func TestPinned(t *testing.T) {
 	}
 	impostor := newWitnessIdentity(t, newTestCA(t, "quorate"), "a", WitnessCertLifetime, time.Now()).ServerTLSConfig()
 	if _, err := runHandshake(t, impostor, pinned); !errors.Is(err, ErrCAMismatch) {
-		t.Errorf("somebody in between: %v", err)
+		t.Errorf("got %v for a man in the middle, want ErrCAMismatch", err)
 	}
 	// An attacker can include the real CA certificate in its chain, because that certificate is
 	// public.
@@ -233,7 +235,7 @@ func TestPinned(t *testing.T) {
 	liar.GetConfigForClient = nil
 	liar.Certificates[0].Certificate = append(liar.Certificates[0].Certificate[:1:1], ca.Cert.Raw)
 	if _, err := runHandshake(t, liar, pinned); err == nil {
-		t.Error("somebody in between passes with a borrowed authority")
+		t.Error("a man in the middle was accepted with a copy of the CA certificate")
 	}
 	client := newPrincipalIdentity(t, ca, "admin").ServerTLSConfig()
 	client.GetConfigForClient = nil
@@ -303,7 +305,7 @@ func TestListener(t *testing.T) {
 	<-served
 }
 
-func TestEveryTypoAndCutOfATokenIsNamed(t *testing.T) {
+func TestTokenTyposAndTruncationAreDetected(t *testing.T) {
 	text := must.Get(NewJoinToken(newTestCA(t, "quorate").Cert, []string{
 		"https://10.0.1.11:8080", "https://10.0.2.11:8080",
 	}))(t).String()

@@ -46,7 +46,8 @@ func rejectQdeviceCert(chain []*x509.Certificate) error {
 	for _, c := range chain[:min(len(chain), 1)] {
 		for _, u := range c.URIs {
 			if u.Scheme == URIScheme && strings.HasPrefix(u.Path, "/"+KindQdevice+"/") {
-				return fmt.Errorf("the certificate of the corosync cluster %q is valid only for the quorum device port",
+				return fmt.Errorf("the certificate of the corosync cluster %q is not accepted on this port. "+
+					"It is valid only for the quorum device port",
 					c.Subject.CommonName)
 			}
 		}

@@ -8,10 +8,10 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestClustersAreNoPrincipals checks that each kind of certificate is valid only at its own port,
-// whatever its name, although one CA signs for users, service accounts, witnesses and corosync
-// clusters.
-func TestClustersAreNoPrincipals(t *testing.T) {
+// TestCertificateIsValidOnlyAtItsPort checks that each kind of certificate is valid only at its own
+// port, whatever its name, although one CA signs for users, service accounts, witnesses and
+// corosync clusters.
+func TestCertificateIsValidOnlyAtItsPort(t *testing.T) {
 	now := time.Now()
 	ca := must.Get(NewCA("quorate", time.Hour, now))(t)
 	key := must.Get(NewKey())(t)
@@ -29,7 +29,7 @@ func TestClustersAreNoPrincipals(t *testing.T) {
 	clients := newWitnessIdentity(t, ca, "a", time.Hour, now).ServerTLSConfig()
 	if s, _ := runHandshake(t, clients,
 		withServerName(writeAndOpenIdentity(t, ca, cluster, key).ClientTLSConfig(), "127.0.0.1")); s == nil {
-		t.Error("a port for clients takes the certificate of a corosync cluster")
+		t.Error("a client port accepted the certificate of a corosync cluster")
 	}
 	if s, c := runHandshake(t, clients,
 		withServerName(newPrincipalIdentity(t, ca, "admin").ClientTLSConfig(), "127.0.0.1")); s != nil || c != nil {

@@ -10,7 +10,7 @@ import (
 
 // ErrNotRecorded is returned for a certificate that a removed witness could have signed.
 var ErrNotRecorded = errors.New("the witnesses have no record of issuing this certificate. " +
-	"Such certificates are refused as a precaution, because a witness that was removed earlier still has the CA key. " +
+	"A removed witness still has the CA key and could have forged the certificate. " +
 	"Get a new certificate from the witnesses")
 
 // IssuedCerts gives access to the witnesses' records of the certificates that they have issued.

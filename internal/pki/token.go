@@ -86,8 +86,8 @@ func ParseJoinToken(text string) (*JoinToken, error) {
 func (t *JoinToken) CheckClock(now time.Time) error {
 	if now.Before(t.Issued.Add(-Backdate)) {
 		return fmt.Errorf("cannot join, because the clock of this host is behind. "+
-			"It shows %s UTC, but the token was created "+
-			"at %s UTC, so new certificates would not be valid yet. Set the clock, and try again with the same token",
+			"It shows %s UTC, but the token was created at %s UTC. "+
+			"Set the clock, and try again with the same token",
 			now.UTC().Format(time.DateTime), t.Issued.UTC().Format(time.DateTime))
 	}
 	return nil

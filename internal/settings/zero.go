@@ -13,8 +13,7 @@ import (
 
 // ZeroError describes a number that is set to 0 although its field uses 0 for "not set".
 func ZeroError(key, value string) error {
-	return fmt.Errorf("%s cannot be %s, because zero is treated as if the key were missing. "+
-		"Set a positive value, or remove the key", key, value)
+	return fmt.Errorf("%s cannot be %s. Set a positive value, or remove the key to use the default", key, value)
 }
 
 // AllowsZero reports whether a field can hold a 0 that was written on purpose. That is true for a

@@ -57,6 +57,15 @@ func JoinFirst(names []string, n int) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:n], ", "), len(names)-n)
 }
 
+// ErrorText returns the text of err, or "" if err is nil. It is meant for output in which an empty
+// text means that there is no problem.
+func ErrorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
 // ReasonSuffix returns ": " followed by reason, for the end of a sentence. It returns "" if reason
 // is blank.
 func ReasonSuffix(reason string) string {

@@ -95,7 +95,7 @@ func TestFaults(t *testing.T) {
 	slices.SortStableFunc(rows, func(a, b string) int {
 		return strings.Compare(strings.Fields(a)[1], strings.Fields(b)[1])
 	})
-	t.Logf("\n| Laboratory | Fault | Alert | After the fault | After it was knowable |\n|---|---|---|---|---|\n%s",
+	t.Logf("\n| Environment | Fault | Alert | After the fault | After it was detectable |\n|---|---|---|---|---|\n%s",
 		strings.Join(rows, "\n"))
 }
 

@@ -116,16 +116,17 @@ func (p *pager) silenceAll(t *testing.T, d time.Duration) {
 // the first one since the last takeMessages.
 func (p *pager) waitMessage(t *testing.T, status, except string) message {
 	t.Helper()
-	return lab.WaitValue(t, lab.DefaultTimeout, "a message that says "+status, func(context.Context) (message, error) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if i := slices.IndexFunc(p.received, func(m message) bool {
-			return m.Status == status && m.Labels["kind"] != except
-		}); i >= 0 {
-			return p.received[i], nil
-		}
-		return message{}, fmt.Errorf("only %v", p.received)
-	})
+	return lab.WaitValue(t, lab.DefaultTimeout, "a message with the status "+status,
+		func(context.Context) (message, error) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if i := slices.IndexFunc(p.received, func(m message) bool {
+				return m.Status == status && m.Labels["kind"] != except
+			}); i >= 0 {
+				return p.received[i], nil
+			}
+			return message{}, fmt.Errorf("only %v", p.received)
+		})
 }
 
 // takeMessages returns and clears the messages that have arrived since the last call.

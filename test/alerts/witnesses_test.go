@@ -58,7 +58,7 @@ func setUpWitnesses(t *testing.T) (*testEnv, []fault) {
 			n.Signal(syscall.SIGSTOP)
 			return func() { n.Signal(syscall.SIGCONT) }
 		}},
-		{name: "a witness is cut off from everybody", kind: alert.WitnessDown, inject: func() func() {
+		{name: "a witness is isolated from all hosts", kind: alert.WitnessDown, inject: func() func() {
 			n := r.pickFollower(t)
 			l.Isolate(t, n.Host)
 			return func() { l.Heal(t, n.Host) }

@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// TestGenerated checks that validators find no problem in the OpenAPI document that a witness
-// serves, and that clients generated from the document work.
-func TestGenerated(t *testing.T) {
+// TestGeneratedClients checks that validators find no problem in the OpenAPI document that a
+// witness serves, and that clients generated from the document work.
+func TestGeneratedClients(t *testing.T) {
 	t.Parallel()
 	env := newTestEnv(t)
 	dir := downloadFiles(t, env.adminClient(), env.Nodes[0], "openapi.json", "openapi.yaml", "openapi-3.0.json",

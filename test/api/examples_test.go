@@ -90,7 +90,8 @@ func (env *exampleEnv) requireOutcome(p *lab.Process, host, effect string) {
 	err := lab.CheckContains(p.Output(), "effect: "+effect)
 	succeeded := p.Err() == nil
 	if err != nil || succeeded != wantDone || len(env.commandTimes(host, "ForceOff")) != wantOffs {
-		env.t.Errorf("%s: %v, told at %v: %v", host, p.Err(), env.commandTimes(host, "ForceOff"), err)
+		env.t.Errorf("%s: unexpected exit status %v or power-offs at %v: %v",
+			host, p.Err(), env.commandTimes(host, "ForceOff"), err)
 	}
 }
 
@@ -108,9 +109,10 @@ func goBuild(t *testing.T, dir, target string) string {
 	return program
 }
 
-// TestExampleOrders runs the documented power-off examples without a quorum, without a requester,
-// with a pending approval and with an interrupt. Each example must report what its BMC received.
-func TestExampleOrders(t *testing.T) {
+// TestExamplePowerOffRequests runs the documented power-off examples without a quorum, without a
+// requester, with a pending approval and with an interrupt. Each example must report what its BMC
+// received.
+func TestExamplePowerOffRequests(t *testing.T) {
 	t.Parallel()
 	env := newExampleEnv(t)
 	program, playbook := goBuild(t, env.dir, env.saveExample("## Go", "go", "fence.go")), env.saveExample("## Ansible",
@@ -160,7 +162,7 @@ func TestExampleOrders(t *testing.T) {
 	env.Start(t, env.Nodes[0])
 	env.WaitUpToDate(t)
 
-	t.Log("a program that names no requester is not let in")
+	t.Log("a service account that names no requester is rejected")
 	for host, process := range startAll("-refused", "requester") {
 		env.requireOutcome(process, host, "")
 	}
@@ -171,7 +173,7 @@ func TestExampleOrders(t *testing.T) {
 	waitOutput(t, bare, `"status": 400`)
 	waitOutput(t, bare, `effect: none: .*YAML`)
 
-	t.Log("a person's order waits for a second one")
+	t.Log("a request from an operator waits for approval by a second operator")
 	env.token = userToken
 	lab.WriteFile(t, env.dir, "monitor.pem", lab.ReadFile(t, anna.Cert))
 	lab.WriteFile(t, env.dir, "monitor.key", lab.ReadFile(t, anna.Key))
@@ -183,7 +185,7 @@ func TestExampleOrders(t *testing.T) {
 	var waiting struct{ Requests []struct{ ID uint64 } }
 	must.NoError(t, env.Get(t.Context(), "/v1/requests?state=approval&consistent=1", &waiting))
 	if len(waiting.Requests) != len(examples) {
-		t.Fatalf("%d programs have given these orders: %v", len(examples), waiting)
+		t.Fatalf("want one waiting request from each of %d examples, got %v", len(examples), waiting)
 	}
 	for _, request := range waiting.Requests {
 		env.Ctl(t, "fence", "approve", fmt.Sprint(request.ID), "--reason", "seen")
@@ -212,7 +214,7 @@ func TestExampleWatchers(t *testing.T) {
 		env.WaitCtlOutput(t, lab.DefaultTimeout, "", "access", "grant", name, "viewer", "--reason", "an event")
 		return name
 	}
-	lab.WaitFor(t, lab.DefaultTimeout, "the stream to begin", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "the stream to start", func() bool {
 		createMarkEvent()
 		return strings.Contains(events.Output(), "mark-")
 	})

@@ -104,7 +104,7 @@ func newPollingBench(t *testing.T, testLab *lab.Lab, options lab.WitnessOptions)
 	}
 	must.NoError(t, bench.clients[0].CallOK(t.Context(), "GET", bench.witness.URL()+"/v1/clusters", "", &list))
 	if len(list.Clusters) != polledClusters || list.Clusters[polledClusters-1].Holder != "pg1" {
-		t.Fatalf("%d clusters, not all held", len(list.Clusters))
+		t.Fatalf("got %d clusters, want all polled clusters with a primary", len(list.Clusters))
 	}
 	return bench
 }

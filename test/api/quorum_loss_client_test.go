@@ -193,7 +193,7 @@ func (c *retryingClient) verifyAgainstBMC(quorumLostAt time.Time) {
 	case c.effect != truth:
 		c.t.Errorf("%s: the caller believes %q; the truth is %q", c.host, c.effect, truth)
 	case !on && !strings.Contains(c.text, "the power-on is unconfirmed"):
-		c.t.Errorf("%s stays off, and the caller is not told: %s", c.host, c.text)
+		c.t.Errorf("%s stayed off, but the response does not report the unconfirmed power-on: %s", c.host, c.text)
 	case !on:
 		c.effect += " but not on again"
 	}

@@ -79,10 +79,10 @@ func (o outage) randomSendOffset(i int) time.Duration {
 	return span[0] + rand.N(span[1]-span[0])
 }
 
-// TestOrdersAroundALostMajority sends fence requests around a loss of the quorum, and compares what
-// the clients believe with what the BMCs received. It uses reboots, because a repeated reboot is
-// visible where a repeated power-off would not be.
-func TestOrdersAroundALostMajority(t *testing.T) {
+// TestFenceRequestsDuringQuorumLoss sends fence requests around a loss of the quorum, and compares
+// what the clients believe with what the BMCs received. It uses reboots, because a repeated reboot
+// is visible where a repeated power-off would not be.
+func TestFenceRequestsDuringQuorumLoss(t *testing.T) {
 	t.Parallel()
 	outages := []outage{{"cut", true, longOutage}, {"kill", false, briefOutage}}
 	if isFullRun() {
@@ -112,7 +112,7 @@ func TestOrdersAroundALostMajority(t *testing.T) {
 		})
 	}
 	_ = rounds.Wait() // No round returns an error.
-	t.Logf("%d orders: %v", len(outages)*requestsPerOutage, tally)
+	t.Logf("%d requests: %v", len(outages)*requestsPerOutage, tally)
 }
 
 // rebootAroundOutage starts new witnesses and injects one outage while clients request reboots. It
@@ -171,7 +171,7 @@ func rebootAroundOutage(t *testing.T, quorumOutage outage, retryable string) (cl
 	for _, client := range clients {
 		sinceLoss := func(at time.Time) time.Duration { return at.Sub(plannedLossAt).Round(time.Millisecond) }
 		powerOffs := lab.Map(env.commandTimes(client.host, "ForceOff"), sinceLoss)
-		t.Logf("%+7.2f s, %s; told at %v", client.sendAt.Sub(plannedLossAt).Seconds(), client, powerOffs)
+		t.Logf("%+7.2f s, %s; power-off commands at %v", client.sendAt.Sub(plannedLossAt).Seconds(), client, powerOffs)
 		client.verifyAgainstBMC(lostAt)
 	}
 	return clients

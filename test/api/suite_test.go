@@ -124,12 +124,12 @@ var unreachableOperations = []string{
 	"report-sbd", // No corosync node is connected here. See test/disasters/pacemaker.
 }
 
-// TestSuite sends valid and invalid requests that are generated from the OpenAPI document, with
-// every role and without authentication. Every response must match the document, no invalid request
-// may be accepted, and a 5xx status is allowed only without a quorum.
+// TestOpenAPIConformance sends valid and invalid requests that are generated from the OpenAPI
+// document, with every role and without authentication. Every response must match the document, no
+// invalid request may be accepted, and a 5xx status is allowed only without a quorum.
 //
 // The generator is in testdata/tools/suite. SEED=n repeats the same random choices.
-func TestSuite(t *testing.T) {
+func TestOpenAPIConformance(t *testing.T) {
 	t.Parallel()
 	program := strings.TrimSpace(runToolScript(t, `go build -buildvcs=false -o bin/ ./suite; echo "$PWD/bin/suite"`))
 	env := newTestEnv(t, "access: {rate_limit: 100000}", "timing: {heartbeat: 2s}")

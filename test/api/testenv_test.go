@@ -143,9 +143,9 @@ func (env *testEnv) createPrincipal(name, kind string, roles ...api.Grant) strin
 	return created.Token
 }
 
-// TestRig tests the test environment itself: a power-off is counted only at the host's own BMC, and
-// a request that needs the approval of a second user waits.
-func TestRig(t *testing.T) {
+// TestEnvironment tests the test environment itself: a power-off is counted only at the host's own
+// BMC, and a request that needs the approval of a second user waits.
+func TestEnvironment(t *testing.T) {
 	t.Parallel()
 	env := newTestEnv(t, "access: {rate_limit: 1000}", "timing: {heartbeat: 500ms}")
 	env.addHosts(numberedNames("db", 2)...)
@@ -159,7 +159,7 @@ func TestRig(t *testing.T) {
 		status, text, err := c.api.Call(t.Context(), "POST", env.firstWitnessURL("/v1/fences"),
 			`{"op":"off","host":"`+host+`","reason":"a test","wait":"90s"}`, nil)
 		if offs := env.commandTimes(host, "ForceOff"); status != c.status || len(offs) != c.offs {
-			t.Errorf("%s: %d %s %v, told at %v", host, status, text, err, offs)
+			t.Errorf("%s: unexpected response %d %s (%v) or power-offs at %v", host, status, text, err, offs)
 		}
 	}
 }

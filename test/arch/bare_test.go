@@ -14,10 +14,10 @@ var nonBareCall = regexp.MustCompile(
 	`exec\.LookPath\(|exec\.Command(Context)?\(\s*(\w[\w.()]*,\s+)?"([^"]+)"|os\.Gete?uid\(\) [!=]= 0|syscall\.Mount\(`,
 )
 
-// TestBareMachine checks that `make test` passes for an ordinary user on a machine that has only Go
-// and make, and skips nothing there. A test that needs an installed program or root must be an
-// integration test, and test/install.sh installs the program.
-func TestBareMachine(t *testing.T) {
+// TestUnitTestsNeedOnlyGoAndMake checks that `make test` passes for an ordinary user on a machine
+// that has only Go and make, and skips nothing there. A test that needs an installed program or
+// root must be an integration test, and test/install.sh installs the program.
+func TestUnitTestsNeedOnlyGoAndMake(t *testing.T) {
 	for _, file := range goFiles(t) {
 		if !strings.HasSuffix(file, "_test.go") {
 			continue

@@ -30,11 +30,11 @@ func TestNoWorkerLoopInWitnessd(t *testing.T) {
 		}
 		seen++
 		for _, at := range findWorkerLoops(t, filepath.Join("../..", file), nil) {
-			t.Errorf("%s: a worker loop belongs in its room, and one line about it in the list of workers", at)
+			t.Errorf("%s: move the worker loop to its package, and add one line to the list of workers", at)
 		}
 	}
 	if seen == 0 {
-		t.Error("no file seen: this test looks in the wrong place")
+		t.Error("found no files, so the test searches the wrong directory")
 	}
 }
 

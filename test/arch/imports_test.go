@@ -148,7 +148,7 @@ func TestImports(t *testing.T) {
 		}
 	}
 	if seen < 50 {
-		t.Errorf("only %d files seen: this test looks in the wrong place", seen)
+		t.Errorf("found only %d files, so the test searches the wrong directory", seen)
 	}
 }
 
@@ -199,7 +199,7 @@ func dependsOn(core, other string) bool {
 func checkImport(dir, path string) error {
 	rule := findImportRule(dir)
 	if rule == "" {
-		return errors.New("the top-level folders are fixed")
+		return errors.New("the top-level directories are fixed")
 	}
 
 	imported, isOurs := strings.CutPrefix(path, module+"/")

@@ -18,9 +18,8 @@ const (
 	maxColumns = 120
 	tabColumns = 4
 
-	maxOperands        = 3
-	maxOperandsInTests = 4
-	maxAssignedValues  = 3
+	maxOperands       = 3
+	maxAssignedValues = 3
 
 	// maxOneWordPercent limits the unexported functions whose name is a single word, such as run.
 	maxOneWordPercent = 20
@@ -42,10 +41,6 @@ func checkStyle(t *testing.T, name, source string) styleReport {
 	file, err := parser.ParseFile(files, name, source, parser.SkipObjectResolution)
 	must.NoError(t, err)
 
-	operandLimit := maxOperands
-	if strings.HasSuffix(name, "_test.go") {
-		operandLimit = maxOperandsInTests
-	}
 	var report styleReport
 	reportAt := func(line int, format string, args ...any) {
 		report.violations = append(report.violations, fmt.Sprintf("%s:%d: ", name, line)+fmt.Sprintf(format, args...))
@@ -61,7 +56,7 @@ func checkStyle(t *testing.T, name, source string) styleReport {
 				}
 			}
 		case *ast.BinaryExpr:
-			if n := countOperands(node); n > operandLimit {
+			if n := countOperands(node); n > maxOperands {
 				reportAt(lineOf(node.Pos()), "the condition has %d operands. Give its parts names", n)
 				return false
 			}

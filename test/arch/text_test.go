@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestTextHasOneWayOut checks that logs, CSV files and markup are produced only through the package
-// escape. Any other way would let untrusted text into the output without escaping.
-func TestTextHasOneWayOut(t *testing.T) {
+// TestOutputUsesEscapePackage checks that logs, CSV files and markup are produced only through the
+// package escape. Any other way would let untrusted text into the output without escaping.
+func TestOutputUsesEscapePackage(t *testing.T) {
 	bypass := regexp.MustCompile(
 		`slog\.New(Text|JSON)Handler|"encoding/csv"|(inner|outer|Adjacent)HTML|document\.write`,
 	)

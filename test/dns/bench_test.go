@@ -168,7 +168,7 @@ func runDnsperf(t *testing.T, s *server, length time.Duration) (answered int, qp
 	match := func(re *regexp.Regexp) float64 {
 		found := re.FindSubmatch(out)
 		if found == nil {
-			t.Fatalf("dnsperf said nothing of %s:\n%s", re, out)
+			t.Fatalf("the output of dnsperf does not match %s:\n%s", re, out)
 		}
 		v := must.Get(strconv.ParseFloat(string(found[1]), 64))(t)
 		return v

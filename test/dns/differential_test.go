@@ -20,15 +20,15 @@ import (
 )
 
 var (
-	seedFlag  = flag.Uint64("seed", 1, "seed of the random zones; 0 takes a new one")
+	seedFlag  = flag.Uint64("seed", 1, "seed of the random zones (0 picks a new seed)")
 	zonesFlag = flag.Int("zones", 24, "how many random zones are compared")
 )
 
-// TestAnswersAreThoseOfOthers transfers random zones to Knot and NSD, and sends the same queries to
+// TestAnswersMatchKnotOrNSD transfers random zones to Knot and NSD, and sends the same queries to
 // them and to Quorate. The queries cover wildcards, delegations, DNAMEs, alias chains and missing
 // names, in signed and unsigned zones. Each answer of Quorate must equal that of Knot or that of
 // NSD.
-func TestAnswersAreThoseOfOthers(t *testing.T) {
+func TestAnswersMatchKnotOrNSD(t *testing.T) {
 	seed := *seedFlag
 	if seed == 0 {
 		seed = rand.Uint64()

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// insideVariable is set in the child process of TestFollowers. It lists the Debian root
-	// directories.
+	// insideVariable is set in the child process of TestClientFailoverTime. It lists the Debian
+	// root directories.
 	insideVariable = "QUORATE_FOLLOWERS_INSIDE"
 	// chosenVariable lists the scenarios (table columns) to run, such as "nodata,cut-drop", or is
 	// "all". Without it, the test is skipped.
@@ -36,11 +36,11 @@ const (
 // because some resolvers treat those differently.
 var witnessAddrs = []string{"10.71.0.1", "10.71.0.2", "10.71.0.3"}
 
-// TestFollowers measures how long resolvers, proxies and client libraries (the followers) cannot
-// reach the database after a new primary has been promoted. There is one scenario for each answer
-// that the name can have while the cluster has no primary, and one for each way in which a witness
-// without a quorum can behave. The test prints the tables of docs/dev/dns.md.
-func TestFollowers(t *testing.T) {
+// TestClientFailoverTime measures how long resolvers, proxies and client libraries (the followers)
+// cannot reach the database after a new primary has been promoted. There is one scenario for each
+// answer that the name can have while the cluster has no primary, and one for each way in which a
+// witness without a quorum can behave. The test prints the tables of docs/dev/dns.md.
+func TestClientFailoverTime(t *testing.T) {
 	if os.Getenv(insideVariable) == "" {
 		runScenariosInNamespaces(t)
 		return
@@ -53,7 +53,8 @@ func TestFollowers(t *testing.T) {
 func runScenariosInNamespaces(t *testing.T) {
 	chosen := os.Getenv(chosenVariable)
 	if chosen == "" {
-		t.Skipf("set %s to answers, last-good for one: it takes the programs of two Debians", chosenVariable)
+		t.Skipf("set %s to answers, for example last-good. The test requires programs from two Debian releases",
+			chosenVariable)
 	}
 	self := must.Get(os.Executable())(t)
 	roots := make([]string, 0, 2)
@@ -68,7 +69,7 @@ func runScenariosInNamespaces(t *testing.T) {
 	// Each scenario starts the programs again, because some of them cache an answer for an hour.
 	for scenario := range strings.SplitSeq(chosen, ",") {
 		cmd := exec.Command("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", self,
-			"-test.run=^TestFollowers$", "-test.v", "-test.timeout=10m")
+			"-test.run=^TestClientFailoverTime$", "-test.v", "-test.timeout=10m")
 		cmd.Env = append(os.Environ(), insideVariable+"="+strings.Join(roots, ","), chosenVariable+"="+scenario)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
@@ -108,12 +109,12 @@ func runFollowerScenario(t *testing.T) {
 			return resolveFollowedName(ip+":53") != oldPrimaryIP
 		})
 	}) {
-		t.Fatal("the witnesses do not name the first holder")
+		t.Fatal("the witnesses do not report the first primary")
 	}
 	followers := env.startFollowers(os.Getenv(insideVariable))
 	env.forEachConcurrently(followers, func(f follower) {
 		if !pollUntil(followTimeout, func() bool { return f.currentServer() == oldPrimaryIP }) {
-			t.Errorf("%s does not find the first holder", f.name)
+			t.Errorf("%s does not find the first primary", f.name)
 		}
 	})
 	if t.Failed() {

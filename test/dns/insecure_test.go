@@ -19,11 +19,11 @@ import (
 
 const childZone = "child." + Apex
 
-// TestLeavingDNSSEC turns DNSSEC off for a zone in the order that `witnessctl dns key remove` uses.
-// delv must validate the records that ask the parent to delete the DS record, and Unbound must
-// resolve the zone at each step. Resolution must fail if the zone is unsigned while its parent
+// TestDisablingDNSSEC turns DNSSEC off for a zone in the order that `witnessctl dns key remove`
+// uses. delv must validate the records that ask the parent to delete the DS record, and Unbound
+// must resolve the zone at each step. Resolution must fail if the zone is unsigned while its parent
 // still has the DS record.
-func TestLeavingDNSSEC(t *testing.T) {
+func TestDisablingDNSSEC(t *testing.T) {
 	var keys [2]dnsfailover.SigningKey
 	var ds [2]string
 	for i, zone := range []string{Apex, childZone} {

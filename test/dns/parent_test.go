@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestParents checks the query for a published DS record against a parent zone that NSD and Knot
-// serve. A key counts as published only if both servers have its DS record.
-func TestParents(t *testing.T) {
+// TestDSRecordInParentZone checks the query for a published DS record against a parent zone that
+// NSD and Knot serve. A key counts as published only if both servers have its DS record.
+func TestDSRecordInParentZone(t *testing.T) {
 	const child = "child." + Apex
 	var ds []string
 	var keys []dnsfailover.SigningKey
@@ -34,7 +34,8 @@ func TestParents(t *testing.T) {
 		t.Errorf("the key that both name: %+v, %v", answer, err)
 	}
 	_, err = parentClient.CheckDSPublished(t.Context(), child, servers, keys[1].MatchesDS)
-	knotProblem := servers[1] + "): the server has DS records only for other keys"
+	knotProblem := servers[1] + "): the server has no DS record for the expected DNSSEC key. " +
+		"It has DS records only for other keys"
 	if err == nil || strings.Contains(err.Error(), servers[0]) || !strings.Contains(err.Error(), knotProblem) {
 		t.Errorf("the key that only NSD names: %v", err)
 	}

@@ -233,9 +233,9 @@ func compareZones(t *testing.T, s *server, ours []string) {
 	}
 }
 
-// TestForeignClients checks transfers and TSIG-signed answers with the third-party clients kdig and
-// drill.
-func TestForeignClients(t *testing.T) {
+// TestThirdPartyClients checks transfers and TSIG-signed answers with the third-party clients kdig
+// and drill.
+func TestThirdPartyClients(t *testing.T) {
 	source := new(dnsfailover.StaticSource)
 	source.Set(randomView(t, 7, rand.New(rand.NewPCG(1, 1))))
 	addr := runServer(t, dnsfailover.Config{

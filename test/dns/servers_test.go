@@ -194,7 +194,7 @@ func (s *server) readCPUTime(t *testing.T) time.Duration {
 		}
 	}
 	if sum == 0 {
-		t.Fatalf("%s: no processor time found for process %d", s.name, s.pid)
+		t.Fatalf("%s: no CPU time found for process %d", s.name, s.pid)
 	}
 	return sum
 }

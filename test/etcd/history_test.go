@@ -234,10 +234,10 @@ func withKnownOutcome(ops []operation) []operation {
 	return slices.DeleteFunc(slices.Clone(ops), func(op operation) bool { return op.Unknown })
 }
 
-// TestChecksBite gives both checks small histories that no correct store produces, and requires
-// that they reject them. Without this test, a check that accepts everything would look like a
-// success.
-func TestChecksBite(t *testing.T) {
+// TestChecksRejectInvalidHistories gives both checks small histories that no correct store
+// produces, and requires that they reject them. Without this test, a check that accepts everything
+// would look like a success.
+func TestChecksRejectInvalidHistories(t *testing.T) {
 	newOperation := func(
 		kind operationKind, key, before string, mod int64, value string, call, ret, rev int64,
 	) operation {
@@ -305,7 +305,7 @@ func TestChecksBite(t *testing.T) {
 	} {
 		bad := change(slices.Clone(good))
 		if r := checkLinearizable(bad); r != porcupine.Illegal {
-			t.Errorf("%s: porcupine says %s", name, r)
+			t.Errorf("%s: porcupine returned %s, want Illegal", name, r)
 		}
 		if err := checkRevisions(bad); err == nil {
 			t.Errorf("%s: the revisions are called right", name)

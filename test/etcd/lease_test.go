@@ -65,7 +65,7 @@ func (r *renewer) run(ctx context.Context) {
 			r.mu.Unlock()
 		case errors.Is(err, rpctypes.ErrLeaseNotFound):
 			r.mu.Lock()
-			r.lostErr = fmt.Errorf("lease %x: not found %s after a renewal that was answered had begun",
+			r.lostErr = fmt.Errorf("lease %x: not found %s after a successful renewal was sent",
 				r.id, time.Since(r.renewalSentAt))
 			r.mu.Unlock()
 			return
@@ -146,8 +146,10 @@ func (group *renewerGroup) watchDeletions(events clientv3.WatchChan, byKey map[s
 			r.mu.Lock()
 			r.deletedAt = now
 			if age := now.Sub(r.renewalSentAt); age < leaseTTL*time.Second {
-				group.c.t.Errorf("lease %x vanished %s after a renewal had begun that was answered; TTL %ds",
-					r.id, age, leaseTTL)
+				group.c.t.Errorf(
+					"lease %x expired %s after a successful renewal was sent, want at least the TTL of %ds",
+					r.id, age, leaseTTL,
+				)
 			}
 			r.mu.Unlock()
 		}
@@ -255,10 +257,10 @@ func (group *renewerGroup) injectFaults() {
 	}
 }
 
-// TestLeaseEndsDespiteLeaderChanges measures how long leases that are no longer renewed live while
-// the leader changes every half TTL. They must expire once the changes stop. The delay that the
-// changes cause is logged.
-func TestLeaseEndsDespiteLeaderChanges(t *testing.T) {
+// TestLeaseExpiresDespiteLeaderChanges measures how long leases that are no longer renewed live
+// while the leader changes every half TTL. They must expire once the changes stop. The delay that
+// the changes cause is logged.
+func TestLeaseExpiresDespiteLeaderChanges(t *testing.T) {
 	t.Parallel()
 	c := startWitnesses(t, lab.Open(t), lab.WitnessOptions{})
 	group := startRenewers(c, 12)

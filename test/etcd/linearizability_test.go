@@ -269,7 +269,7 @@ func TestLinearizable(t *testing.T) {
 		}
 		if r := checkLinearizable(h.ops); r != porcupine.Ok {
 			h.saveToFile(t)
-			t.Errorf("porcupine says %s", r)
+			t.Errorf("porcupine returned %s, want a linearizable history", r)
 		}
 		if err := checkRevisions(h.ops); err != nil {
 			h.saveToFile(t)
@@ -313,7 +313,7 @@ func TestStaleReadsAreFound(t *testing.T) {
 	stop()
 	if r := checkLinearizable(h.ops); r != porcupine.Illegal {
 		h.saveToFile(t)
-		t.Errorf("porcupine says %s of a history with stale reads", r)
+		t.Errorf("porcupine returned %s for a history with stale reads", r)
 	}
 	if err := checkRevisions(h.ops); err == nil {
 		h.saveToFile(t)

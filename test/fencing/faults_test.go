@@ -97,7 +97,7 @@ func TestFaults(t *testing.T) {
 			want:     fencing.Refused,
 			says:     "NotWritable",
 		},
-		"one outlet is locked and says so": {
+		"one outlet is locked and reports it": {
 			profile:  "avocent-pm",
 			outlets:  "1.3,1.5",
 			first:    "1.1.3",
@@ -163,9 +163,9 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestLostAnswer checks that a power-off is confirmed by the next reading if the PDU executes the
-// Set request but its response is lost.
-func TestLostAnswer(t *testing.T) {
+// TestLostSetResponse checks that a power-off is confirmed by the next reading if the PDU executes
+// the Set request but its response is lost.
+func TestLostSetResponse(t *testing.T) {
 	p := startPDU(t, "apc-rpdu", 0)
 	r := startRelay(t, p)
 	r.dropSetResponses(3)
@@ -230,7 +230,7 @@ func TestTwoPDUs(t *testing.T) {
 	bOff := b.readState().Sets[0].At.Add(2 * time.Second) // The slow PDU's outlet went off at this time.
 	for _, s := range append(a.readState().Sets, b.readState().Sets...) {
 		if on := s.Value == "1"; on && s.At.Before(bOff) {
-			t.Errorf("a feed was told to go on at %v, before the other was off at %v", s.At, bOff)
+			t.Errorf("a feed received a power-on command at %v, before the other feed was off at %v", s.At, bOff)
 		}
 	}
 }

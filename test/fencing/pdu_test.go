@@ -83,9 +83,9 @@ func readWithSnmpget(t *testing.T, p *pdu, outlet string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// TestEveryTable switches two outlets off and on again for every vendor's outlet table, and checks
-// the state of all outlets.
-func TestEveryTable(t *testing.T) {
+// TestEveryVendorOutletTable switches two outlets off and on again for every vendor's outlet table,
+// and checks the state of all outlets.
+func TestEveryVendorOutletTable(t *testing.T) {
 	versions := []map[string]string{nil, {"version": "2c"}, {"version": "1"}}
 	for i, name := range slices.Sorted(maps.Keys(snmppdu.Profiles())) {
 		t.Run(name, func(t *testing.T) {
@@ -145,8 +145,8 @@ func TestOneSetForAllOutlets(t *testing.T) {
 	}
 }
 
-// TestAlgorithms logs in with every authentication and privacy algorithm that net-snmp has.
-func TestAlgorithms(t *testing.T) {
+// TestSNMPv3Algorithms logs in with every authentication and privacy algorithm that net-snmp has.
+func TestSNMPv3Algorithms(t *testing.T) {
 	p := startPDU(t, "apc-rpdu", 0)
 	ours := map[string][2]string{
 		userName:    {"SHA", "AES"},
@@ -175,9 +175,9 @@ func TestAlgorithms(t *testing.T) {
 	}
 }
 
-// TestRefusals checks that a configuration that cannot work is refused with the reason, and that no
-// outlet is switched.
-func TestRefusals(t *testing.T) {
+// TestInvalidConfigIsRefused checks that a configuration that cannot work is refused with the
+// reason, and that no outlet is switched.
+func TestInvalidConfigIsRefused(t *testing.T) {
 	p := startPDU(t, "apc-rpdu", 0)
 	for name, c := range map[string]struct {
 		model, outlets string

@@ -76,7 +76,7 @@ func TestAgentsAgree(t *testing.T) {
 			}
 			if result := fencing.Off(t.Context(), newHost(d), generousTiming(testTimeout)); result.Outcome !=
 				fencing.Confirmed {
-				t.Errorf("it is off by the agent, but we say %s: %s", result.Outcome, result.Reason)
+				t.Errorf("the agent powered the host off, but Quorate reports %s: %s", result.Outcome, result.Reason)
 			}
 			on := fencing.On(t.Context(), newHost(d), generousTiming(testTimeout))
 			if on.Outcome != fencing.Confirmed || !p.isOutletOn(tc.state) {
@@ -84,7 +84,7 @@ func TestAgentsAgree(t *testing.T) {
 			}
 			if code, output := runFenceAgent(t, p, tc.program, append(args, "-o", "status")...); code != 0 ||
 				!strings.Contains(output, "ON") {
-				t.Errorf("it is on by us, but the agent says %d %q", code, output)
+				t.Errorf("Quorate powered the host on, but the agent returned %d %q", code, output)
 			}
 			off := fencing.Off(t.Context(), newHost(d), generousTiming(testTimeout))
 			if off.Outcome != fencing.Confirmed || p.isOutletOn(tc.state) {
@@ -92,16 +92,16 @@ func TestAgentsAgree(t *testing.T) {
 			}
 			if code, output := runFenceAgent(t, p, tc.program, append(args, "-o", "status")...); code != 2 ||
 				!strings.Contains(output, "OFF") {
-				t.Errorf("it is off by us, but the agent says %d %q", code, output)
+				t.Errorf("Quorate powered the host off, but the agent returned %d %q", code, output)
 			}
 		})
 	}
 }
 
-// TestWhatEachSays compares our driver with Debian's fence_apc_snmp, with two feeds and with
-// misbehaving PDUs. It logs the result of each, together with the real outlet states. Our driver
-// must never report a false success. The agent's result is only logged.
-func TestWhatEachSays(t *testing.T) {
+// TestDriverComparedWithFenceAgent compares our driver with Debian's fence_apc_snmp, with two feeds
+// and with misbehaving PDUs. It logs the result of each, together with the real outlet states. Our
+// driver must never report a false success. The agent's result is only logged.
+func TestDriverComparedWithFenceAgent(t *testing.T) {
 	faults := func(f ...snmppdu.Fault) []snmppdu.Fault { return f }
 	for _, tc := range []struct {
 		name, profile, outlets string

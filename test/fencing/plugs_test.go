@@ -12,10 +12,10 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestAgentDriverAndTheLie covers a bug in fence_apc_snmp, which switches only one of two outlets
-// and reports success for both. Our agent driver must switch both, because it runs the agent
-// separately for each plug.
-func TestAgentDriverAndTheLie(t *testing.T) {
+// TestAgentDriverSwitchesEveryPlug covers a bug in fence_apc_snmp, which switches only one of two
+// outlets and reports success for both. Our agent driver must switch both, because it runs the
+// agent separately for each plug.
+func TestAgentDriverSwitchesEveryPlug(t *testing.T) {
 	p := startPDU(t, "apc-rpdu", 0)
 	args := append([]string{"-n", "3,5", "-o", "off"}, communityLoginArgs...)
 	code, output := runFenceAgent(t, p, "fence_apc_snmp", args...)

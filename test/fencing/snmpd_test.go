@@ -75,7 +75,7 @@ func (p *pdu) writeConfig(handler, profile string) {
 		"sysDescr APC Web/SNMP Management Card (MB:v3.9.2 PF:v3.7.3 PN:apc_hw02_aos_373.bin)",
 		"sysName pdu-a",
 		"sysObjectID " + p.objectID(),
-		fmt.Sprintf("pass_persist %s %s -profile %s -folder %s", p.profile.RootOID(), handler, profile, p.dir),
+		fmt.Sprintf("pass_persist %s %s -profile %s -dir %s", p.profile.RootOID(), handler, profile, p.dir),
 	}
 	for _, u := range snmpUsers {
 		lines = append(lines,

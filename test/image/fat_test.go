@@ -92,10 +92,10 @@ func (f *fatVolume) readFiles() (map[string][]byte, error) {
 func (f *fatVolume) walkDirectory(dir string, cluster uint32, out map[string][]byte, depth int) error {
 	raw, err := f.readChain(cluster)
 	if err != nil {
-		return fmt.Errorf("folder %s: %w", dir, err)
+		return fmt.Errorf("directory %s: %w", dir, err)
 	}
 	if depth > 8 {
-		return fmt.Errorf("folder %s is in itself", dir)
+		return fmt.Errorf("directory %s contains itself", dir)
 	}
 	le := binary.LittleEndian
 	var longNameChars []uint16

@@ -65,7 +65,7 @@ func restoreMachine(t *testing.T, withMemory bool) {
 		for _, m := range []*vm{w3.vm, w1} {
 			text := r.waitForCtlOutput(clientTLS, m, "is waiting for w2 to report the latest Raft log position",
 				"status")
-			t.Logf("status at %s, %.1f s after the restore and %.1f s after witnessd began:\n%s",
+			t.Logf("status at %s, %.1f s after the restore and %.1f s after witnessd started:\n%s",
 				m.address, time.Since(began).Seconds(), time.Since(witnessStarted).Seconds(), text)
 		}
 	}

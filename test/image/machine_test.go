@@ -33,7 +33,7 @@ import (
 var (
 	arch = flag.String("arch", "amd64", "of the machine: amd64 or arm64")
 	full = flag.Bool("full", false, "all starts of virtual machines, not only the one of the quick run")
-	keep = flag.String("keep", "", "folder that keeps the programs for the next run, which then makes them no more")
+	keep = flag.String("keep", "", "directory in which to cache the built programs for later runs")
 )
 
 // bootTimeout limits the wait for a boot, which takes about ten seconds on an idle machine.
@@ -326,9 +326,9 @@ func (m *vm) waitForConsole(text string) time.Duration {
 		select {
 		case <-more:
 		case <-m.ended:
-			m.t.Fatalf("the machine is off and has not said %q", text)
+			m.t.Fatalf("the machine powered off before its console showed %q", text)
 		case <-timeout:
-			m.t.Fatalf("the console does not say %q within %s", text, bootTimeout)
+			m.t.Fatalf("the console did not show %q within %s", text, bootTimeout)
 		}
 	}
 }

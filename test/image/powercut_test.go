@@ -225,11 +225,11 @@ func (rec *updateRecording) checkEveryWrite(t *testing.T) {
 		freed, err := fatrepair.Repair(d, "NEW     TMP")
 		maxFreed = max(maxFreed, freed)
 		if err != nil {
-			t.Fatalf("%s, mended: %v", what, err)
+			t.Fatalf("%s, after the repair: %v", what, err)
 		}
 		fs, err := rec.checkBootable(boot)
 		if err != nil || fs.countLostClusters() != 0 || fs.brokenChains != 0 {
-			t.Fatalf("%s, mended: %d clusters belong to no file, %d chains are broken, %v",
+			t.Fatalf("%s, after the repair: %d clusters belong to no file, %d chains are broken, %v",
 				what, fs.countLostClusters(), fs.brokenChains, err)
 		}
 	}

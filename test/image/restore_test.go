@@ -222,7 +222,7 @@ func (rt *restoreTest) checkRestoreAfterPowerCut() {
 	m.cutPower()
 	m = rt.startMachine(1, disk)
 	m.waitForConsole("this witness is now the Raft leader")
-	rt.t.Logf("after the power cut it has begun anew: %t",
+	rt.t.Logf("the restore ran again after the power cut: %t",
 		strings.Contains(strings.Join(m.consoleLines(), "\n"), "Restored the backup of"))
 	rt.checkRestored(m, 2)
 	m.cutPower()
@@ -252,7 +252,7 @@ func (rt *restoreTest) checkRestoreViaSetupPage() {
 		request := fmt.Appendf(nil, `{"code":%q,"restore":true,"settings":{"name":"w9","address":"10.0.2.11/24"}}`,
 			p.code)
 		if got := send("POST", "/take", request); !strings.Contains(got, want) {
-			rt.t.Fatalf("the page says %s, not %s", got, want)
+			rt.t.Fatalf("the setup page returned %s, want %s", got, want)
 		}
 	}
 	other, _, err := backup.GenerateKey("other")

@@ -120,7 +120,7 @@ func TestSetupPage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*bootTimeout)
 	defer cancel()
 	p := m.openSetupPage()
-	t.Logf("the page is there %.1f s after power-on", time.Since(began).Seconds())
+	t.Logf("the setup page was available %.1f s after power-on", time.Since(began).Seconds())
 
 	// A request to join an unreachable cluster under another address must change nothing.
 	ca, err := pki.NewCA("other", time.Hour, time.Now())
@@ -133,7 +133,7 @@ func TestSetupPage(t *testing.T) {
 		"address": "10.0.2.77/24",
 	})
 	if err == nil || !strings.Contains(err.Error(), "no witness is reachable") {
-		t.Fatalf("a token of nobody: %v", err)
+		t.Fatalf("got %v for a token without a reachable witness, want an error that reports this", err)
 	}
 	if now, err := p.postSettings(ctx, "/open", false, nil); err != nil || strings.Contains(now, "w7") {
 		t.Fatalf("after a refusal: %s, %v", now, err)
@@ -149,18 +149,19 @@ func TestSetupPage(t *testing.T) {
 	}
 	lines := m.link.receiveUDPUntil(t, 514, "this witness is now the Raft leader")
 	if !strings.Contains(lines[0], " w1 kernel - - - Linux version ") {
-		t.Errorf("the syslog server hears %d lines, and first: %s", len(lines), lines[0])
+		t.Errorf("the syslog server received %d lines, but the first is not the kernel version: %s",
+			len(lines), lines[0])
 	}
 	m.waitForConsole("state: leading")
 	clientTLS := loadAdminTLS(t, client)
 	mustPoll(t, time.Minute, "the status of the new cluster", func(ctx context.Context) error {
 		status, err := m.callAPI(ctx, clientTLS, "GET", "/v1/status", "")
 		if err == nil && !strings.Contains(status, `"w1"`) {
-			err = fmt.Errorf("it says %s", status)
+			err = fmt.Errorf("the status is %s", status)
 		}
 		return err
 	})
 	if page, err := p.postSettings(ctx, "/open", false, nil); err == nil {
-		t.Errorf("the page is still there: %s", page)
+		t.Errorf("the setup page is still served, want it closed: %s", page)
 	}
 }

@@ -56,7 +56,7 @@ func TestWatchdog(t *testing.T) {
 			v.waitForConsole(leaderMessage)
 			v.checkLastShutdown(t, "watchdog")
 			if machine := v.getWithRetry("/v1/hardware"); !strings.Contains(machine, "unhealthy (1 in a row)") {
-				t.Errorf("nobody hears why the machine was started again: %s", machine)
+				t.Errorf("the hardware status does not give the reason for the restart: %s", machine)
 			}
 		}},
 		{"the disk is frozen", a, func(t *testing.T, v *faultyVM) {

@@ -20,12 +20,12 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-var scenes = flag.String("scenes", "", "pattern for those of TestYear that follow the walk")
+var scenes = flag.String("scenes", "", "pattern for those of TestLifecycle that follow the walk")
 
-// TestYear sets up three appliances as docs/guides/appliance.md describes, and then runs them
+// TestLifecycle sets up three appliances as docs/guides/appliance.md describes, and then runs them
 // through typical incidents and changes in the life of a machine. The test log contains the output
 // of each console.
-func TestYear(t *testing.T) {
+func TestLifecycle(t *testing.T) {
 	requireFullRun(t, true, "`make image-test` runs this one: it needs four machines at a time")
 	r := newDHCPRack(t)
 	r.disks[0], _ = flashDisk(t, newAppliance(t, oldBuildVersion), image.File{
@@ -48,7 +48,7 @@ func TestYear(t *testing.T) {
 			r.transcript = nil
 			r.runWithQuorumCheck(scene.play)
 			if events := r.runCtl("events"); strings.Contains(events, "peer: ") {
-				r.t.Errorf("witnesses take each other for strangers:\n%s", events)
+				r.t.Errorf("the witnesses rejected each other as peers:\n%s", events)
 			}
 		}
 	}
@@ -125,7 +125,7 @@ func (r *dhcpRack) setUpCluster() {
 	recordStep("all three witnesses are voters")
 	r.writeTranscriptSVG("first-boot")
 	if strings.Contains(runCommand(r.t, nil, "mdir", "-i", r.disks[2]+"@@1M"), "appliance.yaml") {
-		r.t.Error("a file whose slip was mended on the page is still on the partition")
+		r.t.Error("appliance.yaml is still on the partition after its error was fixed on the setup page")
 	}
 	for n, m := range r.machines {
 		console := strings.Join(m.consoleLines(), "\n")
@@ -171,7 +171,7 @@ func (r *dhcpRack) checkOnSiteChanges() {
 	_, err = fmt.Fprint(c,
 		`{"execute":"qmp_capabilities"}{"execute":"set_link","arguments":{"name":"virtio-net-pci.0","up":false}}`)
 	must.NoError(r.t, err)
-	r.waitForScreen(3, "eth0 has no link and eth1 has a link")
+	r.waitForScreen(3, "eth0, has no link. The unused interface eth1")
 	r.pollCtlOutput("appliance show w3", "interface +eth1")
 }
 

@@ -55,7 +55,7 @@ func (h *Host) ServeBMC(t testing.TB, managed *Host, flags ...string) *BMC {
 	argv := []string{Build(t, "test/cmd/labbmc"), "-namespace", managed.Namespace(), "-listen", h.IP() + ":443"}
 	h.isBMC = true
 	b := &BMC{Host: h, managed: managed, process: h.MustStart(t, Command{Argv: append(argv, flags...)})}
-	WaitFor(t, DefaultTimeout, h.name+" to say where it serves", func() bool { return len(b.Events()) > 0 })
+	WaitFor(t, DefaultTimeout, h.name+" to report its address", func() bool { return len(b.Events()) > 0 })
 	ready := b.Events()[0]
 	b.URL, b.Fingerprint = ready.URL, ready.Fingerprint
 	return b
@@ -103,7 +103,7 @@ func (b *BMC) OffSince(since time.Time) (PowerEvent, error) {
 			return e, nil
 		}
 	}
-	return PowerEvent{}, fmt.Errorf("%s was never told to power its host off", b.Host.Name())
+	return PowerEvent{}, fmt.Errorf("%s never received a command to power off its host", b.Host.Name())
 }
 
 // WaitOff waits until [BMC.OffSince] finds a power-off, and returns it.

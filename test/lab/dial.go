@@ -44,7 +44,7 @@ func (h *Host) CheckReachable(ctx context.Context, address string) error {
 // WaitPort waits until the host can open a TCP connection to the address.
 func (h *Host) WaitPort(t testing.TB, timeout time.Duration, address string) {
 	t.Helper()
-	Wait(t, timeout, "somebody to listen at "+address, func(ctx context.Context) error {
+	Wait(t, timeout, "a listener at "+address, func(ctx context.Context) error {
 		return h.CheckReachable(ctx, address)
 	})
 }

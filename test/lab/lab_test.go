@@ -133,7 +133,7 @@ func TestKillAllRightAfterStart(t *testing.T) {
 	}
 }
 
-func TestExecTellsWhatFailed(t *testing.T) {
+func TestExecErrorIncludesStderr(t *testing.T) {
 	l := Open(t)
 	a := l.AddHost(t, "a", 1)
 	out, err := a.Exec(t.Context(), Command{User: "daemon", Argv: []string{"id", "-un"}})
@@ -188,7 +188,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 	}
 }
 
-func TestBootedHostsHaveTheirOwnView(t *testing.T) {
+func TestBootedHostsHaveOwnNamespaces(t *testing.T) {
 	l := Open(t)
 	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
 	for _, h := range []*Host{a, b} {

@@ -90,7 +90,7 @@ func WaitText(
 	t testing.TB, timeout time.Duration, getText func(context.Context) (string, error), want ...string,
 ) string {
 	t.Helper()
-	return WaitValue(t, timeout, fmt.Sprintf("the words %q", want), func(ctx context.Context) (string, error) {
+	return WaitValue(t, timeout, fmt.Sprintf("the text %q", want), func(ctx context.Context) (string, error) {
 		text, err := getText(ctx)
 		return text, errors.Join(err, CheckContains(text, want...))
 	})

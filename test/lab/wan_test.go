@@ -148,7 +148,7 @@ func TestCutsWorkAcrossSites(t *testing.T) {
 	requireReach(map[*Host]bool{a: true, c: true, outside: true})
 }
 
-func TestLostSiteIsSilentAndBootsAgain(t *testing.T) {
+func TestFailedSiteDropsTrafficAndReboots(t *testing.T) {
 	l := Open(t)
 	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
 	wan := l.AddWAN(t, Link{})

@@ -125,9 +125,10 @@ func (d *applyFixture) checkDemoUnchanged() error {
 	return nil
 }
 
-// TestSecondFile makes ten kinds of configuration change next to a running cluster. None of them
-// may disrupt that cluster, until the operator confirms its removal by typing its name.
-func TestSecondFile(t *testing.T) {
+// TestApplyDoesNotDisruptRunningCluster makes ten kinds of configuration change next to a running
+// cluster. None of them may disrupt that cluster, until the operator confirms its removal by typing
+// its name.
+func TestApplyDoesNotDisruptRunningCluster(t *testing.T) {
 	d := &applyFixture{
 		lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}`}),
 		t,
@@ -149,7 +150,7 @@ func TestSecondFile(t *testing.T) {
 		code        int
 		says        string
 	}{
-		{"a folder", "", []string{"apply", "-f", dir}, 0, "+ cluster orders"},
+		{"a directory", "", []string{"apply", "-f", dir}, 0, "+ cluster orders"},
 		{"a single file", "sites: [{name: south}]", []string{"apply", "-f", "-"}, 0, "+ site south"},
 		{
 			"a renamed cluster",
@@ -190,7 +191,7 @@ func TestSecondFile(t *testing.T) {
 		}
 	}
 
-	t.Run("two people at once", func(t *testing.T) {
+	t.Run("two users at once", func(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range 8 {
 			all.Go(func() { d.ExpectCtl(t, 0, "", fmt.Sprintf("sites: [{name: s%d}]", i), "apply", "-f", "-") })
@@ -199,7 +200,7 @@ func TestSecondFile(t *testing.T) {
 		out, _ := d.CtlWithInput(d.t, "", "config", "show")
 		for i := range 8 {
 			if !strings.Contains(out, fmt.Sprintf("- name: s%d\n", i)) {
-				t.Errorf("what person %d has declared is lost:\n%s", i, out)
+				t.Errorf("the configuration that user %d applied is missing:\n%s", i, out)
 			}
 		}
 	})

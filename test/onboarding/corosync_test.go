@@ -112,7 +112,7 @@ func TestCorosyncInSixCommands(t *testing.T) {
 		if i == 1 {
 			if out := s.runShell("n1", "systemctl is-active corosync-qdevice || true"); strings.TrimSpace(out) ==
 				"active" {
-				t.Error("the device runs beside a node with two_node: 1")
+				t.Error("the quorum device is active although a node has two_node: 1")
 			}
 		}
 	}

@@ -26,15 +26,15 @@ type migration struct {
 	stopWrites func()
 }
 
-// TestMoveThereAndBack moves a running cluster from etcd to the witnesses and back, as
+// TestMigrationFromEtcdAndBack moves a running cluster from etcd to the witnesses and back, as
 // docs/guides/patroni.md describes, while a client writes. PostgreSQL must not be stopped, and no
 // write may wait longer than during a planned switchover.
-func TestMoveThereAndBack(t *testing.T) {
+func TestMigrationFromEtcdAndBack(t *testing.T) {
 	m := newMigration(t)
 	startTimes := m.postgresStartTimes()
 	out := m.witnesses.Ctl(t, "cluster", "adopt", "http://10.77.0.21:8008", "--dry-run")
 	if strings.Count(out, "- 10.77.0.2") != 3 || !strings.Contains(out, "scope: demo") {
-		t.Errorf("the running cluster is declared as\n%s", out)
+		t.Errorf("want three members and the scope demo in the adopted configuration, got:\n%s", out)
 	}
 
 	m.cluster.Patronictl(t, "pause", "--wait")
@@ -137,7 +137,7 @@ func (m *migration) requireUndisturbed(where, before string) {
 	m.t.Helper()
 	m.cluster.WaitHealthy(m.t)
 	if now := m.postgresStartTimes(); now != before {
-		m.t.Errorf("%s: PostgreSQL was started anew:\n%s\nbefore\n%s", where, now, before)
+		m.t.Errorf("%s: PostgreSQL was restarted. The start times are\n%s\nand were\n%s", where, now, before)
 	}
 	for _, a := range m.writes.Acked() {
 		if a.Node != m.cluster.Members[0].Host.IP() {

@@ -134,9 +134,9 @@ func (s *setup) installWitnesses() {
 	}
 }
 
-// TestThreeCommands sets up three witnesses on three machines with systemd, using only the verbatim
-// commands of docs/getting-started/install.md.
-func TestThreeCommands(t *testing.T) {
+// TestWitnessSetupInThreeCommands sets up three witnesses on three machines with systemd, using
+// only the verbatim commands of docs/getting-started/install.md.
+func TestWitnessSetupInThreeCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11"})
 	s.installWitnesses()
 	if len(s.typedCommands) != 3 {
@@ -169,9 +169,9 @@ func TestThreeCommands(t *testing.T) {
 	s.waitOutput("w3", "witnessctl status", all...)
 }
 
-// TestInitRefusesAnAddressOfOthers checks that `witnessctl init` writes no files if the given
+// TestInitRefusesNonLocalAddress checks that `witnessctl init` writes no files if the given
 // address does not belong to the machine.
-func TestInitRefusesAnAddressOfOthers(t *testing.T) {
+func TestInitRefusesNonLocalAddress(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11"})
 	s.expectFailure("w1", "witnessctl init --name w1 --address 10.0.1.99", "Its addresses are: 10.0.1.11")
 	for _, name := range []string{"etc/quorate", "etc/systemd/system/witnessd.service", "root/.config/quorate"} {

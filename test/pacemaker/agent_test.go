@@ -85,7 +85,7 @@ func checkStonithAdmin(t *testing.T, n *Node, urls string) {
 		"! stonith_admin --validate -a fence_witness --option url=nonsense://": "",
 	} {
 		if out := n.runShell(t, command); !strings.Contains(out, want) {
-			t.Errorf("%s says %q", command, out)
+			t.Errorf("%s printed %q, which lacks the expected text", command, out)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestStockQnetd(t *testing.T) {
 	if disjoint > 0 {
 		t.Errorf("two quorate sides for %s", formatDuration(disjoint))
 	}
-	t.Logf("quorate beside a loser that had not noticed for %s", formatDuration(unnoticed))
+	t.Logf("the winner was quorate for %s before the loser noticed that it had lost", formatDuration(unnoticed))
 
 	winner.WaitEcho(t)
 	cut := time.Now()

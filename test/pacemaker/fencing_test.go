@@ -62,10 +62,10 @@ func TestPacemakerFencesTheLoser(t *testing.T) {
 	}
 }
 
-// TestFencedNodeLivesOn lets an operator wrongly confirm that a running node is off. Pacemaker on
-// that node stops itself and corosync, but the resources that it started keep running. The status
-// of the witnesses must report this.
-func TestFencedNodeLivesOn(t *testing.T) {
+// TestWronglyConfirmedNodeIsReported lets an operator wrongly confirm that a running node is off.
+// Pacemaker on that node stops itself and corosync, but the resources that it started keep running.
+// The status of the witnesses must report this.
+func TestWronglyConfirmedNodeIsReported(t *testing.T) {
 	t.Parallel()
 	c, w := startWithWitnesses(t, clusterOptions{
 		Settings:    Settings{Nodes: 2},
@@ -79,10 +79,10 @@ func TestFencedNodeLivesOn(t *testing.T) {
 	c.Nodes[1].waitOutput(t, "! pidof corosync")
 }
 
-// TestFencingOutlastsItsDevice checks that fencing succeeds after the loser's BMC has rejected
-// logins for a while. Pacemaker gives up after ten requests, and tries again only after 15 minutes.
-// An agent that failed immediately would use up those requests in 20 s.
-func TestFencingOutlastsItsDevice(t *testing.T) {
+// TestFencingSurvivesBMCLoginFailures checks that fencing succeeds after the loser's BMC has
+// rejected logins for a while. Pacemaker gives up after ten requests, and tries again only after 15
+// minutes. An agent that failed immediately would use up those requests in 20 s.
+func TestFencingSurvivesBMCLoginFailures(t *testing.T) {
 	t.Parallel()
 	c, w := startWithWitnesses(t, clusterOptions{
 		Settings:    Settings{Nodes: 2},

@@ -34,15 +34,15 @@ var votePhases = []struct {
 	// seen reports whether the phase is visible on node n.
 	seen func(t *testing.T, n *Node, since time.Time) bool
 }{
-	{"before anybody has noticed", func(*testing.T, *Node, time.Time) bool { return true }},
-	{"memberships are told", func(t *testing.T, n *Node, _ time.Time) bool {
+	{"before any node has noticed", func(*testing.T, *Node, time.Time) bool { return true }},
+	{"memberships are reported", func(t *testing.T, n *Node, _ time.Time) bool {
 		return strings.Contains(lab.ReadFile(t, n.logDir, corosyncLog), "A new membership")
 	}},
 	{
-		"a side was told NACK",
+		"a side received NACK",
 		func(t *testing.T, n *Node, since time.Time) bool { return !n.FirstSeen(t, since, isInquorate).IsZero() },
 	},
-	{"a side was told ACK", func(t *testing.T, n *Node, since time.Time) bool {
+	{"a side received ACK", func(t *testing.T, n *Node, since time.Time) bool {
 		return !n.FirstSeen(t, since, isQuorateAlone).IsZero()
 	}},
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestThereAndBack follows docs/guides/pacemaker.md. It adds the quorum device to a running
-// two-node cluster and removes it again. The cluster must never lose its quorum.
-func TestThereAndBack(t *testing.T) {
+// TestAddAndRemoveQuorumDevice follows docs/guides/pacemaker.md. It adds the quorum device to a
+// running two-node cluster and removes it again. The cluster must never lose its quorum.
+func TestAddAndRemoveQuorumDevice(t *testing.T) {
 	t.Parallel()
 	c, w := startWithWitnesses(t, clusterOptions{
 		Settings:  Settings{Nodes: 2, QdeviceTimeout: shortQdeviceTimeout},

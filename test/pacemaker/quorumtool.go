@@ -49,7 +49,7 @@ func parseQuorum(text string, node int) (QuorumStatus, error) {
 		}
 	}
 	if !sawQuorateLine {
-		return status, fmt.Errorf("corosync-quorumtool did not say whether it is quorate: %q", text)
+		return status, fmt.Errorf("corosync-quorumtool did not report whether the node is quorate: %q", text)
 	}
 	return status, nil
 }

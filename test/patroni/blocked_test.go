@@ -10,9 +10,9 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// TestUnreachableBMCHolds checks that the failover stays blocked while the failed primary's BMC is
-// unreachable, and continues when an operator confirms that the host is off.
-func TestUnreachableBMCHolds(t *testing.T) {
+// TestUnreachableBMCBlocksFailover checks that the failover stays blocked while the failed
+// primary's BMC is unreachable, and continues when an operator confirms that the host is off.
+func TestUnreachableBMCBlocksFailover(t *testing.T) {
 	t.Parallel()
 	s := newWitnessStack(t, stackOptions{})
 	o := s.startProbes(t)
@@ -21,7 +21,7 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	start := time.Now()
 	old.Host.KillAll(t)
 	blocked := s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.IsBlocked() })
-	t.Logf("held after %s", formatElapsed(start, time.Now()))
+	t.Logf("blocked after %s", formatElapsed(start, time.Now()))
 
 	// The failover stays blocked for another full TTL. etcd would have released the leader key long
 	// ago.
@@ -34,7 +34,7 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	}
 	for _, a := range o.writes.Acked() {
 		if a.Node != old.Host.IP() {
-			t.Fatalf("%s accepted a write though nobody was granted", a.Node)
+			t.Fatalf("%s accepted a write although no member was promoted", a.Node)
 		}
 	}
 	assertPrimary(t, s.getClusterView(t), old.Name, blocked.Epoch)
@@ -47,7 +47,7 @@ func TestUnreachableBMCHolds(t *testing.T) {
 		"witnessctl fence confirm-off " + old.Host.Name(),
 	} {
 		if !strings.Contains(explanation, part) {
-			t.Errorf("explain does not say %q:\n%s", part, explanation)
+			t.Errorf("the output of explain does not contain %q:\n%s", part, explanation)
 		}
 	}
 

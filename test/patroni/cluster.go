@@ -210,7 +210,7 @@ func (c *Cluster) Leader(ctx context.Context) (*Member, error) {
 		}
 	}
 	if len(leaders) != 1 {
-		return nil, fmt.Errorf("%d of the members say they lead: %w", len(leaders), errors.Join(errs...))
+		return nil, fmt.Errorf("%d members report that they are the leader: %w", len(leaders), errors.Join(errs...))
 	}
 	return leaders[0], nil
 }

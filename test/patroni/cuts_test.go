@@ -15,14 +15,14 @@ import (
 )
 
 var (
-	cuts = flag.Int("cuts", 2, "how often TestCutsFromTheWitnesses cuts the primary off")
+	cuts = flag.Int("cuts", 2, "how often TestPrimaryIsolatedFromWitnesses cuts the primary off")
 	seed = flag.Uint64("seed", 1, "what it draws its cuts from")
 )
 
-// TestCutsFromTheWitnesses repeatedly cuts a healthy primary off from the witnesses for 20 to 40 s,
-// with and without a replica that may take over. The primary's host may be powered off only if
-// another member accepts writes afterward.
-func TestCutsFromTheWitnesses(t *testing.T) {
+// TestPrimaryIsolatedFromWitnesses repeatedly cuts a healthy primary off from the witnesses for 20
+// to 40 s, with and without a replica that may take over. The primary's host may be powered off
+// only if another member accepts writes afterward.
+func TestPrimaryIsolatedFromWitnesses(t *testing.T) {
 	t.Parallel()
 	c := newTableCluster(t, newWitnessStack(t, stackOptions{fastFailover: "on"}))
 	random := rand.New(rand.NewPCG(*seed, 0))
@@ -61,9 +61,9 @@ func TestCutsFromTheWitnesses(t *testing.T) {
 			wasPoweredOff := offErr == nil
 			t.Logf("%s powered off: %t; then %v", old.Name, wasPoweredOff, err)
 			must.NoError(t, err)
-			t.Logf("%s takes writes", writer.Name)
+			t.Logf("%s accepts writes", writer.Name)
 			if noCandidate && wasPoweredOff {
-				t.Errorf("%s was powered off, and nobody may follow", old.Name)
+				t.Errorf("%s was powered off although no member can be promoted", old.Name)
 			}
 			c.putKey(t, "config", c.config)
 			for _, m := range c.cluster.Members {
@@ -81,6 +81,6 @@ func TestCutsFromTheWitnesses(t *testing.T) {
 			return // The cluster is no longer healthy enough for another round.
 		}
 	}
-	t.Logf("%d cuts from seed %d: %d hosts were powered off, each time somebody else took writes",
+	t.Logf("%d partitions from seed %d: %d hosts were powered off, and each time another member accepted writes",
 		*cuts, *seed, powerOffs)
 }

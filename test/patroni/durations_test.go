@@ -58,7 +58,7 @@ var failures = []failure{
 		s.bmcs[old.Name].SetPowerDelay(t, 4*time.Second)
 		killHost(t, s, old)
 	}},
-	{name: "unreachable BMC, confirmed by a person", inject: func(t *testing.T, s *stack, old *Member) {
+	{name: "unreachable BMC, confirmed by an operator", inject: func(t *testing.T, s *stack, old *Member) {
 		s.lab.Isolate(t, s.bmcs[old.Name].Host)
 		killHost(t, s, old)
 		s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.IsBlocked() })
@@ -209,10 +209,10 @@ func patroniPIDs(t *testing.T, m *Member) []int {
 	})
 }
 
-// TestDurationsAreTrue compares the outage in the witnesses' history with the outage that a
-// continuously writing client saw. It compares times, so it does not run in parallel with other
-// tests.
-func TestDurationsAreTrue(t *testing.T) {
+// TestReportedOutageMatchesClient compares the outage in the witnesses' history with the outage
+// that a continuously writing client saw. It compares times, so it does not run in parallel with
+// other tests.
+func TestReportedOutageMatchesClient(t *testing.T) {
 	s := newWitnessStack(t, stackOptions{fastFailover: "on"})
 	fast := "on"
 	for _, f := range failures {
@@ -263,7 +263,8 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 		t.Logf("%8.3f s (%.3f) %s: %s", p.Offset.Seconds(), p.Uncertainty.Seconds(), p.Name, p.Text)
 	}
 	if (reported - measured).Abs() > outageTolerance+slack {
-		t.Errorf("the history says %s, a client saw %s; this machine was late by up to %s", reported, measured, slack)
+		t.Errorf("the history reports %s, but a client measured %s (scheduling delay up to %s)",
+			reported, measured, slack)
 	}
 	f.kind = cmp.Or(f.kind, cluster.TransitionFailover)
 	if transition.Kind != f.kind {

@@ -50,7 +50,7 @@ func (s *stack) checkPlannedSwitchover(t *testing.T) {
 	hasRightMembers := run.From == old.Name && run.To == to.Name
 	hasRightAuthor := run.By == "alice" && run.Reason == "moving to the new rack"
 	if !hasRightMembers || !hasRightAuthor {
-		t.Errorf("the history does not tell who moved what where and why: %+v", run)
+		t.Errorf("the history lacks the expected members, author or reason of the switchover: %+v", run)
 	}
 	s.assertNotPoweredOff(t, start, nil)
 }

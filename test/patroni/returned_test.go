@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// TestHolderReturnsToAHeldCluster isolates the primary for longer than its TTL while its BMC is
-// unreachable, which blocks the failover, and then reconnects it. No other member was promoted in
-// the meantime, so the unmodified Patroni must regain its leader key automatically, in the same
-// epoch.
-func TestHolderReturnsToAHeldCluster(t *testing.T) {
+// TestPrimaryReturnsDuringBlockedFailover isolates the primary for longer than its TTL while its
+// BMC is unreachable, which blocks the failover, and then reconnects it. No other member was
+// promoted in the meantime, so the unmodified Patroni must regain its leader key automatically, in
+// the same epoch.
+func TestPrimaryReturnsDuringBlockedFailover(t *testing.T) {
 	t.Parallel()
 	s := newWitnessStack(t, stackOptions{})
 	o := s.startProbes(t)

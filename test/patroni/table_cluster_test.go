@@ -364,10 +364,10 @@ func (c *tableCluster) predictCandidates(t *testing.T, descriptions ...string) s
 		if m == nil {
 			continue
 		}
-		if reason := now.IneligibleReason(m); reason == "" && !now.Settings.Pause {
+		if err := now.CheckEligible(m); err == nil && !now.Settings.Pause {
 			candidates = append(candidates, role)
 		} else {
-			t.Logf("%s: %s", role, reason)
+			t.Logf("%s: %v", role, err)
 		}
 	}
 	return cmp.Or(strings.Join(candidates, " "), "-")

@@ -26,20 +26,20 @@ var (
 
 const tablesDir = "../../witness/cluster/patroni/eligibility/testdata/"
 
-// TestWhoFollows reproduces each row of followers.txt with the installed Patroni: the leader loses
-// power, and either a replica takes over or none does. The test compares the table with the actual
-// outcome, and with what package eligibility predicts from the keys in the store.
+// TestFailoverEligibility reproduces each row of followers.txt with the installed Patroni: the
+// leader loses power, and either a replica takes over or none does. The test compares the table
+// with the actual outcome, and with what package eligibility predicts from the keys in the store.
 //
 // The columns are the name, the settings, pg2 and pg3, followed by one pair (Patroni 3 and 4) each
 // for the /sync key, the predicted candidates and the observed leader.
-func TestWhoFollows(t *testing.T) {
+func TestFailoverEligibility(t *testing.T) {
 	runTableRows(t, "followers.txt", func(t *testing.T, c *tableCluster, table *rowTable, row []string, column int) {
 		c.applyRow(t, row[1], map[string]string{"pg2": row[2], "pg3": row[3]}, row[4+column])
 		predicted := c.predictCandidates(t, row[2], row[3])
 		newLeader := c.observeFailover(t, row[2], row[3])
-		t.Logf("Patroni %v: we say %s, and %s led", c.version, predicted, newLeader)
+		t.Logf("Patroni %v: Quorate predicted %s, and %s became the leader", c.version, predicted, newLeader)
 		if want := row[6+column]; predicted != want {
-			t.Errorf("by the keys of a real cluster %s may follow, the table says %s", predicted, want)
+			t.Errorf("the keys of a real cluster predict %s as the successor, but the table has %s", predicted, want)
 		}
 		if *record {
 			table.setCell(t, row, 8+column, newLeader)
@@ -56,12 +56,12 @@ func TestWhoFollows(t *testing.T) {
 	})
 }
 
-// TestAnswersOfMembers checks, for each row of answers.txt, which load balancer health checks a
-// real member answers with 200.
+// TestMemberHealthEndpoints checks, for each row of answers.txt, which load balancer health checks
+// a real member answers with 200.
 //
 // The columns are the name, the settings and the member, followed by one pair (Patroni 3 and 4)
 // each for the /sync key, the expected paths and the observed result.
-func TestAnswersOfMembers(t *testing.T) {
+func TestMemberHealthEndpoints(t *testing.T) {
 	runTableRows(t, "answers.txt", func(t *testing.T, c *tableCluster, table *rowTable, row []string, column int) {
 		name, words, _ := strings.Cut(row[2], " ")
 		members := map[string]string{name: words}
@@ -84,7 +84,7 @@ func TestAnswersOfMembers(t *testing.T) {
 			}
 			slices.Sort(got)
 			if !slices.Equal(got, want) {
-				return fmt.Errorf("200 for %v, the table says %v", got, want)
+				return fmt.Errorf("got status 200 for %v, but the table has %v", got, want)
 			}
 			return nil
 		})

@@ -92,10 +92,10 @@ func TestAbuse(t *testing.T) {
 			t.Errorf("node %d has had %d sessions", i+1, d.SessionCount())
 		}
 	}
-	t.Logf("memory of the witness: %.1f MiB before, %.1f MiB with %d connections that say nothing (%d refused)",
+	t.Logf("memory of the witness: %.1f MiB before, %.1f MiB with %d idle connections (%d refused)",
 		before, during, len(idle), refused)
 	if during > 128 {
-		t.Errorf("the witness takes %.1f MiB", during)
+		t.Errorf("the witness uses %.1f MiB, want at most 128", during)
 	}
 }
 
@@ -235,7 +235,7 @@ func sendWithoutReading(t *testing.T, address string, _ *tls.Config) {
 			break
 		}
 		if i == 10_000_000 {
-			t.Fatal("ten million questions are taken of a client that reads no answer")
+			t.Fatal("the server accepted ten million requests from a client that reads no responses")
 		}
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

@@ -67,7 +67,8 @@ func TestProxyStops(t *testing.T) {
 			select {
 			case c := <-casts:
 				if c.Vote != wire.NACK || c.At.After(given) {
-					t.Errorf("node 1 casts %v %v after node 2 was told ACK", c.Vote, c.At.Sub(given))
+					t.Errorf("node 1 cast %v %v after node 2 received ACK, want an earlier NACK",
+						c.Vote, c.At.Sub(given))
 				}
 				t.Logf("node 1 casts %v after %v, node 2 ACK after %v",
 					c.Vote, c.At.Sub(start).Round(time.Millisecond), given.Sub(start).Round(time.Millisecond))

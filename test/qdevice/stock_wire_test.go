@@ -13,10 +13,10 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
-// TestStrictAsStock sends thousands of valid and malformed options to the real corosync-qnetd,
-// inside echo requests, which it decodes before it replies. Our decoder must reject exactly the
-// messages that the real server rejects.
-func TestStrictAsStock(t *testing.T) {
+// TestDecoderMatchesStockQnetd sends thousands of valid and malformed options to the real
+// corosync-qnetd, inside echo requests, which it decodes before it replies. Our decoder must reject
+// exactly the messages that the real server rejects.
+func TestDecoderMatchesStockQnetd(t *testing.T) {
 	address, _ := startStockQnetd(t, "")
 	conn := dialPlain(t, address)
 	_ = conn.SetDeadline(time.Now().Add(2 * waitTimeout))
@@ -34,7 +34,7 @@ func TestStrictAsStock(t *testing.T) {
 		}
 		m, err := wire.Decode(f)
 		if err != nil {
-			t.Fatalf("our decoder refuses what the server says: %v", err)
+			t.Fatalf("cannot decode the message from the server: %v", err)
 		}
 		return m
 	}

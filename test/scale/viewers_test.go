@@ -19,11 +19,11 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestViewers measures the CPU time that ten viewers of the web UI's overview cost a witness. It
-// alternates samples with and without viewers, while 1,000 unprotected clusters are active. Finally
-// it stops some primaries, and measures the delay between each event and its appearance in the
-// overview.
-func TestViewers(t *testing.T) {
+// TestWebUIViewerCost measures the CPU time that ten viewers of the web UI's overview cost a
+// witness. It alternates samples with and without viewers, while 1,000 unprotected clusters are
+// active. Finally it stops some primaries, and measures the delay between each event and its
+// appearance in the overview.
+func TestWebUIViewerCost(t *testing.T) {
 	if !*growthEnabled {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}

@@ -42,30 +42,30 @@ clusters:
 
 func TestAccess(t *testing.T) {
 	t.Parallel()
-	r := newAccessRig(t, false)
+	r := newAccessFixture(t, false)
 	r.admin.expectResponse(200, "", "PUT", "/v1/config", accessConfig)
-	t.Run("strangers", r.testUnauthenticatedClients)
+	t.Run("unauthenticated clients", r.testUnauthenticatedClients)
 	t.Run("escalation", r.testPrivilegeEscalation)
 	t.Run("keys", r.testForeignKeys)
-	t.Run("two tokens of one person", r.testTwoTokensOfOneUser)
+	t.Run("two tokens of one user", r.testTwoTokensOfOneUser)
 	t.Run("devices at forbidden addresses", r.testForbiddenDeviceAddresses)
 	t.Run("revocation", r.testRevocation)
 	t.Run("large and slow bodies", r.testLargeAndSlowBodies)
 }
 
-// forSubtest returns a copy of the rig that reports failures to the subtest t.
-func (r *accessRig) forSubtest(t *testing.T) *accessRig {
+// forSubtest returns a copy of the fixture that reports failures to the subtest t.
+func (r *accessFixture) forSubtest(t *testing.T) *accessFixture {
 	own := *r
 	own.t = t
 	admin := *r.admin
-	admin.rig = &own
+	admin.fixture = &own
 	own.admin = &admin
 	return &own
 }
 
 // testUnauthenticatedClients checks that clients without valid credentials can use only the health
 // checks and the role check.
-func (r *accessRig) testUnauthenticatedClients(t *testing.T) {
+func (r *accessFixture) testUnauthenticatedClients(t *testing.T) {
 	r = r.forSubtest(t)
 	for rule, c := range map[string]*caller{
 		"access.unknown":     r.newCaller(),
@@ -89,7 +89,7 @@ func (r *accessRig) testUnauthenticatedClients(t *testing.T) {
 
 // testPrivilegeEscalation checks that no principal can act outside its role or its cluster, or
 // grant itself more permissions.
-func (r *accessRig) testPrivilegeEscalation(t *testing.T) {
+func (r *accessFixture) testPrivilegeEscalation(t *testing.T) {
 	r = r.forSubtest(t)
 	fencer := r.callerWithToken(r.createPrincipal("crm-fencer", access.KindUser, "",
 		api.Grant{Role: "fencer", Cluster: "crm"}))
@@ -135,14 +135,14 @@ func (r *accessRig) testPrivilegeEscalation(t *testing.T) {
 	}
 	for _, path := range []string{"/v1/clusters", "/v1/fences", "/v1/status", "/v1/events", "/v1/fences/history"} {
 		if _, raw := fencer.call("GET", path, "", nil); strings.Contains(raw, "pay") {
-			t.Errorf("%s tells of another cluster: %s", path, raw)
+			t.Errorf("%s reveals another cluster: %s", path, raw)
 		}
 	}
 }
 
 // testForeignKeys checks that the service account of one cluster can use that cluster's etcd keys,
 // but not the keys or leases of another cluster.
-func (r *accessRig) testForeignKeys(t *testing.T) {
+func (r *accessFixture) testForeignKeys(t *testing.T) {
 	r = r.forSubtest(t)
 	ctx := shortContext(t)
 	pay := r.callerWithToken(r.createPrincipal("patroni-pay", access.KindServiceAccount, "",
@@ -156,7 +156,7 @@ func (r *accessRig) testForeignKeys(t *testing.T) {
 	}
 	token := r.createPrincipal("patroni-crm", access.KindServiceAccount, "", api.Grant{Role: "cluster:crm"})
 	if _, err := r.callerWithToken(token).newEtcdClient("patroni-pay"); err == nil {
-		t.Error("a token opens somebody else's account")
+		t.Error("a token was accepted for the account of another principal")
 	}
 	for name, c := range map[string]struct {
 		*caller
@@ -211,7 +211,7 @@ func (r *accessRig) testForeignKeys(t *testing.T) {
 
 // testTwoTokensOfOneUser checks that a two-person approval needs a second user. Another token, a
 // certificate or a service account of the requester does not count.
-func (r *accessRig) testTwoTokensOfOneUser(t *testing.T) {
+func (r *accessFixture) testTwoTokensOfOneUser(t *testing.T) {
 	r = r.forSubtest(t)
 	anna := r.createPrincipal("anna", access.KindUser, "", api.Grant{Role: "fencer"}, api.Grant{Role: "approver"})
 	bot := r.createPrincipal("annas-bot", access.KindServiceAccount, "anna", api.Grant{Role: "admin"})
@@ -235,7 +235,7 @@ func (r *accessRig) testTwoTokensOfOneUser(t *testing.T) {
 
 // testForbiddenDeviceAddresses checks that a fence device cannot point to a witness, a loopback
 // address or a cloud metadata service. That would allow server-side request forgery.
-func (r *accessRig) testForbiddenDeviceAddresses(t *testing.T) {
+func (r *accessFixture) testForbiddenDeviceAddresses(t *testing.T) {
 	r = r.forSubtest(t)
 	for _, url := range []string{
 		"https://" + r.httpAddrs[1], "https://127.0.0.1:2379", "https://localhost", "https://[::1]:8080",
@@ -254,7 +254,7 @@ func (r *accessRig) testForbiddenDeviceAddresses(t *testing.T) {
 
 // testRevocation checks that every witness rejects a revoked token, and that the revocation ends an
 // event stream that is already open.
-func (r *accessRig) testRevocation(t *testing.T) {
+func (r *accessFixture) testRevocation(t *testing.T) {
 	r = r.forSubtest(t)
 	token := r.createPrincipal("carl", access.KindUser, "", api.Grant{Role: "viewer"})
 	req, err := http.NewRequest("GET", "https://"+r.httpAddrs[1]+"/v1/events/stream", nil)
@@ -297,7 +297,7 @@ func (r *accessRig) testRevocation(t *testing.T) {
 
 // testLargeAndSlowBodies checks that the body of an unauthenticated request is not read, that other
 // bodies have a size limit, and that slow clients neither block others nor stay connected.
-func (r *accessRig) testLargeAndSlowBodies(t *testing.T) {
+func (r *accessFixture) testLargeAndSlowBodies(t *testing.T) {
 	r = r.forSubtest(t)
 	r.admin.expectResponse(413, "", "POST", "/v1/fences", `{"op":"off","reason":"`+strings.Repeat("x", 100<<10)+`"}`)
 	large := r.newCaller().dialTLS()
@@ -308,7 +308,7 @@ func (r *accessRig) testLargeAndSlowBodies(t *testing.T) {
 	// The response must arrive before the server's timeout for the body.
 	_ = large.SetReadDeadline(time.Now().Add(20 * time.Second))
 	if line, err := bufio.NewReader(large).ReadString('\n'); err != nil || !strings.Contains(line, "401") {
-		t.Errorf("a stranger's body is waited for: %q %v", line, err)
+		t.Errorf("got %q (%v), want 401 before the body of an unauthenticated request is read", line, err)
 	}
 	began := time.Now()
 	var slow []io.Reader
@@ -332,10 +332,10 @@ func (r *accessRig) testLargeAndSlowBodies(t *testing.T) {
 	}
 }
 
-// TestGuessing sends 10,000 requests with wrong tokens. The witness must keep responding to other
-// clients, and its events must report the exact number of attempts.
-func TestGuessing(t *testing.T) {
-	r := newAccessRig(t, false)
+// TestTokenBruteForce sends 10,000 requests with wrong tokens. The witness must keep responding to
+// other clients, and its events must report the exact number of attempts.
+func TestTokenBruteForce(t *testing.T) {
+	r := newAccessFixture(t, false)
 	const guesses, guessers = 10000, 50
 	before := r.countRefusedLogins()
 	var wg sync.WaitGroup
@@ -364,14 +364,14 @@ func TestGuessing(t *testing.T) {
 			slowest = max(slowest, time.Since(asked))
 		}
 	}
-	t.Logf("%d wrong logins in %s; the slowest answer to somebody else took %s",
+	t.Logf("%d failed logins in %s; the slowest response to another client took %s",
 		guesses, time.Since(began).Round(time.Millisecond), slowest.Round(time.Millisecond))
 	if slowest > 10*time.Second {
-		t.Errorf("somebody else waited for %s", slowest)
+		t.Errorf("another client waited for %s, want at most 10s", slowest)
 	}
 	r.eventually("the events", func() error {
 		if n := r.countRefusedLogins() - before; n != guesses {
-			return fmt.Errorf("the events tell of %d wrong logins", n)
+			return fmt.Errorf("the events report %d failed logins", n)
 		}
 		return nil
 	})
@@ -379,7 +379,7 @@ func TestGuessing(t *testing.T) {
 
 // countRefusedLogins returns the total number of logins with a wrong token that the events report.
 // One event can cover many logins.
-func (r *accessRig) countRefusedLogins() int {
+func (r *accessFixture) countRefusedLogins() int {
 	r.t.Helper()
 	var out struct{ Events []api.Event }
 	must.NoError(r.t, r.admin.checkStatus(200, "GET", "/v1/events?since=-1000&consistent=1", "", &out))
@@ -397,12 +397,12 @@ func (r *accessRig) countRefusedLogins() int {
 	return sum
 }
 
-// TestFirstPrincipalTakesNothingDown enables access control by creating the first principal.
+// TestFirstPrincipalCausesNoOutage enables access control by creating the first principal.
 // Existing clusters without credentials must keep working until access control is enforced for each
 // of them. All other access requires credentials at once.
-func TestFirstPrincipalTakesNothingDown(t *testing.T) {
+func TestFirstPrincipalCausesNoOutage(t *testing.T) {
 	t.Parallel()
-	r := newAccessRig(t, true)
+	r := newAccessFixture(t, true)
 	r.admin.expectResponse(200, "", "PUT", "/v1/config", accessConfig)
 	patroni := must.Get(r.newCaller().newEtcdClient(""))(t)
 	ctx := shortContext(t)

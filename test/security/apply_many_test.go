@@ -13,7 +13,7 @@ import (
 )
 
 var clusterCount = flag.Int("clusters", 1000,
-	"how many clusters TestApplyMany declares; with more, a change of leader fails it")
+	"number of clusters that TestApplyMany configures (with more, a leader change fails the test)")
 
 // largeConfig returns a configuration with n clusters in one DNS zone. Each cluster has two hosts,
 // and each host has a fence device with a secret.
@@ -38,7 +38,7 @@ func largeConfig(n int) string {
 // TestApplyMany applies a large configuration, and then changes it through each of the other
 // witnesses.
 func TestApplyMany(t *testing.T) {
-	r := newAccessRig(t, true, "fencing: {allow_local: true}")
+	r := newAccessFixture(t, true, "fencing: {allow_local: true}")
 	run := func(witnessIndex int, in, want string, args ...string) {
 		t.Helper()
 		began := time.Now()

@@ -27,7 +27,7 @@ import (
 
 // attacker attacks the witnesses from the untrusted host, with or without certificates.
 type attacker struct {
-	*rig
+	*fixture
 	// ca is the real CA of the witnesses. A certificate that it signs here stands for one that was
 	// stolen or legitimately issued.
 	ca *pki.CA
@@ -140,14 +140,14 @@ func (a *attacker) attackAPI() {
 		cfg     *tls.Config
 		allowed bool
 	}{
-		"nobody":                             {&tls.Config{InsecureSkipVerify: true}, false},
-		"somebody undeclared":                {a.clientTLS("mallory"), false},
+		"a client without a certificate":     {&tls.Config{InsecureSkipVerify: true}, false},
+		"an unknown principal":               {a.clientTLS("mallory"), false},
 		"a witness":                          {a.witnessTLS(a.ca, "w9", now), false},
 		"the admin, as a check of this test": {a.clientTLS("admin"), true},
 	} {
 		status, _, err := a.callAPI(tc.cfg, "POST", "/v1/invites", invite)
 		if err != nil || (status == http.StatusOK) != tc.allowed {
-			a.t.Errorf("API, %s asks for an invitation: status %d, %v", what, status, err)
+			a.t.Errorf("API: unexpected result when %s requests a join token: status %d, %v", what, status, err)
 		}
 	}
 	if status, _, err := a.callAPI(&tls.Config{InsecureSkipVerify: true}, "GET", "/healthz", ""); err != nil ||
@@ -192,10 +192,10 @@ func (a *attacker) attackAsManInTheMiddle(join func(token, name string) error) {
 	stopListening := a.startEavesdropper(a.witnessTLS(a.newForeignCA(), "w1", time.Now()))
 	token.Servers = []string{"https://10.0.9.66:8080"}
 	if err := checkErrorContains(join(token.String(), "w7"), "does not belong to the witness cluster"); err != nil {
-		a.t.Errorf("somebody in between: %v", err)
+		a.t.Errorf("the join through a man in the middle did not fail as expected: %v", err)
 	}
 	if heard := stopListening(); heard != "" {
-		a.t.Errorf("somebody in between was told %q", heard)
+		a.t.Errorf("the man in the middle received %q, want nothing", heard)
 	}
 }
 
@@ -256,7 +256,7 @@ type eventList struct {
 }
 
 // lastEventSeq returns the sequence number of the newest event on w1.
-func (r *rig) lastEventSeq() uint64 {
+func (r *fixture) lastEventSeq() uint64 {
 	r.t.Helper()
 	s := must.Get(runJSON[adminapi.StatusBody](r, "w1", "witnessctl status"))(r.t)
 	return s.LastEvent
@@ -266,7 +266,7 @@ func (r *rig) lastEventSeq() uint64 {
 // kind of attack, that they aggregate the refusals, and that a metric counts the connections.
 func (a *attacker) checkAttacksWereRecorded(before uint64) {
 	a.eventually("events of everything that was refused", func() error {
-		list, err := runJSON[eventList](a.rig, "w1", fmt.Sprintf("witnessctl events --since %d", before))
+		list, err := runJSON[eventList](a.fixture, "w1", fmt.Sprintf("witnessctl events --since %d", before))
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ import (
 // rsyslog is Debian's rsyslogd, configured as a collector that receives syslog over TLS.
 type rsyslog struct {
 	*lab.Process
-	rig        *auditRig
+	fixture    *auditFixture
 	host       *lab.Host
 	addr       string
 	certPEM    string
@@ -38,12 +38,12 @@ type rsyslog struct {
 
 // newRsyslog creates the host, a self-signed certificate and the configuration of a collector. It
 // does not start the collector.
-func (a *auditRig) newRsyslog() *rsyslog {
+func (a *auditFixture) newRsyslog() *rsyslog {
 	a.t.Helper()
 	host := a.Lab.AddHost(a.t, "collector", 9)
 	ip := host.IP()
 	r := &rsyslog{
-		rig:        a,
+		fixture:    a,
 		host:       host,
 		addr:       net.JoinHostPort(ip, "6514"),
 		outputFile: filepath.Join(a.dir, "received.log"),
@@ -77,9 +77,11 @@ action(type="omfile" file=%q template="raw")
 }
 
 func (r *rsyslog) start() {
-	r.rig.t.Helper()
-	r.Process = r.host.MustStart(r.rig.t, lab.Command{Argv: []string{"rsyslogd", "-n", "-f", r.configFile, "-iNONE"}})
-	r.host.WaitPort(r.rig.t, lab.DefaultTimeout, r.addr)
+	r.fixture.t.Helper()
+	r.Process = r.host.MustStart(r.fixture.t, lab.Command{
+		Argv: []string{"rsyslogd", "-n", "-f", r.configFile, "-iNONE"},
+	})
+	r.host.WaitPort(r.fixture.t, lab.DefaultTimeout, r.addr)
 }
 
 // syslogLinePattern matches an audit message, and captures its priority and its sequence number.
@@ -116,7 +118,7 @@ func (r *rsyslog) checkComplete(first, last uint64) error {
 // event must still arrive, in order.
 func TestForwardingToRsyslog(t *testing.T) {
 	t.Parallel()
-	a := newAuditRig(t, "timing: {heartbeat: 300ms}\n")
+	a := newAuditFixture(t, "timing: {heartbeat: 300ms}\n")
 	collector := a.newRsyslog()
 	collector.start()
 	a.applyConfig(fmt.Sprintf("collectors:\n  - name: siem\n    address: %s\n    ca: |\n      %s\n",
@@ -146,7 +148,7 @@ func TestForwardingToRsyslog(t *testing.T) {
 // waitUntilForwarded waits until the collector has all events from the sequence number first on. If
 // first is 0, it starts at the first event that the collector received. It returns the sequence
 // number at which it started.
-func (a *auditRig) waitUntilForwarded(collector *rsyslog, first uint64) uint64 {
+func (a *auditFixture) waitUntilForwarded(collector *rsyslog, first uint64) uint64 {
 	a.t.Helper()
 	a.eventually("the collector has all events", func() error {
 		body, err := runCtlJSON[api.AuditBody](a, "audit", "status")

@@ -33,11 +33,11 @@ clusters:
 
 // fakePatroni writes the etcd keys that Patroni would write for the cluster demo.
 type fakePatroni struct {
-	rig *auditRig
-	kv  *clientv3.Client
+	fixture *auditFixture
+	kv      *clientv3.Client
 }
 
-func (a *auditRig) newFakePatroni() *fakePatroni {
+func (a *auditFixture) newFakePatroni() *fakePatroni {
 	a.t.Helper()
 	return &fakePatroni{a, etcdclient.New(a.t, a.Client, a.Addrs(lab.EtcdPort)...)}
 }
@@ -46,9 +46,9 @@ const leaderKey = "/service/demo/leader"
 
 // becomePrimary acquires the leader key for a member, and keeps its lease alive.
 func (p *fakePatroni) becomePrimary(member string) {
-	p.rig.t.Helper()
-	p.rig.eventually(member+" leads", func() error {
-		ctx, cancel := context.WithTimeout(p.rig.t.Context(), 10*time.Second)
+	p.fixture.t.Helper()
+	p.fixture.eventually(member+" leads", func() error {
+		ctx, cancel := context.WithTimeout(p.fixture.t.Context(), 10*time.Second)
 		defer cancel()
 		lease, err := p.kv.Grant(ctx, 60)
 		if err != nil {
@@ -66,7 +66,7 @@ func (p *fakePatroni) becomePrimary(member string) {
 		if err != nil {
 			return err
 		}
-		alive, err := p.kv.KeepAlive(p.rig.t.Context(), lease.ID)
+		alive, err := p.kv.KeepAlive(p.fixture.t.Context(), lease.ID)
 		if err == nil {
 			go func() {
 				for range alive { // Drain the renewals until the test ends.
@@ -79,9 +79,9 @@ func (p *fakePatroni) becomePrimary(member string) {
 
 // stepDown deletes the member's leader key, as Patroni does in a graceful switchover.
 func (p *fakePatroni) stepDown(member string) {
-	p.rig.t.Helper()
-	p.rig.eventually(member+" steps down", func() error {
-		ctx, cancel := context.WithTimeout(p.rig.t.Context(), 10*time.Second)
+	p.fixture.t.Helper()
+	p.fixture.eventually(member+" steps down", func() error {
+		ctx, cancel := context.WithTimeout(p.fixture.t.Context(), 10*time.Second)
 		defer cancel()
 		isPrimary := clientv3.Compare(clientv3.Value(leaderKey), "=", member)
 		res, err := p.kv.Txn(ctx).If(isPrimary).Then(clientv3.OpDelete(leaderKey)).Commit()
@@ -93,19 +93,19 @@ func (p *fakePatroni) stepDown(member string) {
 }
 
 // applyConfig applies auditConfig, followed by the YAML in more.
-func (a *auditRig) applyConfig(more string) {
+func (a *auditFixture) applyConfig(more string) {
 	a.t.Helper()
 	a.Ctl(a.t, "apply", "-f", lab.WriteFile(a.t, a.dir, "demo.yaml", auditConfig+more), "--by", "anna")
 }
 
 // getAuditStatus returns the status of one witness's audit archive.
-func (a *auditRig) getAuditStatus(n *lab.Node) (api.AuditBody, error) {
+func (a *auditFixture) getAuditStatus(n *lab.Node) (api.AuditBody, error) {
 	return runCtlJSON[api.AuditBody](a, "audit", "status", "--server", n.URL())
 }
 
 // waitUntilArchived waits until a witness has archived all events, and knows the signing keys of
 // all three witnesses.
-func (a *auditRig) waitUntilArchived(n *lab.Node) {
+func (a *auditFixture) waitUntilArchived(n *lab.Node) {
 	a.t.Helper()
 	a.eventually(n.Name+" has archived all", func() error {
 		body, err := a.getAuditStatus(n)
@@ -120,7 +120,7 @@ func (a *auditRig) waitUntilArchived(n *lab.Node) {
 }
 
 // exportHistory writes the audit log of one witness to a file, and returns the path.
-func (a *auditRig) exportHistory(n *lab.Node) string {
+func (a *auditFixture) exportHistory(n *lab.Node) string {
 	a.t.Helper()
 	a.waitUntilArchived(n)
 	return lab.WriteFile(a.t, a.dir, n.Name+"-history.jsonl", a.Ctl(a.t, "audit", "export", "--server", n.URL()))
@@ -130,7 +130,7 @@ func (a *auditRig) exportHistory(n *lab.Node) string {
 // of them. Their exports must be equal and must verify, and tampering must be detected.
 func TestAuditTrail(t *testing.T) {
 	t.Parallel()
-	a := newAuditRig(t, "audit: {checkpoint_events: 10}\n")
+	a := newAuditFixture(t, "audit: {checkpoint_events: 10}\n")
 	a.applyConfig("")
 	p := a.newFakePatroni()
 	p.becomePrimary("pg1")
@@ -180,7 +180,7 @@ func TestAuditTrail(t *testing.T) {
 // checkTamperingIsDetected alters an exported audit log in five ways, each time at the first event
 // that names bob. Verification must fail each time and, unless the file was truncated, report a
 // line near the change.
-func (a *auditRig) checkTamperingIsDetected(file, keys string) {
+func (a *auditFixture) checkTamperingIsDetected(file, keys string) {
 	a.t.Helper()
 
 	lines := strings.SplitAfter(strings.TrimSuffix(lab.ReadFile(a.t, file), "\n"), "\n")
@@ -215,7 +215,7 @@ func (a *auditRig) checkTamperingIsDetected(file, keys string) {
 // primary gets a token, and the token of a former primary is rejected as stale.
 func TestEpochTokens(t *testing.T) {
 	t.Parallel()
-	a := newAuditRig(t, "")
+	a := newAuditFixture(t, "")
 	a.applyConfig("")
 	p := a.newFakePatroni()
 	p.becomePrimary("pg1")
@@ -250,7 +250,7 @@ func TestEpochTokens(t *testing.T) {
 
 // runExampleUnits runs the witnessctl commands of the example systemd units in
 // docs/guides/custom-services.md, in order and with the test's files.
-func (a *auditRig) runExampleUnits(keys, stateFile string) {
+func (a *auditFixture) runExampleUnits(keys, stateFile string) {
 	a.t.Helper()
 
 	ran := 0

@@ -58,7 +58,7 @@ var leaseInputs = map[string]string{
 
 // etcdProbes returns a probe for each plain HTTP path and each variant of each method of the etcd
 // API.
-func (r *callsRig) etcdProbes() callProbes {
+func (r *callsFixture) etcdProbes() callProbes {
 	clients := map[string]*clientv3.Client{}
 	for name, c := range r.callers {
 		if !strings.HasSuffix(name, "node") {
@@ -90,7 +90,7 @@ func (r *callsRig) etcdProbes() callProbes {
 
 // newEtcdProbe returns a probe that calls a method by gRPC and through each of its JSON paths. The
 // probe reports whether the named caller was allowed, and fails the test if gRPC and JSON disagree.
-func (r *callsRig) newEtcdProbe(
+func (r *callsFixture) newEtcdProbe(
 	clients map[string]*clientv3.Client, method protoreflect.MethodDescriptor, variant, input string,
 ) func(string) bool {
 	paths := regexp.MustCompile(`/v3/[^"]+`).FindAllString(fmt.Sprint(method.Options()), -1)
@@ -122,7 +122,8 @@ func (r *callsRig) newEtcdProbe(
 				_, text := r.sendRequest(callerName, "POST", r.baseURL(r.etcdAddrs[0])+path, body)
 				return text
 			}) {
-				r.t.Errorf("%s (%s) by %s: gRPC says %v, JSON does not", path, variant, callerName, allowed)
+				r.t.Errorf("%s (%s) by %s: gRPC returned allowed=%v, but JSON returned the opposite",
+					path, variant, callerName, allowed)
 			}
 		}
 		return allowed
@@ -131,7 +132,7 @@ func (r *callsRig) newEtcdProbe(
 
 // prepareOwnerResources creates the lease and the key that a variant needs, as the caller "owner".
 // It returns the values for the placeholders in etcdInputs.
-func (r *callsRig) prepareOwnerResources(owner *clientv3.Client, variant string) *strings.Replacer {
+func (r *callsFixture) prepareOwnerResources(owner *clientv3.Client, variant string) *strings.Replacer {
 	var lease clientv3.LeaseID
 	if variant != "" {
 		lease = must.Get(owner.Grant(shortContext(r.t), 600))(r.t).ID
@@ -151,7 +152,7 @@ func (r *callsRig) prepareOwnerResources(owner *clientv3.Client, variant string)
 
 // callGRPC calls a method with a request that is given as JSON. It returns the text of the first
 // response or of the error.
-func (r *callsRig) callGRPC(c *clientv3.Client, method protoreflect.MethodDescriptor, body string) string {
+func (r *callsFixture) callGRPC(c *clientv3.Client, method protoreflect.MethodDescriptor, body string) string {
 	ctx, cancel := context.WithTimeout(r.t.Context(), lab.DefaultTimeout)
 	defer cancel()
 	in, out := dynamicpb.NewMessage(method.Input()), dynamicpb.NewMessage(method.Output())

@@ -66,7 +66,7 @@ const leaseCallBody = `{"member":"c1","session":"0123456789","report":{}}`
 // httpProbes returns a probe for each route of the HTTP API. It first creates the fence requests
 // and the plan execution that the routes refer to. Each probe also checks that the response reveals
 // nothing about a cluster that the caller may not read.
-func (r *callsRig) httpProbes() callProbes {
+func (r *callsFixture) httpProbes() callProbes {
 	var fenceRequest adminapi.RequestStatusBody
 	for _, host := range []string{"pay1", "crm1"} {
 		_, text := r.admin.call("POST", "/v1/fences", `{"op":"off","host":"`+host+`","reason":"test"}`, &fenceRequest)
@@ -112,7 +112,7 @@ func (r *callsRig) httpProbes() callProbes {
 			isExempt := id == "openapi" || id == "audit-keys" || id == "epoch-token"
 			revealsSecret := secret != "" && strings.Contains(text, secret) && !strings.Contains(path+body, secret)
 			if revealsSecret && !isExempt {
-				r.t.Errorf("%s tells %s of %s: %s", pattern, callerName, secret, text)
+				r.t.Errorf("the response of %s to %s reveals %s: %s", pattern, callerName, secret, text)
 			}
 			if code == http.StatusTooManyRequests || code == http.StatusInternalServerError {
 				r.t.Errorf("%s by %s: %s", pattern, callerName, text)
@@ -131,7 +131,7 @@ func (r *callsRig) httpProbes() callProbes {
 
 // sendRequest sends a request as the named caller, and returns the status and the body of the
 // response. For a stream that never ends, the body is empty.
-func (r *callsRig) sendRequest(callerName, method, url, body string) (int, string) {
+func (r *callsFixture) sendRequest(callerName, method, url, body string) (int, string) {
 	req := must.Get(http.NewRequest(method, url, strings.NewReader(body)))(r.t)
 	req.Header.Set("Content-Type", "application/json")
 	// The ID is fixed because error responses repeat it, and one in 1,400 random IDs contains

@@ -48,17 +48,17 @@ external_records: [{name: payname, zone: b.test, record: db, provider: paydns, c
 // in one column, and reports whether the call was allowed.
 type callProbes map[string]func(who string) (allowed bool)
 
-// callsRig is three witnesses with all APIs enabled, and a caller for each column of the permission
-// tables.
-type callsRig struct {
-	*accessRig
+// callsFixture is three witnesses with all APIs enabled, and a caller for each column of the
+// permission tables.
+type callsFixture struct {
+	*accessFixture
 	callers map[string]*caller
 }
 
-// TestNeighboursWhoMayCall checks every cell of the tables in docs/reference/permissions.md. The
+// TestTenantPermissions checks every cell of the tables in docs/reference/permissions.md. The
 // calls come from the servers' own lists, so an undocumented call fails the test.
-func TestNeighboursWhoMayCall(t *testing.T) {
-	r := newCallsRig(t)
+func TestTenantPermissions(t *testing.T) {
+	r := newCallsFixture(t)
 	probesByAPI := map[string]func() callProbes{
 		"etcd":          r.etcdProbes,
 		"HTTP":          r.httpProbes,
@@ -126,15 +126,15 @@ func parseTable(page, heading string) (columns []string, rows map[string][]strin
 	return columns, rows
 }
 
-// newCallsRig starts the witnesses, applies callsConfig, and creates the callers.
-func newCallsRig(t *testing.T) *callsRig {
+// newCallsFixture starts the witnesses, applies callsConfig, and creates the callers.
+func newCallsFixture(t *testing.T) *callsFixture {
 	// The quorum device uses a separate CA, as it does when users supply their own certificates.
 	ca := must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t)
 	key := must.Get(pki.NewKey())(t)
 	files := pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
 	cert := must.Get(ca.SignQnetd(wire.ServerName, key.Public(), time.Now()))(t)
 	must.NoError(t, pki.WriteIdentity(files, ca.Cert, cert, key))
-	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate_limit: 20}",
+	r := &callsFixture{accessFixture: newAccessFixture(t, false, dnsKeys, "access: {rate_limit: 20}",
 		fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %q, key: %q, client_ca: %q}`, files.Cert, files.Key, files.CA))}
 	// The calls go to w1. On a follower, each of several hundred writes would have to wait for the
 	// notification of its commit.
@@ -189,7 +189,7 @@ func newCallsRig(t *testing.T) *callsRig {
 
 // provokeRefusals causes one refusal of each kind whose event the test waits for. It runs first, so
 // that these refusals are part of the witness's first report.
-func (r *callsRig) provokeRefusals() {
+func (r *callsFixture) provokeRefusals() {
 	r.Client.WaitPort(r.t, lab.DefaultTimeout, r.addrOfPort("5403"))
 	for _, url := range []string{
 		r.baseURL(r.httpAddrs[0]) + "/v1/backup",
@@ -222,6 +222,6 @@ func (r *callsRig) provokeRefusals() {
 }
 
 // addrOfPort returns the address of a port of the first witness.
-func (r *callsRig) addrOfPort(number string) string {
+func (r *callsFixture) addrOfPort(number string) string {
 	return strings.TrimSuffix(r.httpAddrs[0], "8080") + number
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/consensus"
 )
 
-func (r *callsRig) dialPort(port string) net.Conn {
+func (r *callsFixture) dialPort(port string) net.Conn {
 	conn := must.Get(net.Dial("tcp", r.addrOfPort(port)))(r.t)
 	_ = conn.SetDeadline(time.Now().Add(lab.DefaultTimeout))
 	return conn
@@ -28,7 +28,7 @@ func (r *callsRig) dialPort(port string) net.Conn {
 
 // tlsConfigOf returns a TLS configuration that presents the named caller's certificate, if it has
 // one, whichever CA the server asks for.
-func (r *callsRig) tlsConfigOf(callerName string) *tls.Config {
+func (r *callsFixture) tlsConfigOf(callerName string) *tls.Config {
 	return &tls.Config{
 		InsecureSkipVerify: true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -41,7 +41,7 @@ func (r *callsRig) tlsConfigOf(callerName string) *tls.Config {
 
 // qnetdProbes returns a probe for each message type of the qnetd protocol. A probe runs the
 // handshake as far as the message needs it, and reports whether the message was accepted.
-func (r *callsRig) qnetdProbes() callProbes {
+func (r *callsFixture) qnetdProbes() callProbes {
 	ring := wire.RingID{NodeID: 1, Seq: 9}
 	init := wire.Init{
 		Messages:    wire.Types(),
@@ -124,7 +124,7 @@ const (
 
 // dnsProbes returns a probe for AXFR, IXFR and each DNS opcode. The name of the caller is the name
 // of its TSIG key. TCP and UDP must agree, except that AXFR never works over UDP.
-func (r *callsRig) dnsProbes() callProbes {
+func (r *callsFixture) dnsProbes() callProbes {
 	succeeds := func(m *dns.Msg, callerName, network string) bool {
 		m = m.Copy()
 		if callerName != "stranger" {
@@ -161,7 +161,7 @@ func (r *callsRig) dnsProbes() callProbes {
 		probes[name] = func(callerName string) bool {
 			allowed := succeeds(m, callerName, "tcp")
 			if succeeds(m, callerName, "udp") != (allowed && name != "AXFR") {
-				r.t.Errorf("%s by %s: TCP says %v, UDP does not", name, callerName, allowed)
+				r.t.Errorf("%s by %s: TCP returned allowed=%v, but UDP does not match", name, callerName, allowed)
 			}
 			return allowed
 		}
@@ -171,7 +171,7 @@ func (r *callsRig) dnsProbes() callProbes {
 
 // peerProbes returns a probe for each call on the port between witnesses. A probe greets as the
 // witness w9, and makes the call with an empty request.
-func (r *callsRig) peerProbes() callProbes {
+func (r *callsFixture) peerProbes() callProbes {
 	const greeting = `{"v":1,"cluster":"lab","from":"w9","disk":"1"}`
 	probes := callProbes{}
 	for _, method := range append(consensus.RPCMethods(), "Raft", "any other") {

@@ -17,14 +17,14 @@ import (
 
 // waitForImpairment waits until the status on w1 reports the named witness as unhealthy, with the
 // given cause.
-func (a *auditRig) waitForImpairment(name, cause string) {
+func (a *auditFixture) waitForImpairment(name, cause string) {
 	a.t.Helper()
 	const impact = "unprotected: one more witness failure would cause a loss of quorum:\n"
 	a.waitForStatus(impact+"  - 2 of 3 witnesses are healthy; "+name, cause)
 }
 
 // putKey stores a value through the etcd API of w1.
-func (a *auditRig) putKey(key, value string) error {
+func (a *auditFixture) putKey(key, value string) error {
 	_, err := a.Client.Exec(a.t.Context(), lab.Command{
 		Env: []string{"ETCDCTL_API=3"}, Stdin: value,
 		Argv: []string{
@@ -34,11 +34,12 @@ func (a *auditRig) putKey(key, value string) error {
 	return err
 }
 
-// TestAliveIsNotAble checks that a witness which responds but cannot store entries is reported as
-// unhealthy. As the status then warns, one more failure must stop all writes.
-func TestAliveIsNotAble(t *testing.T) {
+// TestWitnessThatCannotStoreIsUnhealthy checks that a witness which responds but cannot store
+// entries is reported as unhealthy. As the status then warns, one more failure must stop all
+// writes.
+func TestWitnessThatCannotStoreIsUnhealthy(t *testing.T) {
 	t.Parallel()
-	a := newAuditRig(t, "")
+	a := newAuditFixture(t, "")
 	// Make w1 the leader, because the test sends its requests to w1.
 	for _, name := range []string{"w2", "w3"} {
 		if strings.Contains(a.Ctl(a.t, "witness", "list"), name+"      | yes") {
@@ -64,7 +65,7 @@ func TestAliveIsNotAble(t *testing.T) {
 	lab.FillDisk(t, filepath.Join(data, "fill"))
 	a.waitForImpairment("w3", health.ImpairedDiskFull)
 	value := strings.Repeat("x", 1<<20)
-	a.eventually("its log has no room left", func() error {
+	a.eventually("its log has no space left", func() error {
 		// The event archive shares the disk, and runs out of space while the Raft log still accepts
 		// entries. Its errors therefore do not count.
 		refused := slices.ContainsFunc(strings.Split(a.w3.Output(), "\n"), func(line string) bool {
@@ -88,12 +89,12 @@ func TestAliveIsNotAble(t *testing.T) {
 	a.waitForStatus("protected")
 }
 
-// TestFolderPutBackOrWiped checks that a witness which has lost acknowledged entries does not count
-// toward a quorum. First, the data directory of w3 is rolled back while w2, which missed a write,
-// is down. Then w3 returns with an empty data directory, and is refused.
-func TestFolderPutBackOrWiped(t *testing.T) {
+// TestDataDirRolledBackOrWiped checks that a witness which has lost acknowledged entries does not
+// count toward a quorum. First, the data directory of w3 is rolled back while w2, which missed a
+// write, is down. Then w3 returns with an empty data directory, and is refused.
+func TestDataDirRolledBackOrWiped(t *testing.T) {
 	t.Parallel()
-	a := newAuditRig(t, "")
+	a := newAuditFixture(t, "")
 	data := filepath.Join(a.w3.Dir, "data")
 	a.w3.Kill()
 	a.Client.Run(t, "cp", "-a", data, data+".old")

@@ -11,12 +11,12 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-// TestNewcomers adds witnesses while one witness is down. The exit code of `witnessctl join` must
-// show whether a retry can help. A new witness gets a vote only when the other two would not depend
-// on it for a quorum.
-func TestNewcomers(t *testing.T) {
+// TestJoinWhileAWitnessIsDown adds witnesses while one witness is down. The exit code of
+// `witnessctl join` must show whether a retry can help. A new witness gets a vote only when the
+// other two would not depend on it for a quorum.
+func TestJoinWhileAWitnessIsDown(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	r.setUp("")
 	expired := r.createInvitation(" --ttl 1s")
 	valid := r.createInvitation("")

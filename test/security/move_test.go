@@ -18,14 +18,14 @@ import (
 
 // rewriteConfig replaces text in the configuration file of a witness. The pairs are old and new
 // strings, as for strings.NewReplacer.
-func (r *rig) rewriteConfig(machine string, pairs ...string) {
+func (r *fixture) rewriteConfig(machine string, pairs ...string) {
 	r.t.Helper()
 	config := lab.ReadFile(r.t, r.configDir(machine), "witnessd.yaml")
 	lab.WriteFile(r.t, r.configDir(machine), "witnessd.yaml", strings.NewReplacer(pairs...).Replace(config))
 }
 
 // moveWitness changes the IP address of a witness, as docs/guides/replace-witness.md describes.
-func (r *rig) moveWitness(machine, from, to string) {
+func (r *fixture) moveWitness(machine, from, to string) {
 	r.t.Helper()
 	r.stopWitness(machine)
 	r.hosts[machine].Run(r.t, "sh", "-c", "ip -4 addr flush dev eth0 && ip addr add "+to+"/16 dev eth0")
@@ -35,7 +35,7 @@ func (r *rig) moveWitness(machine, from, to string) {
 
 // waitUntilServingAt waits until a witness accepts a write over verified TLS at the given address.
 // Its certificate must then name only one address.
-func (r *rig) waitUntilServingAt(machine, ip string) {
+func (r *fixture) waitUntilServingAt(machine, ip string) {
 	r.t.Helper()
 	began := time.Now()
 	r.eventually(machine+" at "+ip, func() error {
@@ -49,7 +49,7 @@ func (r *rig) waitUntilServingAt(machine, ip string) {
 }
 
 // waitForOutput repeats a command on w1 until it prints all the texts, whatever its exit code.
-func (r *rig) waitForOutput(line string, texts ...string) {
+func (r *fixture) waitForOutput(line string, texts ...string) {
 	r.t.Helper()
 	r.eventually(line, func() error {
 		out, err := r.tryCommand("w1", line)
@@ -57,11 +57,12 @@ func (r *rig) waitForOutput(line string, texts ...string) {
 	})
 }
 
-// TestMoveOfAJoinedWitness changes the address of a witness that joined by invitation. The witness
-// list, DNS and the etcd member list must follow, and `doctor` must report outdated settings.
-func TestMoveOfAJoinedWitness(t *testing.T) {
+// TestAddressChangeOfJoinedWitness changes the address of a witness that joined by invitation. The
+// witness list, DNS and the etcd member list must follow, and `doctor` must report outdated
+// settings.
+func TestAddressChangeOfJoinedWitness(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	r.setUp("")
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	must.NoError(r.t, os.WriteFile(file,
@@ -97,11 +98,11 @@ func TestMoveOfAJoinedWitness(t *testing.T) {
 		"`ns` setting still lists 10.0.2.11, the address of the removed witness w2")
 }
 
-// TestMoveInAFixedSet changes the address of the leader among witnesses that were initialized
-// together. It also checks that a copy of a witness at another address is refused.
-func TestMoveInAFixedSet(t *testing.T) {
+// TestAddressChangeOfInitialWitness changes the address of the leader among witnesses that were
+// initialized together. It also checks that a copy of a witness at another address is refused.
+func TestAddressChangeOfInitialWitness(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	r.runCommand("w1", "witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 "+
 		"--client "+filepath.Join(r.lab.DataDir(), "w1", "home", "quorate"))
 	generatedDir := r.configDir("w1") + ".all"
@@ -140,11 +141,11 @@ func TestMoveInAFixedSet(t *testing.T) {
 	out, err := r.hosts[other].TryRun(t.Context(), r.daemonPath, "doctor", "--config",
 		filepath.Join(r.configDir(other), "witnessd.yaml"))
 	if output := fmt.Sprint(out, err); strings.Count(output, "is unreachable at") != 1 {
-		t.Errorf("one witness is down, and the doctor says: %s", output)
+		t.Errorf("want doctor to report exactly one unreachable witness, got: %s", output)
 	}
 	r.rewriteConfig("x", dataDir(other), dataDir("x"), ips[other], "10.0.9.66")
 	r.startWitness("x")
-	r.eventually("the copy says why it is refused", func() error {
+	r.eventually("the copy reports why it is refused", func() error {
 		return lab.CheckContains(r.running["x"].Output(), "it was moved or copied", "witnessd confirm-move")
 	})
 	r.waitUntilServingAt(other, ips[other])
@@ -154,9 +155,9 @@ func TestMoveInAFixedSet(t *testing.T) {
 	}
 }
 
-func TestMoveOfASingleWitness(t *testing.T) {
+func TestAddressChangeOfSingleWitness(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	r.runCommand("w1", "witnessctl init --name w1 --address 10.0.1.11")
 	r.startWitness("w1")
 	r.createInvitation("")

@@ -17,11 +17,11 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestReplaceMember replaces a killed witness while an unmodified etcd client keeps 1,000 leases
+// TestReplaceWitness replaces a killed witness while an unmodified etcd client keeps 1,000 leases
 // alive. No lease may expire.
-func TestReplaceMember(t *testing.T) {
+func TestReplaceWitness(t *testing.T) {
 	t.Parallel()
-	a := newAuditRig(t, "")
+	a := newAuditFixture(t, "")
 	const leases, ttl = 1000, 20
 	client := etcdclient.New(t, a.Client, a.Addrs(lab.EtcdPort)...)
 	ids := make([]clientv3.LeaseID, leases)
@@ -80,7 +80,7 @@ func TestReplaceMember(t *testing.T) {
 		})
 	}
 	if n := ended.Load(); gone > 0 || n > 0 {
-		t.Errorf("%d of %d leases are gone, %d clients were told so", gone, leases, n)
+		t.Errorf("%d of %d leases are gone and %d clients saw their lease expire, want none", gone, leases, n)
 	}
 	t.Logf("REPLACE seconds=%.1f leases=%d lost=%d", took.Seconds(), leases, gone)
 }

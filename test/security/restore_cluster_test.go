@@ -27,7 +27,7 @@ clusters:
 
 // resetMachine gives a machine an empty disk. It moves the old configuration and data to another
 // directory, which it returns.
-func (r *rig) resetMachine(machine string) (oldDir string) {
+func (r *fixture) resetMachine(machine string) (oldDir string) {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), machine)
 	oldDir = dir + ".old"
@@ -42,7 +42,7 @@ func (r *rig) resetMachine(machine string) (oldDir string) {
 // from a backup, as docs/guides/backup.md describes.
 func TestRestoreCluster(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	r.setUp("")
 	backupDir := t.TempDir()
 	key := filepath.Join(backupDir, "backup.key")
@@ -75,7 +75,7 @@ func TestRestoreCluster(t *testing.T) {
 		out, err := r.hosts["w1"].TryRun(t.Context(), r.daemonPath, "restore", "--config", path, "--backup", file,
 			"--key", key, "--by", "anna")
 		if err != nil || !strings.Contains(out, verified.StateHash) {
-			t.Fatalf("restore: %v\n%s\nverify said %s", err, out, verified.StateHash)
+			t.Fatalf("restore: %v\n%s\nwant the state hash %s that verify reported", err, out, verified.StateHash)
 		}
 		r.startWitness("w1")
 		r.waitForVoters("w1")

@@ -22,11 +22,11 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// TestNeighboursCostNoFailover checks that bad tenants neither cause nor prevent a failover.
+// TestTenantsDoNotAffectFailover checks that bad tenants neither cause nor prevent a failover.
 // Primaries that reconnect for each Patroni loop must keep their lease and stay powered on, and
 // primaries that die must be replaced. With QUORATE_FULL=1, each attack is measured separately and
 // compared with a run without an attack.
-func TestNeighboursCostNoFailover(t *testing.T) {
+func TestTenantsDoNotAffectFailover(t *testing.T) {
 	if !lab.IsFullRun() {
 		runWithBadTenants(t, 2, 15*time.Second, "all")
 		return
@@ -74,7 +74,7 @@ type databasePair struct {
 // named attack, which may also be "all" or "none". It returns the median and the longest time from
 // the death of a primary to its successor in seconds, and the peak memory of any witness in MiB.
 func runWithBadTenants(t *testing.T, n int, ttl time.Duration, attackName string) (median, longest, memory float64) {
-	r := newAccessRig(t, false, "fencing: {allow_local: true}\n")
+	r := newAccessFixture(t, false, "fencing: {allow_local: true}\n")
 	ctx, cancel := context.WithCancel(t.Context())
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -139,7 +139,7 @@ func runWithBadTenants(t *testing.T, n int, ttl time.Duration, attackName string
 
 // startPairs configures and starts n database pairs with simulated BMCs, and waits until each has a
 // primary. It also configures a cluster and a service account for each bad tenant.
-func (r *accessRig) startPairs(
+func (r *accessFixture) startPairs(
 	ctx context.Context, workers *sync.WaitGroup, n int, ttl time.Duration,
 ) (pairs []*databasePair) {
 	var cfg witness.Config

@@ -18,10 +18,10 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// TestNeighbours checks that the cluster "calm" can always get a lease and its leader key, whatever
-// another tenant ("wild"), a viewer or an unauthenticated client does.
-func TestNeighbours(t *testing.T) {
-	r := newAccessRig(t, false)
+// TestTenantIsolation checks that the cluster "calm" can always get a lease and its leader key,
+// whatever another tenant ("wild"), a viewer or an unauthenticated client does.
+func TestTenantIsolation(t *testing.T) {
+	r := newAccessFixture(t, false)
 	r.admin.expectResponse(200, "", "PUT", "/v1/config",
 		`{"hosts":[{"name":"a","addresses":["127.88.0.1"]},{"name":"b","addresses":["127.88.0.2"]}],"clusters":[
 {"name":"calm","kind":"patroni","fencing":"none","members":[{"name":"a","host":"a"}]},{"name":"wild","kind":"patroni","fencing":"none","members":[{"name":"b","host":"b"}]}]}`)
@@ -63,9 +63,9 @@ func TestNeighbours(t *testing.T) {
 		c.server = port
 		if code, text := c.call("GET", map[string]string{r.etcdAddrs[0]: "/livez", r.httpAddrs[0]: "/healthz"}[port],
 			"", nil); code != 200 {
-			t.Errorf("silent strangers at %s: %s", port, text)
+			t.Errorf("a request failed during idle unauthenticated connections to %s: %s", port, text)
 		}
-		checkCanLead("silent strangers", func(clientv3.LeaseID) {})
+		checkCanLead("idle unauthenticated connections", func(clientv3.LeaseID) {})
 	}
 
 	// The tenant uses up its lease quota. Only that tenant and the admin may see this in the
@@ -76,7 +76,7 @@ func TestNeighbours(t *testing.T) {
 	for callerName, maySee := range map[string]bool{"admin": true, "wild": true, "calm": false} {
 		_, status := r.callerWithCert(callerName).atWitness(1).call("GET", "/v1/status?consistent=true", "", nil)
 		if strings.Contains(status, "of 256 used by wild") != maySee {
-			t.Errorf("of the leases, another witness tells %s: %s", callerName, status)
+			t.Errorf("another witness shows the wrong lease usage to %s: %s", callerName, status)
 		}
 	}
 
@@ -93,6 +93,6 @@ func TestNeighbours(t *testing.T) {
 		checkCanLead(fill[0]+" has stored all that it can", func(clientv3.LeaseID) {})
 	}
 	if _, status := r.admin.call("GET", "/v1/status", "", nil); !strings.Contains(status, "non-Patroni keys") {
-		t.Errorf("the status has no word of it: %s", status)
+		t.Errorf("the status does not mention the non-Patroni keys: %s", status)
 	}
 }

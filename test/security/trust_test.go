@@ -20,11 +20,11 @@ import (
 // are renewed during the test.
 const certLifetime = "45s"
 
-// TestTrust sets up three witnesses with the commands of docs/getting-started/install.md. A client
-// must be able to write without interruption while an attacker tries to get in and every witness
-// renews its certificate.
-func TestTrust(t *testing.T) {
-	r := newRig(t)
+// TestMutualTLSAndRenewal sets up three witnesses with the commands of
+// docs/getting-started/install.md. A client must be able to write without interruption while an
+// attacker tries to get in and every witness renews its certificate.
+func TestMutualTLSAndRenewal(t *testing.T) {
+	r := newFixture(t)
 	keyFile := filepath.Join(r.lab.DataDir(), "ca-copy.pem")
 	r.setUp(" --node-ttl " + certLifetime + " --ca-key-out " + keyFile)
 	firstSerials := map[string]string{}
@@ -37,7 +37,7 @@ func TestTrust(t *testing.T) {
 	raw := must.Get(os.ReadFile(keyFile))(t)
 	ca := must.Get(pki.ParseCA(raw, raw))(t)
 	before := r.lastEventSeq()
-	a := &attacker{rig: r, ca: ca}
+	a := &attacker{fixture: r, ca: ca}
 	a.attackPeerPort()
 	a.attackAPI()
 	a.attackInvitations()
@@ -58,7 +58,7 @@ func TestTrust(t *testing.T) {
 // checkInstallation checks the result of the setup: the CA key is gone from the disk, the client
 // configuration includes the witness that joined last, and all three witness certificates are
 // listed.
-func (r *rig) checkInstallation() {
+func (r *fixture) checkInstallation() {
 	r.t.Helper()
 	r.eventually("the removal of the authority's key from the disk", func() error {
 		if _, err := os.Stat(filepath.Join(r.configDir("w1"), "identity", pki.CAKeyFile)); !errors.Is(err,
@@ -93,7 +93,7 @@ clusters: [{name: demo, kind: patroni, fencing: none, members: [{name: pg1, host
 
 // checkPatroniAccess runs patronictl with the TLS settings of docs/reference/etcd.md. It must be
 // able to read its cluster only after it has been granted the role.
-func (r *rig) checkPatroniAccess() {
+func (r *fixture) checkPatroniAccess() {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), "patroni")
 	r.runCommand("w1", "witnessctl cert issue patroni --out "+dir)

@@ -20,9 +20,9 @@ import (
 
 // writer continuously writes an etcd key over one connection, which must never be interrupted.
 type writer struct {
-	rig    *rig
-	cancel context.CancelFunc
-	done   sync.WaitGroup
+	fixture *fixture
+	cancel  context.CancelFunc
+	done    sync.WaitGroup
 
 	count      int
 	longestGap time.Duration // longestGap is the longest time between two successful writes.
@@ -31,7 +31,7 @@ type writer struct {
 }
 
 // startWriter issues an admin certificate, and starts a writer that uses it.
-func (r *rig) startWriter() *writer {
+func (r *fixture) startWriter() *writer {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), "writer")
 	r.runCommand("w1", "witnessctl cert issue admin --ttl 1d --out "+dir)
@@ -42,7 +42,7 @@ func (r *rig) startWriter() *writer {
 	}
 	id := must.Get(pki.OpenIdentity(files))(r.t)
 	ctx, cancel := context.WithCancel(r.t.Context())
-	w := &writer{rig: r, cancel: cancel}
+	w := &writer{fixture: r, cancel: cancel}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://10.0.2.11:2379"}, TLS: id.ClientTLSConfig(), Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
@@ -81,11 +81,11 @@ func (w *writer) writeUntilCanceled(ctx context.Context, client *clientv3.Client
 
 // stop ends the writer. It fails the test if there was no write, a failed write or a reconnection.
 func (w *writer) stop() {
-	w.rig.t.Helper()
+	w.fixture.t.Helper()
 	w.cancel()
 	w.done.Wait()
-	w.rig.t.Logf("TRUST writes=%d longest_gap_ms=%d connections=%d", w.count, w.longestGap.Milliseconds(), w.dials)
+	w.fixture.t.Logf("TRUST writes=%d longest_gap_ms=%d connections=%d", w.count, w.longestGap.Milliseconds(), w.dials)
 	if w.count == 0 || w.firstErr != nil || w.dials != 1 {
-		w.rig.t.Errorf("%d writes over %d connections; the first failure: %v", w.count, w.dials, w.firstErr)
+		w.fixture.t.Errorf("%d writes over %d connections; the first failure: %v", w.count, w.dials, w.firstErr)
 	}
 }

@@ -29,9 +29,9 @@ plans:
   - {id: away, kind: switchover, cluster: demo}
 `
 
-// patroniRig is a real Patroni cluster, and a browser in which the admin anna keeps the web UI
+// patroniFixture is a real Patroni cluster, and a browser in which the admin anna keeps the web UI
 // open.
-type patroniRig struct {
+type patroniFixture struct {
 	*browser
 	witnesses     *patroni.Witnesses
 	db            *patroni.Cluster
@@ -45,7 +45,7 @@ type patroniRig struct {
 func TestPatroni(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
-	r := &patroniRig{witnesses: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
+	r := &patroniFixture{witnesses: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
 	r.db = patroni.NewCluster(t, l, r.witnesses.Client, patroni.Settings{
 		Endpoints: r.witnesses.Addrs(lab.EtcdPort),
 		LoopWait:  2,
@@ -106,7 +106,7 @@ func (b *browser) submitDialog() {
 
 // runShell runs a command that the page shows, as the user who is signed in. It returns the exit
 // code and the output.
-func (r *patroniRig) runShell(command string) (int, string) {
+func (r *patroniFixture) runShell(command string) (int, string) {
 	out, err := r.witnesses.Client.Exec(r.t.Context(), lab.Command{
 		Env: []string{
 			"PATH=/bin:" + filepath.Dir(r.witnesses.CtlPath),
@@ -120,7 +120,7 @@ func (r *patroniRig) runShell(command string) (int, string) {
 
 // runActionInShell is the command-line counterpart of submitAction. It fills in the dialog, closes
 // it without submitting, and runs the equivalent command that the dialog showed.
-func (r *patroniRig) runActionInShell(button, reason string) {
+func (r *patroniFixture) runActionInShell(button, reason string) {
 	r.t.Helper()
 	r.activateElement("button", button)
 	r.fillField("Reason", reason)
@@ -135,7 +135,7 @@ func (r *patroniRig) runActionInShell(button, reason string) {
 
 // runSectionCommands runs the commands that are shown below the sections of the current screen. It
 // skips commands that never exit or that contain a placeholder.
-func (r *patroniRig) runSectionCommands() {
+func (r *patroniFixture) runSectionCommands() {
 	r.t.Helper()
 	for _, command := range mustEval[[]string](r.browser, `[...document.querySelectorAll('section > `+
 		`.command:last-child')].map(e => e.textContent).filter(c => !/watch|--follow|NAME/.test(c))`) {
@@ -146,7 +146,7 @@ func (r *patroniRig) runSectionCommands() {
 }
 
 // switchUser signs the current user out, if there is one, and signs in with token.
-func (r *patroniRig) switchUser(token string) {
+func (r *patroniFixture) switchUser(token string) {
 	r.t.Helper()
 	if r.currentToken != "" {
 		r.activateElement("button", "Sign out")
@@ -157,7 +157,7 @@ func (r *patroniRig) switchUser(token string) {
 }
 
 // testDrill runs a switchover drill, and downloads and verifies its signed report.
-func (r *patroniRig) testDrill() {
+func (r *patroniFixture) testDrill() {
 	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
 	r.waitForText("never tested")
 	r.activateElement("link", "Drills")
@@ -184,14 +184,14 @@ func (r *patroniRig) testDrill() {
 
 // testPlanActions starts, pauses, resumes, approves and aborts a plan, performing each action with
 // act. It calls atFirstApproval while the first approval step waits for bob.
-func (r *patroniRig) testPlanActions(act func(button, reason string), atFirstApproval func()) {
+func (r *patroniFixture) testPlanActions(act func(button, reason string), atFirstApproval func()) {
 	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
 	r.activateElement("link", "Drills")
 	act("Run plan patch-day", "Kernel update")
 	r.activateElement("link", "Overview")
 	r.activateElement("link", "is waiting for approval at step agreed")
 	r.waitForElement("button", "Pause")
-	must.Equal(r.t, len(r.findAll("button", "Approve")), 0, "who asks may not approve")
+	must.Equal(r.t, len(r.findAll("button", "Approve")), 0, "the requester must not be able to approve")
 	act("Pause", `Bob's "call" costs $5`)
 	r.waitForText("Paused by", `anna: Bob's "call" costs $5`)
 	act("Resume", "It is over")
@@ -215,7 +215,7 @@ func (r *patroniRig) testPlanActions(act func(button, reason string), atFirstApp
 
 // testOtherActions denies an approval, skips a drill and revokes a token. A full run also switches
 // over and fails back.
-func (r *patroniRig) testOtherActions() {
+func (r *patroniFixture) testOtherActions() {
 	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
 	r.activateElement("link", "Drills")
 	r.submitAction("Run plan patch-day", "Another try")
@@ -253,7 +253,7 @@ func (r *patroniRig) testOtherActions() {
 
 // testHealthyScreens visits every screen while the cluster is healthy, and checks its text and its
 // commands.
-func (r *patroniRig) testHealthyScreens() {
+func (r *patroniFixture) testHealthyScreens() {
 	r.visitScreen("/drills")
 	r.activateElement("button", "Run plan patch-day")
 	r.waitForText("Steps: check, agreed, patched, away")
@@ -278,7 +278,7 @@ func (r *patroniRig) testHealthyScreens() {
 // testBlockedFailover kills the primary and isolates its BMC. The host cannot be fenced, so the
 // failover stays in progress while the screens are inspected. The test then unblocks it with the
 // confirm-off command that the page suggests.
-func (r *patroniRig) testBlockedFailover() {
+func (r *patroniFixture) testBlockedFailover() {
 	t := r.t
 	oldPrimary := lab.WaitValue(t, lab.DefaultTimeout, "a leader", r.db.Leader)
 	r.visitScreen("/", "partial")

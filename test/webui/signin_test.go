@@ -223,7 +223,7 @@ func TestSignIn(t *testing.T) {
 		must.Contain(t, victim.fetchFromPage("DELETE", revokePath, ""), "403 ", "http.csrf")
 	}
 
-	t.Log("a certificate; a token that is revoked takes its viewer off the page")
+	t.Log("signing in with a certificate; revoking a token signs its user out of the web UI")
 	signOut()
 	b.signIn(viewerToken)
 	b.waitForText("vera (via token)")
@@ -244,9 +244,9 @@ func TestSignIn(t *testing.T) {
 	}
 }
 
-// TestSignInInClear signs in over plain HTTP. A browser then sends less information about the
+// TestSignInOverPlainHTTP signs in over plain HTTP. A browser then sends less information about the
 // origin of a request, and does not accept a Secure cookie.
-func TestSignInInClear(t *testing.T) {
+func TestSignInOverPlainHTTP(t *testing.T) {
 	t.Parallel()
 	w := lab.Open(t).StartWitnesses(t, lab.WitnessOptions{Single: true})
 	b := startBrowser(t, w.Client, profile{})

@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestWitnessIsLost checks that the web UI marks its data as stale when its witness loses the
-// quorum, becomes unreachable or is killed, and that the UI recovers without a reload.
-func TestWitnessIsLost(t *testing.T) {
+// TestWitnessFailureMarksDataStale checks that the web UI marks its data as stale when its witness
+// loses the quorum, becomes unreachable or is killed, and that the UI recovers without a reload.
+func TestWitnessFailureMarksDataStale(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
 	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig})

@@ -243,9 +243,9 @@ func ParseGrant(text string) (Grant, error) {
 		key, value, _ := strings.Cut(field, "=")
 		scopeField, known := scopes[key]
 		if !known || value == "" || *scopeField != "" {
-			return Grant{}, entry.Errorf(entry.CodeInvalid, "cannot limit a role with %q, which is not a valid role "+
-				"scope. Write KEY=VALUE, such as `cluster=demo`. "+
-				"The keys are cluster, site, tier, as and member, each at most once",
+			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is not a valid role scope. Write KEY=VALUE, such "+
+				"as `cluster=demo`. The keys are `cluster`, `site`, `tier`, `as` and `member`. "+
+				"Use each key at most once",
 				field)
 		}
 		*scopeField = value

@@ -85,7 +85,8 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 		return nil
 	case old.LinkedAccount(c.Login) != "":
 		return entry.Errorf(entry.CodeConflict, "the SSO login %q is already linked to another account at the "+
-			"identity provider. The name may have belonged to someone else before. Ask an admin to check this login",
+			"identity provider. Someone else may have had this login name before you. "+
+			"Ask an admin to check the login",
 			c.Login)
 	case tx.State.PrincipalByAccount(c.Account) != nil:
 		return entry.Errorf(entry.CodeConflict, "cannot sign in as %q. Your identity provider account is already "+

@@ -229,10 +229,13 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 // credentials from now on.
 func (tx Tx) closeClusterAccess(c CloseClusterAccess) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
+	if i < 0 && !tx.State.HasPrincipals() {
+		return entry.Errorf(entry.CodeNotFound,
+			"nothing was changed. Access control is off until the first user or service account is created")
+	}
 	if i < 0 {
 		return entry.Errorf(entry.CodeNotFound,
-			"nothing was changed, because cluster %q has no exemption from access control to remove. "+
-				"Only exempt clusters accept clients without credentials", c.Cluster)
+			"nothing was changed, because cluster %q already requires credentials or does not exist", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
 	tx.Emit(entry.Event{

@@ -90,7 +90,8 @@ func TestAuthorize(t *testing.T) {
 			}
 			l.MustApply(l.SetPrincipalCommand("x", kind, list...))
 			got := l.State().Authorize(access.Caller{Name: "x", Kind: kind}, tc.may, tc.target)
-			if got.Allowed != (tc.rule == "") || !got.Allowed && got.Rule != tc.rule || got.Reason == "" {
+			isDeniedByOtherRule := !got.Allowed && got.Rule != tc.rule
+			if got.Allowed != (tc.rule == "") || isDeniedByOtherRule || got.Reason == "" {
 				t.Errorf("%+v, want rule %q", got, tc.rule)
 			}
 		})
@@ -117,8 +118,8 @@ func TestAuthorizeKindsOfCaller(t *testing.T) {
 		target access.Target
 		rule   string
 	}{
-		"nobody": {access.Caller{}, access.PermissionRead, crm, "access.unknown"},
-		"not declared": {
+		"no principal": {access.Caller{}, access.PermissionRead, crm, "access.unknown"},
+		"not configured": {
 			access.Caller{Name: "eve", Kind: access.KindUser},
 			access.PermissionRead,
 			crm,
@@ -148,7 +149,7 @@ func TestAuthorizeKindsOfCaller(t *testing.T) {
 			crm,
 			"access.token",
 		},
-		"roles of a declared one": {
+		"roles of a configured principal": {
 			access.Caller{
 				Name:    "anna",
 				Kind:    access.KindUser,
@@ -241,9 +242,9 @@ func assertWritablePrefixes(l *memlog.Log, caller access.Caller, want ...string)
 	}
 }
 
-// TestKeysOfANarrowToken checks that a token that is restricted to one cluster gives access to no
-// other keys, and to that cluster's keys only if its principal has access too.
-func TestKeysOfANarrowToken(t *testing.T) {
+// TestKeyAccessOfAScopedToken checks that a token that is restricted to one cluster gives access to
+// no other keys, and to that cluster's keys only if its principal has access too.
+func TestKeyAccessOfAScopedToken(t *testing.T) {
 	for role, want := range map[string][]string{
 		"admin":       {"/service/crm/"},
 		"cluster:crm": {"/service/crm/"},
@@ -280,10 +281,10 @@ func TestRoleOfAScope(t *testing.T) {
 	}
 }
 
-// TestDeclaredByAnotherName configures a running database under a name that differs from its
-// Patroni scope. The existing role would lose access to the keys, so the change must need
-// confirmation.
-func TestDeclaredByAnotherName(t *testing.T) {
+// TestClusterNameThatDiffersFromScopeNeedsConfirmation configures a running database under a name
+// that differs from its Patroni scope. The existing role would lose access to the keys, so the
+// change must need confirmation.
+func TestClusterNameThatDiffersFromScopeNeedsConfirmation(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	l.MustApply(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
 	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30})

@@ -83,8 +83,8 @@ func (g Grant) validate() error {
 	case isClusterRole && !textutil.IsValidName(cluster):
 		return fmt.Errorf("role %q does not contain a valid cluster name", g.Role)
 	case isClusterRole && g != Grant{Role: g.Role, Member: g.Member}:
-		return fmt.Errorf("role %s is already limited to its cluster. "+
-			"The only further limit that it accepts is `member=NAME`", g.Role)
+		return fmt.Errorf("role %s accepts only the scope `member=NAME`. The role is already limited to "+
+			"its cluster", g.Role)
 	case !isClusterRole && !isGrantable:
 		return fmt.Errorf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader or cluster:NAME",
 			g.Role)
@@ -118,11 +118,12 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	switch {
 	case !textutil.IsValidName(t.ID) || !isHash || t.ExpiresAt < 0:
 		return entry.Errorf(entry.CodeInvalid,
-			"the token was not created, because the request is malformed (invalid ID, hash or expiry time). "+
-				"Check the token's lifetime, and report a bug if the lifetime is valid")
+			"the token was not created, because its expiry time, ID or hash is invalid. "+
+				"Check the lifetime that you requested. "+
+				"If the lifetime is valid, report this as a bug")
 	case len(t.CreatedBy)+len(t.Description) > maxTextBytes:
-		return entry.Errorf(entry.CodeInvalid, "the token was not created. "+
-			"Its description and the name of its creator must have at most %d bytes together", maxTextBytes)
+		return entry.Errorf(entry.CodeInvalid, "the token was not created, because its description is too long. "+
+			"The description and the creator's name can have at most %d bytes together", maxTextBytes)
 	case len(t.Roles) > maxGrants:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created, because it has more than %d roles",
 			maxGrants)
@@ -134,9 +135,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	}
 	if len(t.Accounts) > maxAccountsBytes {
 		return entry.Errorf(entry.CodeExhausted,
-			"the token was not created. Sign in directly with SSO and try again. "+
-				"A token records every SSO user who created it or the credentials behind it, "+
-				"and with your current credential that list would be too long")
+			"the token was not created. Too many SSO users are linked to the credential that you are "+
+				"using. Sign in directly with SSO and try again")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)

@@ -111,7 +111,7 @@ func (s *Directory) Load(
 	}
 	for _, p := range principals {
 		if p == nil {
-			return fmt.Errorf("the data is damaged (one user record is empty)")
+			return fmt.Errorf("the saved list of users is damaged, because one user record is empty")
 		}
 		s.storePrincipal(p.Name, p)
 	}

@@ -43,7 +43,7 @@ func TestInvalidPrincipals(t *testing.T) {
 		"role":                func(p *access.Principal) { p.Roles = []access.Grant{{Role: "root"}} },
 		"role of a witness":   func(p *access.Principal) { p.Roles = []access.Grant{{Role: "witness"}} },
 		"no cluster":          func(p *access.Principal) { p.Roles = []access.Grant{{Role: "cluster:"}} },
-		"owner of a person":   func(p *access.Principal) { p.Owner = "bob" },
+		"owner of a user":     func(p *access.Principal) { p.Owner = "bob" },
 		"unknown owner":       func(p *access.Principal) { p.Kind, p.Owner = access.KindServiceAccount, "eve" },
 		"other's certificate": func(p *access.Principal) { p.Certificates = []string{"robert"} },
 		"other's name":        func(p *access.Principal) { p.Certificates = []string{"bob"} },
@@ -67,7 +67,7 @@ func TestOpenClusters(t *testing.T) {
 	old := memlog.NewBootstrapped(t)
 	old.MustApply(witness.Configure{Config: *l.State().Config})
 	if caller, ok := old.State().AnonymousCaller(); !ok || !caller.AuthDisabled {
-		t.Errorf("before anybody is declared: %+v %v", caller, ok)
+		t.Errorf("got %+v (%v) before any principal is configured, want access control to be disabled", caller, ok)
 	}
 	old.MustApply(old.SetPrincipalCommand("root", access.KindUser, "admin"))
 	caller, ok := old.State().AnonymousCaller()
@@ -90,7 +90,7 @@ func TestOpenClusters(t *testing.T) {
 	check(access.PermissionKeys, access.Target{Cluster: "crm"}, false)
 	old.MustApply(access.CloseClusterAccess{Cluster: "pay", By: "root"})
 	if _, ok := old.State().AnonymousCaller(); ok {
-		t.Error("everything is closed, and somebody may be anonymous")
+		t.Error("anonymous access is allowed although all ports require authentication")
 	}
 	if _, ok := l.State().AnonymousCaller(); ok {
 		t.Error("clusters that came after the first principal are open")
@@ -159,9 +159,11 @@ func TestAccessSnapshot(t *testing.T) {
 	})
 	l.MustApply(access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1})
 	back := memlog.RoundTripState(t, l.State())
-	if p, tok := back.PrincipalByToken("t1"); p == nil || tok == nil || p.Name != "root" ||
-		len(back.BreakGlassCodes()) != 1 {
+	if p, tok := back.PrincipalByToken("t1"); p == nil || tok == nil || p.Name != "root" {
 		t.Errorf("%+v %+v", p, tok)
+	}
+	if n := len(back.BreakGlassCodes()); n != 1 {
+		t.Errorf("got %d break-glass codes, want 1", n)
 	}
 }
 

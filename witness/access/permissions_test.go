@@ -79,7 +79,7 @@ func TestEffectivePermissions(t *testing.T) {
 	}
 }
 
-func BenchmarkMay(b *testing.B) {
+func BenchmarkEffectivePermissions(b *testing.B) {
 	l, names := newLogWithClusters(b, 1000)
 	l.MustApply(l.SetPrincipalCommand("x", access.KindUser, "viewer", "operator tier=gold", "fencer"))
 	for b.Loop() {

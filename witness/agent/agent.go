@@ -48,9 +48,10 @@ func Open(
 	if a.selfFence, err = selffence.Start(command, lockFile, config.raw); err != nil {
 		return nil, err
 	}
-	log.Info("self-fencing is active", "method", a.selfFence.Guard,
-		"stops_service_within", time.Duration(a.selfFence.Within)*time.Second, "guard.reset", config.Guard.Reset)
-	for _, missing := range a.selfFence.Lacks {
+	log.Info("self-fencing is active", "method", a.selfFence.Method,
+		"stops_service_within", time.Duration(a.selfFence.TimeoutSeconds)*time.Second,
+		"reset", config.SelfFencing.Reset)
+	for _, missing := range a.selfFence.MissingProtections {
 		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process could not get " +
 			missing)
 	}
@@ -60,7 +61,7 @@ func Open(
 			Lease:       lease,
 			witnesses:   witnesses,
 			selfFence:   a.selfFence,
-			stopTimeout: config.Guard.StopTimeout,
+			stopTimeout: config.SelfFencing.StopTimeout,
 			log:         log.With("lease", lease.Name),
 		}
 		store := &diskStore{dir: config.StateDir, state: LeaseState{Lease: lease.Name, Member: lease.Member}}
@@ -106,14 +107,14 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 	wg.Wait()
 	if errors.Is(context.Cause(ctx), selffence.ErrExited) {
 		if errors.Join(errs...) != nil {
-			errs = append(errs, selffence.ResetHost(a.config.Guard))
+			errs = append(errs, selffence.ResetHost(a.config.SelfFencing))
 		}
-		errs = append(errs, fmt.Errorf("the agent stopped, because %w. "+
-			"A primary is not safe without self-fencing, so the agent first stepped down wherever it was primary. "+
+		errs = append(errs, fmt.Errorf("the agent stopped, because %w. A primary is not safe without self-fencing, "+
+			"so the agent first tried to demote any primary on this host. "+
 			"Start the agent again",
 			selffence.ErrExited))
 	}
-	closeCtx, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
+	closeCtx, cancel := context.WithTimeout(context.Background(), a.config.SelfFencing.StopTimeout)
 	defer cancel()
 	a.selfFence.Close(closeCtx)
 	job := releaseJob{Client: a.config.Client, AgentConfig: a.config.raw}
@@ -152,7 +153,7 @@ func ServeSelfFencing(log *slog.Logger) error {
 		for _, l := range config.Leases {
 			leases[l.Name] = l
 		}
-		return config.Guard, func(ctx context.Context, name string) error {
+		return config.SelfFencing, func(ctx context.Context, name string) error {
 			if err := leases[name].Driver.Stop(ctx); err != nil {
 				return err
 			}

@@ -21,10 +21,10 @@ import (
 
 // Config is the content of agent.yaml. See docs/reference/configuration.md.
 type Config struct {
-	Client   leaseclient.Config `yaml:",inline"`
-	Guard    selffence.Config   `yaml:",inline"`
-	StateDir string             `yaml:"state_dir"`
-	Leases   []*Lease           `yaml:"leases"`
+	Client      leaseclient.Config `yaml:",inline"`
+	SelfFencing selffence.Config   `yaml:",inline"`
+	StateDir    string             `yaml:"state_dir"`
+	Leases      []*Lease           `yaml:"leases"`
 	// Tasks is left undecoded here. cmd/witness-agent decodes it with [DecodeStrict].
 	Tasks []yaml.Node `yaml:"tasks"`
 
@@ -116,7 +116,7 @@ func ParseConfig(raw []byte) (*Config, error) {
 		return c, err
 	}
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
-	errs := []error{err, c.Guard.Validate(), c.Failsafe.validate()}
+	errs := []error{err, c.SelfFencing.Validate(), c.Failsafe.validate()}
 	seen := map[string]bool{}
 	if len(c.Leases)+len(c.Tasks) == 0 {
 		errs = append(errs, errors.New("the configuration has no leases and no tasks. Add at least one lease or task"))

@@ -106,7 +106,8 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	handler.onResponse = func(response api.LeaseResponse, err error) {
 		command.giveUpIfNotAcquirable(response, err, acquireDeadline)
 	}
-	handler.initCore(selffence.Guarantee{Guard: api.SelfFencingSoftware, Within: execSelfFencingSeconds}, core.Config{
+	guarantee := selffence.Guarantee{Method: api.SelfFencingSoftware, TimeoutSeconds: execSelfFencingSeconds}
+	handler.initCore(guarantee, core.Config{
 		ReleaseTimeout: execReleaseTimeout,
 	})
 	if err := handler.run(ctx); err != nil {

@@ -38,7 +38,7 @@ type execDriver struct {
 }
 
 // Send arms or disarms self-fencing. Arming gives the supervisor the deadline at which to kill the
-// command (request.Strike), and sets the kernel timer shortly after it. A request for a term that
+// command (request.Deadline), and sets the kernel timer shortly after it. A request for a term that
 // was already disarmed is refused.
 func (c *execDriver) Send(_ context.Context, request selffence.Request) error {
 	c.mu.Lock()
@@ -49,12 +49,12 @@ func (c *execDriver) Send(_ context.Context, request selffence.Request) error {
 		return c.alarm.Set(0)
 	case request.Term <= c.disarmedTerm:
 		return errors.New(
-			"the agent has already stepped down as the lease holder, so no command may run under this lease",
+			"the command may not start, because the agent has already given up the lease",
 		)
-	case request.Strike > 0:
-		c.killDeadline.Store(int64(request.Strike))
+	case request.Deadline > 0:
+		c.killDeadline.Store(int64(request.Deadline))
 		c.sendDeadlineToSupervisor()
-		return c.alarm.Set(request.Strike + agentKillDelay)
+		return c.alarm.Set(request.Deadline + agentKillDelay)
 	}
 	return nil
 }

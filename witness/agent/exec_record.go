@@ -149,8 +149,8 @@ func (s *execStore) writeRecord(durable bool) (err error) {
 func (s *execStore) disableAfterError(err error) {
 	s.failed = true
 	s.removeFile()
-	s.log.Warn("cannot save the lease state. After a crash, a restarted agent could not release the lease. "+
-		"Set --state-dir to a writable directory", "err", err)
+	s.log.Warn("cannot save the lease state to disk. If the agent crashes, it will be unable to release the lease "+
+		"when it restarts. Set --state-dir to a writable directory", "err", err)
 }
 
 // removeFile deletes and closes the record's file, if there is one. It ignores errors.
@@ -227,7 +227,8 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		retry.Sleep(ctx, releaseRetryInterval)
 	}
 	return fmt.Errorf("%w, because an earlier witness-agent run on this host still holds the lease. "+
-		"Releasing that lease timed out: %w", ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
+		"The agent tried to release that lease, but timed out. Cause: %w",
+		ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
 }
 
 // readAbandoned locks and reads a record. It returns false if the record's agent is running, or if

@@ -76,7 +76,7 @@ func TestTheNextExecReleasesOnlyWhatHasStopped(t *testing.T) {
 	}
 }
 
-func TestTheReleaserChecksTheServiceFirst(t *testing.T) {
+func TestReleaseJobChecksTheServiceFirst(t *testing.T) {
 	const primary, replica = 8, 0 // These are exit codes of the script's monitor action.
 	for code, want := range map[int]int32{replica: 1, primary: 0} {
 		config, released := startFlakyWitness(t, 1)

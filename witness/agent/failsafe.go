@@ -155,9 +155,9 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
-			"The file stops this replica from being promoted while the primary may be running without the witnesses. "+
-			"Before you delete the file, wait for the TTL of the lease %s plus the stops_service_within time that "+
-			"the primary's agent logs at startup. Then delete %s. Cause: %w",
+			"Deleting the file too early could cause split-brain. First wait for the TTL of the lease %s. "+
+			"Then also wait for the stops_service_within time, which the primary's agent logs at startup. "+
+			"Finally, delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link
@@ -212,8 +212,8 @@ func (h *leaseHandler) sendFailsafeRequests(requests []core.FailsafeRequest) {
 	if active := h.core.InFailsafeMode(); active != h.failsafe.active {
 		h.failsafe.active = active
 		if active {
-			h.log.Warn("entering failsafe mode: the witnesses are unreachable, but this primary stays writable, " +
-				"because every replica has promised not to take over")
+			h.log.Warn("entering failsafe mode: this primary stays writable although the witnesses are unreachable. " +
+				"This is safe, because every replica has confirmed that it will not take over")
 		} else {
 			h.log.Info("failsafe mode has ended")
 		}

@@ -97,14 +97,15 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 		} else if client.IsFinal(err) {
 			// The lease does not depend on the token.
 			h.log.Warn(
-				"cannot get an epoch token (fencing token), so the promotion and its hooks run without the token",
+				"cannot get a fencing token from the witnesses. "+
+					"The promotion continues, but its hooks receive no token",
 				"err", err,
 			)
 			break
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("cannot get an epoch token (fencing token) from the witnesses: %w", err)
+			return fmt.Errorf("cannot get a fencing token from the witnesses: %w", err)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
@@ -113,7 +114,8 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 	// Give self-fencing the environment, including the token, for the commands with which it would
 	// stop the service.
 	if err := h.selfFence.Send(ctx, selffence.Request{Lease: h.Name, Term: job.Term, Scope: new(scope)}); err != nil {
-		return fmt.Errorf("the agent's self-fencing process, which must protect every primary, is unavailable: %w", err)
+		return fmt.Errorf("this member cannot become the primary, because the agent's self-fencing process is "+
+			"unavailable. Cause: %w", err)
 	}
 	// Self-fencing learns the process group of each running command, so that it can kill the
 	// command before it stops the service.

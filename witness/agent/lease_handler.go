@@ -54,8 +54,8 @@ func (h *leaseHandler) initCore(guarantee selffence.Guarantee, config core.Confi
 	config.Member = h.Member
 	config.JobTimeout = h.Timeout
 	config.BusyTimeout = h.BusyTimeout
-	config.SelfFencing = guarantee.Guard
-	config.SelfFencingTimeout = guarantee.Within
+	config.SelfFencing = guarantee.Method
+	config.SelfFencingTimeout = guarantee.TimeoutSeconds
 	config.NewSession = rand.Text
 	h.core = core.New(selffence.Now(), config)
 	h.lastLogged = map[string]string{}
@@ -198,7 +198,7 @@ func (h *leaseHandler) armSelfFencing(arm *core.ArmRequest) error {
 	ctx, cancel := context.WithTimeout(context.Background(), arm.Deadline-selffence.Now())
 	defer cancel()
 	scope := h.hookScope(driver.Holder{Lease: h.Name, Member: h.Member, Epoch: arm.Epoch})
-	request := selffence.Request{Lease: h.Name, Term: arm.Term, Strike: arm.Deadline}
+	request := selffence.Request{Lease: h.Name, Term: arm.Term, Deadline: arm.Deadline}
 	if arm.FirstInTerm {
 		request.Scope = &scope
 	}

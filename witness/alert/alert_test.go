@@ -271,7 +271,7 @@ func TestADayOfFlapping(t *testing.T) {
 }
 
 // Short-lived conditions do not count as flapping if they are further apart than the flap window.
-func TestWhatComesAfterTheFlapWindowIsNew(t *testing.T) {
+func TestConditionsOutsideTheFlapWindowAreNotFlapping(t *testing.T) {
 	w := newTestLeader(t)
 	w.Policy.FlapWindow = entry.Duration(minute)
 	for range 10 {
@@ -374,12 +374,12 @@ func TestTenThousandInOneAlert(t *testing.T) {
 	w := newTestLeader(t).runFor(6*second, all...)
 	began := time.Now()
 	w.runFor(2*second, all...)
-	t.Logf("%s for a look", time.Since(began)/2)
+	t.Logf("%s for each evaluation", time.Since(began)/2)
 	merged := w.newestAlert()
 	must.Equal(t, len(merged.Clusters)+len(merged.WorstCondition().Affects), 10000, "each is kept once")
 }
 
-func TestAFailoverIsNamedBeforeWhatFailsWithIt(t *testing.T) {
+func TestAFailoverIsReportedBeforeTheCheckFailuresItCauses(t *testing.T) {
 	check := alert.NewCondition(alert.CheckFailing, "write", "it fails")
 	check.Causes = []string{failover.Subject}
 	w := newTestLeader(t)

@@ -189,10 +189,11 @@ func (b *State) ApplyRevision(c Revision, now Timestamp) (*Alert, *entry.Error) 
 	switch {
 	case a.ID != c.ID || a.Version != c.Version:
 		return nil, entry.Errorf(entry.CodeConflict,
-			"the Raft leader's update to an alert was ignored. The update is based on an outdated version "+
-				"of the alert")
+			"an automatic update to an alert was skipped, because the alert changed in the meantime. "+
+				"No action is needed")
 	case !c.isWellFormed(old == nil):
-		return nil, entry.Errorf(entry.CodeInvalid, "the Raft leader's update to an alert is malformed and was ignored")
+		return nil, entry.Errorf(entry.CodeInvalid, "internal error: an update to an alert is malformed and was "+
+			"ignored. Report this as a bug")
 	}
 	a.Assessment = c.Assessment
 	a.Version = now.Index
@@ -249,8 +250,9 @@ func (b *State) RecordDelivery(c Delivered, wall int64) (*Alert, *entry.Error) {
 	d := a.Delivery(c.Receiver)
 	if c.Notification <= d.LastDelivered || c.Notification > a.Notification || d.LastDue == 0 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"cannot mark notification %d of alert %d as delivered to receiver %s. The notification is not "+
-				"waiting for delivery to that receiver", c.Notification, c.Alert, textutil.TruncateName(c.Receiver))
+			"the delivery of notification %d of alert %d was not recorded. "+
+				"The notification is not pending for receiver %s. No action is needed",
+			c.Notification, c.Alert, textutil.TruncateName(c.Receiver))
 	}
 	d.FirstDelivered = cmp.Or(d.FirstDelivered, c.Notification)
 	d.LastDelivered = c.Notification

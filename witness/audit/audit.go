@@ -38,7 +38,8 @@ func (tx Tx) applyNote(note Note) {
 	hasValidText := note.Text != "" && len(note.Text) <= textutil.MaxNoteBytes
 	if !isKnownKind || !hasValidText || len(note.Witness) > textutil.MaxNameBytes {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"a witness sent an invalid note for the audit log (unknown kind or invalid length)")
+			"internal error: an audit event was not recorded, because its type or length is invalid. "+
+				"Report this as a bug")
 		return
 	}
 	tx.Emit(entry.Event{Kind: note.Kind, Severity: severity, Message: message.New("audit.note", "text", note.Text)})

@@ -44,7 +44,7 @@ func checkChain(t *testing.T, s *witness.State) {
 		before = ev.Hash
 	}
 	if before != s.HeadHash() {
-		t.Fatalf("the chain ends with %s, the state says %s", before, s.HeadHash())
+		t.Fatalf("the chain ends with %s, but the state has %s", before, s.HeadHash())
 	}
 }
 
@@ -83,8 +83,8 @@ func TestRefusalsAreEvents(t *testing.T) {
 		last := sc.State().LastEventSeq()
 		sc.ExpectRejected(cmd)
 		for _, ev := range sc.State().Events(last + 1) {
-			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text(), "refused: ") ||
-				len(ev.Text()) > 1000 {
+			hasValidText := strings.Contains(ev.Text(), "refused: ") && len(ev.Text()) <= 1000
+			if ev.Kind != "refused" || ev.By == "" || !hasValidText {
 				t.Errorf("%+v", ev)
 			}
 		}
@@ -95,7 +95,8 @@ func TestRefusalsAreEvents(t *testing.T) {
 	last := sc.State().LastEventSeq()
 	if res := sc.Do(witness.Configure{BaseVersion: 99, By: "anna"}); res.Err == nil ||
 		sc.State().LastEventSeq() != last {
-		t.Errorf("somebody else was faster: %+v, %d events; it is asked again", res.Err, sc.State().LastEventSeq()-last)
+		t.Errorf("a version conflict returned %+v and %d events, want an error and no events",
+			res.Err, sc.State().LastEventSeq()-last)
 	}
 	checkChain(t, sc.State())
 }

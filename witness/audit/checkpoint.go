@@ -249,16 +249,15 @@ func (tx Tx) applyCheckpoint(checkpoint Checkpoint) {
 	usesActiveKey := activeKey != nil && activeKey.ID == checkpoint.KeyID
 	isThisCluster := checkpoint.ClusterID == fmt.Sprintf("%016x", tx.State.ClusterID)
 	if !usesActiveKey || !isThisCluster || len(checkpoint.HeadHash) != 2*sha256.Size {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the witness cluster rejected the signature. "+
-			"The signature is malformed, names another witness cluster, "+
-			"or was made with a key that is not the signer's current key")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness's signature of the audit log was rejected. "+
+			"The signature was made with an inactive key, belongs to another witness cluster, or is malformed")
 		return
 	}
 	public, err := ParsePublicKey(activeKey.PublicKey)
 	if err != nil || !checkpoint.IsSignedBy(public) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the witness cluster rejected the signature. "+
-				"It does not match key %s, which is the registered audit signing key of witness %s",
+			"a signature of the audit log was rejected. "+
+				"It does not match %s, the registered signing key of witness %s",
 			activeKey.ID, checkpoint.Witness)
 		return
 	}
@@ -269,7 +268,8 @@ func (tx Tx) applyCheckpoint(checkpoint Checkpoint) {
 	}
 	if old.LastCheckpoint != nil && checkpoint.Seq <= old.LastCheckpoint.Seq {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the signature of audit event %d was rejected. "+
-			"Witness %s has already signed this event or a later one", checkpoint.Seq, checkpoint.Witness)
+			"Witness %s has already signed this event or a later one, so no action is needed",
+			checkpoint.Seq, checkpoint.Witness)
 		return
 	}
 	next := *old

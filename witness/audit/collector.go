@@ -134,11 +134,13 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 		return
 	case progress.Seq < old.Seq || progress.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"cannot mark event %d as delivered to audit collector %s. Only events %d to %d can be marked",
+			"the delivery of event %d to audit collector %s was not recorded. "+
+				"Deliveries are already recorded up to event %d, and the audit log ends at event %d",
 			progress.Seq, progress.Collector, old.Seq, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a progress report for an audit collector has the unknown status %d",
+		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: unknown delivery status %d for an audit "+
+			"collector. Report this as a bug",
 			progress.Stage)
 		return
 	}

@@ -41,7 +41,7 @@ func newKey(t *testing.T) (private, public string) {
 	must.NoError(t, err)
 	cfg := witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}
 	if f := cfg.Validate(nil); len(f) > 0 {
-		t.Errorf("a new key cannot be declared: %v", f)
+		t.Errorf("a configuration with a new key was rejected: %v", f)
 	}
 	cfg.Backup.Recipients[0] = public[:30] + "q" + public[31:]
 	if f := cfg.Validate(nil); len(f) != 1 && public[30] != 'q' {
@@ -83,13 +83,14 @@ func TestBackup(t *testing.T) {
 	}
 	for _, k := range []string{mine, other} {
 		c, err := b.Decrypt(strings.NewReader(k))
-		if err != nil || c.State.Hash() != s.Hash() || string(c.DataKeys[3]) != "data key" ||
-			string(c.Files["witnessd.yaml"]) != "name: w1\n" {
-			t.Fatal(c, err)
+		must.NoError(t, err)
+		hasConfigFile := string(c.Files["witnessd.yaml"]) == "name: w1\n"
+		if c.State.Hash() != s.Hash() || string(c.DataKeys[3]) != "data key" || !hasConfigFile {
+			t.Fatalf("the decrypted backup differs from the original: %v", c)
 		}
 	}
 	if _, err := b.Decrypt(strings.NewReader(unrelated)); err == nil || !strings.Contains(err.Error(), public) {
-		t.Errorf("a stranger's key: %v", err)
+		t.Errorf("got %v for an unrelated key, want an error that names the required key", err)
 	}
 	for i := 0; i < file.Len(); i += 97 { // A changed byte must never result in a different state.
 		raw := bytes.Clone(file.Bytes())
@@ -100,7 +101,7 @@ func TestBackup(t *testing.T) {
 		}
 		c, err := b.Decrypt(strings.NewReader(mine))
 		if err == nil && c.State.Hash() != s.Hash() {
-			t.Fatalf("byte %d was changed, and another state is taken", i)
+			t.Fatalf("byte %d was changed, and a different state was accepted", i)
 		}
 	}
 	// An attacker who has the public key can forge a backup, but cannot sign it.
@@ -114,7 +115,7 @@ func TestBackup(t *testing.T) {
 	}
 	testForgedState(t, key, forger, mine, public)
 	if _, err := backup.Write(&file, content, backup.Manifest{}, nil, nil); err == nil {
-		t.Error("a backup for nobody")
+		t.Error("a backup without recipients was written, want an error")
 	}
 }
 

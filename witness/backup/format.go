@@ -271,8 +271,8 @@ func (b *Backup) Decrypt(key io.Reader) (*Content, error) {
 			version, versionErr := strconv.ParseUint(text, 10, 64)
 			dataKey, decodeErr := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 			if err := errors.Join(decodeErr, versionErr); err != nil {
-				return nil, fmt.Errorf("the backup is damaged. It contains an unreadable encryption key (version %q) "+
-					"for the stored secrets. Use another backup. Cause: %w",
+				return nil, fmt.Errorf("the backup is damaged. The key that decrypts its secrets (key version %q) "+
+					"is unreadable. Use another backup. Cause: %w",
 					text, err)
 			}
 			content.DataKeys[version] = dataKey

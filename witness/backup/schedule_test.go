@@ -46,12 +46,14 @@ func TestSchedule(t *testing.T) {
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
 		wait(2 * time.Hour)
 		if st := s.Status(); made != 0 || st != (Status{}) {
-			t.Errorf("%d backups that nobody declared: %+v", made, st)
+			t.Errorf("got %d backups without a schedule, want none: %+v", made, st)
 		}
 		apply(witness.Configure{Config: witness.Config{Backup: spec}})
 		wait(10*time.Hour + time.Minute)
-		if st := s.Status(); made != 1 || st.Copies != 1 || st.Overdue || time.Since(st.LastUpToDate) > 65*time.Minute {
-			t.Errorf("nothing changes: %d were written, %+v", made, st)
+		unchanged := s.Status()
+		isUpToDate := !unchanged.Overdue && time.Since(unchanged.LastUpToDate) <= 65*time.Minute
+		if made != 1 || unchanged.Copies != 1 || !isUpToDate {
+			t.Errorf("nothing changes: %d were written, %+v", made, unchanged)
 		}
 		for range 6 {
 			// Any command that emits an event would do.

@@ -14,22 +14,26 @@ import (
 )
 
 // A user must not approve their own request, whichever identity they use.
-func TestSecondPersonIsAnother(t *testing.T) {
+func TestSelfApprovalIsRejected(t *testing.T) {
 	for name, tc := range map[string]struct {
 		asks, agrees       string
 		asksFor, agreesFor string
 		ok                 bool
 	}{
-		"oneself":                  {asks: "anna", agrees: "anna"},
-		"by a program of theirs":   {asks: "bot", agrees: "anna"},
-		"a program asks for them":  {asks: "chat", asksFor: "anna@laptop", agrees: "anna"},
-		"by the identity provider": {asks: "anna", agrees: "oidc:Anna@example.org"},
-		"by breaking the glass":    {asks: "anna", agrees: "break-glass", agreesFor: "anna"},
-		"break-glass, other name":  {asks: "anna", agrees: "break-glass", agreesFor: "bob"},
-		"break-glass asks":         {asks: "break-glass", asksFor: "bob", agrees: "anna"},
-		"similar addresses":        {asks: "oidc:ann@a.example", agrees: "oidc:ann@b.example", ok: true},
-		"somebody else":            {asks: "anna", agrees: "bob", ok: true},
-		"bob for anna's program":   {asks: "bot", agrees: "bob", ok: true},
+		"oneself":                {asks: "anna", agrees: "anna"},
+		"by a program of theirs": {asks: "bot", agrees: "anna"},
+		"a service account requests for the approver": {asks: "chat", asksFor: "anna@laptop", agrees: "anna"},
+		"by the identity provider":                    {asks: "anna", agrees: "oidc:Anna@example.org"},
+		"by breaking the glass":                       {asks: "anna", agrees: "break-glass", agreesFor: "anna"},
+		"break-glass, other name":                     {asks: "anna", agrees: "break-glass", agreesFor: "bob"},
+		"break-glass requests":                        {asks: "break-glass", asksFor: "bob", agrees: "anna"},
+		"similar addresses": {
+			asks:   "oidc:ann@a.example",
+			agrees: "oidc:ann@b.example",
+			ok:     true,
+		},
+		"another user":           {asks: "anna", agrees: "bob", ok: true},
+		"bob for anna's program": {asks: "bot", agrees: "bob", ok: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := memlog.NewTwoSites(t)
@@ -60,7 +64,7 @@ func TestSecondPersonIsAnother(t *testing.T) {
 			id := l.State().Index
 			plan := witness.Decide(l.View())
 			if plan == nil || !plan.AwaitApproval {
-				t.Fatalf("the tier wants a second person, the plan is %+v", plan)
+				t.Fatalf("the tier requires a second approver, but the plan is %+v", plan)
 			}
 			l.MustApply(cluster.DecisionCmd{Decision: *plan})
 			err := l.Do(cluster.Approve{
@@ -79,7 +83,7 @@ func TestSecondPersonIsAnother(t *testing.T) {
 
 // Naming the primary as the requester exempts only a service account from approval, because any
 // user could name it.
-func TestRequesterIsNoWayAroundApproval(t *testing.T) {
+func TestNamingARequesterDoesNotBypassApproval(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	cfg := l.Config()
 	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
@@ -98,7 +102,8 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 			Principal: name,
 			Requester: "n1",
 		})
-		if err != nil || ver.Decision == nil || ver.Decision.Refuse || ver.Decision.AwaitApproval != waits {
+		isAccepted := err == nil && ver.Decision != nil && !ver.Decision.Refuse
+		if !isAccepted || ver.Decision.AwaitApproval != waits {
 			t.Errorf("%s: %v, %+v", name, err, ver.Decision)
 		}
 	}
@@ -125,7 +130,7 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 
 // A request cannot be approved after its author has lost access, because it would then rely on one
 // user alone.
-func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
+func TestApprovalIsRejectedAfterTheAuthorLosesAccess(t *testing.T) {
 	for name, out := range map[string]func(l *memlog.Log){
 		"dropped":       func(l *memlog.Log) { l.MustApply(access.RemovePrincipal{Name: "eve", By: "root"}) },
 		"without roles": func(l *memlog.Log) { l.MustApply(l.SetPrincipalCommand("eve", access.KindUser)) },

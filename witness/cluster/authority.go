@@ -80,46 +80,42 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 	return true, text
 }
 
-// ObsoleteReason returns the reason why a pending power action must not start any more, or "" if it
-// may start. The request may have expired, or the vote may have moved while the executor was
-// unavailable.
+// CheckActionMayStart returns an error if a pending power action must not start any more. The
+// request may have expired, or the vote may have moved while the executor was unavailable.
 //
 // An automatic power-off is obsolete once its cause is gone, for example because the node has the
 // vote again. A requested power-off is obsolete once all its requesters have lost the vote.
-func (s *Registry) ObsoleteReason(action *Action) string {
+func (s *Registry) CheckActionMayStart(action *Action) error {
 	if err := s.checkActionNotExpired(action); err != nil {
-		return err.Error()
+		return err
 	}
 	if action.Kind != ActionFenceOff {
-		if err := s.checkPowerOnStillAllowed(action); err != nil {
-			return err.Error()
-		}
-		return ""
+		return s.checkPowerOnStillAllowed(action)
 	}
 	if action.Request == 0 {
 		c := s.Cluster(action.Cluster)
 		if c == nil {
-			return ""
+			return nil
 		}
 		needsPowerOff := func(other *Cluster, _ string) bool { return other.awaitsPowerOff(action.Host) }
 		if c.Traits().SinglePrimary && s.findClusterOnHost(action.Host, needsPowerOff) == nil {
-			return "the primary on " + action.Host + " has stopped accepting writes"
+			return fmt.Errorf("the primary on %s has stopped accepting writes", action.Host)
 		}
-		return c.kind.ObsoleteReason(c, action.Host)
+		return c.kind.CheckFenceNeeded(c, action.Host)
 	}
 	// Several requests may share one action. It continues as long as one of them is still allowed.
-	reason := ""
+	var refusal error
 	for _, r := range s.requestsWaitingFor(action.ID) {
 		if r.Requester == "" {
-			return ""
+			return nil
 		}
 		hasVote, explanation := evaluateRequesterVote(s, r)
 		if hasVote {
-			return ""
+			return nil
 		}
-		reason = explanation
+		refusal = errors.New(explanation)
 	}
-	return reason
+	return refusal
 }
 
 // checkActionNotExpired returns an error if a requested power action must not start any more,
@@ -178,7 +174,7 @@ func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err e
 	}
 	if ok, reason := c.kind.HasVote(s, c, spec.Host); !ok {
 		return "", entry.Refusedf("token.primary",
-			"only the primary gets a fencing token, and %s is not the primary of %s (%s)", member, cluster, reason)
+			"%s gets no fencing token, because it is not the primary of %s. Details: %s", member, cluster, reason)
 	}
 	lease, ok := s.KV.Lease(c.PrimaryLease)
 	holdsValidLease := ok && !lease.Dead && c.Primary == member

@@ -16,14 +16,15 @@ func (s *Registry) CheckDecision(decision *Decision) *entry.Error {
 	if decision.Cluster != "" {
 		if c = s.Cluster(decision.Cluster); c == nil {
 			return entry.Errorf(entry.CodeConflict,
-				"the Raft leader's decision was discarded, because cluster %s is not configured", decision.Cluster)
+				"a planned action was not started, because cluster %s is not configured", decision.Cluster)
 		}
 		// This is a compare-and-swap. The cluster's version increases whenever an input of the
 		// decision rules changes.
 		if decision.ClusterVersion != c.Version || decision.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict,
-				"the Raft leader's decision for %s is outdated and was discarded. "+
-					"It was made for version %d and epoch %d, but the cluster is at version %d and epoch %d",
+				"a decision for %s is outdated and was discarded, because the cluster changed in the meantime. "+
+					"No action is needed. Details: decided at version %d and epoch %d, now at version %d and "+
+					"epoch %d",
 				c.Name, decision.ClusterVersion, decision.Epoch, c.Version, c.Epoch)
 		}
 	}
@@ -53,16 +54,17 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 	switch {
 	case answersRequest && (decision.Request == 0 || len(decision.Actions) > 0):
 		return entry.Errorf(entry.CodeInvalid,
-			"the Raft leader's decision is invalid. It refuses or merges a request, "+
-				"but has no request ID or also starts an action. Report this as a bug")
+			"internal error: the witnesses discarded an invalid decision about a request. Report this as a bug. "+
+				"Details: the decision has no request ID, or has an unexpected action")
 	case !answersRequest && len(decision.Actions) == 0 && !recordsInaction:
 		return entry.Errorf(entry.CodeInvalid,
-			"the Raft leader's decision is invalid. It has no action and answers no request")
+			"internal error: the witnesses discarded an empty decision. Report this as a bug")
 	}
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"cannot merge the request into power action %s, which has already ended", decision.JoinAction)
+				"the request was to share the result of power action %s, but that action has already ended",
+				decision.JoinAction)
 		}
 	}
 	for i := range decision.Actions {
@@ -73,8 +75,8 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 			// primary.
 			if later.Host == earlier.Host || later.Host == "" || later.Kind == ActionRelease {
 				return entry.Errorf(entry.CodeInvalid,
-					"the Raft leader's decision is invalid. It contains actions that cannot run together, "+
-						"such as two actions on one host. Report this as a bug")
+					"internal error: the witnesses discarded a decision whose actions cannot run together. "+
+						"Report this as a bug")
 			}
 		}
 	}

@@ -77,7 +77,8 @@ func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 		case c.PendingFence != nil && !tx.State.keepsPrimaryFenceable(c, spec):
 			return entry.Refusedf("config.failover-in-progress",
 				"cannot apply this change while cluster %s is failing over. "+
-					"Keep its fencing and its primary %s in the configuration until the failover has finished",
+					"The witnesses must remain able to fence the old primary %s. "+
+					"Apply the change after the failover has finished",
 				name, c.Primary)
 		case tx.State.displacesPrimary(c, spec):
 			return entry.Refusedf("config.primary",
@@ -163,7 +164,7 @@ func (tx Tx) checkLeaderKeysProtectable(specs []ClusterSpec) *entry.Error {
 		if other, shared := clusterByLease[leader.Lease]; shared {
 			return entry.Refusedf("config.shared-lease",
 				"cannot enable fencing, because the leader keys of clusters %s and %s share a lease. "+
-					"A failover of one cluster would revoke the lease of the other", other, spec.Name)
+					"A failover in either cluster would delete both leader keys", other, spec.Name)
 		}
 		clusterByLease[leader.Lease] = spec.Name
 	}

@@ -289,7 +289,7 @@ func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Erro
 		if err := rules.CheckEvidenceSettings(s, c, evidence); err != nil {
 			return entry.Refusedf("config.evidence",
 				"cluster %s cannot use %s as evidence that a failed primary has stopped. "+
-					"Reason: %v. Alternatively, remove `%s` from `accepted_evidence`",
+					"Reason: %v. If you cannot fix that, remove `%s` from `accepted_evidence`",
 				c.Name, DescribeEvidence(evidence), err, evidence)
 		}
 	}

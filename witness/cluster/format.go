@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
 )
@@ -32,15 +33,20 @@ func RetryingText(c *Cluster, attempts int) string {
 	return FormatUnconfirmed(c, attempts) + ". The witnesses are trying again"
 }
 
-// FormatIneligible names a member together with the reason why it cannot be promoted.
-func FormatIneligible(member, reason string) string { return member + " (" + reason + ")" }
+// FormatIneligible returns a sentence that says why a member cannot be promoted.
+func FormatIneligible(member, reason string) string { return member + " is not eligible: " + reason }
 
-// FormatIneligibleList returns a sentence that lists results of [FormatIneligible].
+// FormatIneligibleList joins the first few results of [FormatIneligible] as separate sentences.
 func FormatIneligibleList(members []string) string {
+	const limit = 5
 	if len(members) == 0 {
 		return "The cluster has no other member"
 	}
-	return "Not eligible: " + textutil.JoinFirst(members, 5)
+	if len(members) <= limit {
+		return strings.Join(members, ". ")
+	}
+	return fmt.Sprintf("%s. This list omits %s", strings.Join(members[:limit], ". "),
+		textutil.FormatCount(len(members)-limit, "more ineligible member"))
 }
 
 // FormatBlocked says that a failover is blocked for the given reason.

@@ -175,7 +175,7 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error {
 	s := v.State
 	hasDevice, _ := s.CheckHasDevice(former.Host)
-	canSucceed := func(m Member) bool { return m.Name != former.Member && s.IneligibleReason(c, &m) == "" }
+	canSucceed := func(m Member) bool { return m.Name != former.Member && s.CheckEligible(c, &m) == nil }
 	servesOther := func(o *Cluster, member string) bool { return o.Primary == member && !o.LacksLivePrimary() }
 	switch {
 	case !hasDevice || !c.kind.UsesFenceDevices(c.Spec):

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/quorate/quorate/witness/host"
@@ -28,8 +27,8 @@ func checkStep(old, next *Cluster) error {
 	if old == nil {
 		return nil
 	}
-	if violation := next.kind.StepViolation(old, next); violation != "" {
-		return errors.New(violation)
+	if err := next.kind.CheckStep(old, next); err != nil {
+		return err
 	}
 	startsEpoch := next.Epoch != old.Epoch
 	switch {

@@ -65,8 +65,8 @@ type FencingRules interface {
 	UsesFenceDevices(spec *ClusterSpec) bool
 	// CheckFence refuses an automatic power-off unless the state shows its cause.
 	CheckFence(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error
-	// ObsoleteReason returns why a planned automatic power-off is no longer needed, or "".
-	ObsoleteReason(c *Cluster, host string) string
+	// CheckFenceNeeded returns an error if a planned automatic power-off is no longer needed.
+	CheckFenceNeeded(c *Cluster, host string) error
 	// OnFenceConfirmed runs in the entry that confirms that a member's host is off. It must copy c
 	// to change it.
 	OnFenceConfirmed(tx Tx, c *Cluster, member string, how Release)
@@ -95,9 +95,8 @@ type Inspector interface {
 
 // Invariants checks the safety rules of a kind. It is part of [StateMachine].
 type Invariants interface {
-	// StepViolation returns the rule that a change would violate, or "". A violation stops the
-	// witness.
-	StepViolation(old, next *Cluster) string
+	// CheckStep returns an error if a change would violate a rule. A violation stops the witness.
+	CheckStep(old, next *Cluster) error
 	// Violations returns the violations after a complete entry, for the simulator. The argument old
 	// may be nil.
 	Violations(s *Registry, old, c *Cluster) []string
@@ -149,7 +148,7 @@ type Roles interface {
 	CurrentPrimary(s *Registry, c *Cluster) string
 	IsStandbyCluster(s *Registry, c *Cluster) bool
 	HealthCheckFilter(s *Registry, c *Cluster, check string) func(member string) bool
-	IneligibleReason(s *Registry, c *Cluster, m *Member) string
+	CheckEligible(s *Registry, c *Cluster, m *Member) error
 }
 
 // Status describes a cluster, as far as that follows from the replicated state alone.

@@ -108,8 +108,9 @@ func (LeaseBase) RemovalEffect(s *Registry, c *Cluster) string {
 		c.describePrimary())
 }
 
-// ObsoleteReason returns "": Registry.ObsoleteReason has the only reason that applies to a lease.
-func (LeaseBase) ObsoleteReason(*Cluster, string) string { return "" }
+// CheckFenceNeeded returns nil, because [Registry.CheckActionMayStart] has the only rule that
+// applies to a lease.
+func (LeaseBase) CheckFenceNeeded(*Cluster, string) error { return nil }
 
 // EvaluatePowerOff reports whether a requested power-off may continue. Unless the request overrides
 // the rule, it refuses to power off a primary with a valid lease, or to leave too few hosts of the
@@ -232,8 +233,8 @@ func (k LeaseBase) UntestedDeviceEffect(c *Cluster) string {
 	return "a failover waits for the lease to expire, despite `fast_failover: on`"
 }
 
-// StepViolation returns "", because LeaseBase adds no rule to those that apply to all kinds.
-func (LeaseBase) StepViolation(_, _ *Cluster) string { return "" }
+// CheckStep returns nil, because LeaseBase adds no rule to those that apply to all kinds.
+func (LeaseBase) CheckStep(_, _ *Cluster) error { return nil }
 
 // Violations returns the safety rules that the cluster breaks, for the simulator. It checks the
 // change from old, which may be nil, and that the cluster agrees with its leader key, its lease and
@@ -284,8 +285,8 @@ func (k LeaseBase) HealthCheckFilter(s *Registry, c *Cluster, check string) func
 	return func(member string) bool { return check == "primary" && member == k.CurrentPrimary(s, c) }
 }
 
-// IneligibleReason returns "", because by default every member may be promoted.
-func (LeaseBase) IneligibleReason(*Registry, *Cluster, *Member) string { return "" }
+// CheckEligible returns nil, because by default every member may be promoted.
+func (LeaseBase) CheckEligible(*Registry, *Cluster, *Member) error { return nil }
 
 // KeyChanged does nothing. A kind overrides it if it uses keys other than the leader key.
 func (LeaseBase) KeyChanged(Tx, string, string, *kv.Event) {}

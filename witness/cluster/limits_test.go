@@ -33,7 +33,7 @@ func newTwoClusterScenario(t *testing.T) *scenario.Scenario {
 }
 
 // A failover is blocked exactly if the successor would be unable to write the leader key.
-func TestSuccessorCanBeGranted(t *testing.T) {
+func TestFailoverIsBlockedIfTheLeaderKeyCannotBeWritten(t *testing.T) {
 	var fill []entry.Command
 	for i := range 65 {
 		fill = append(fill, memlog.PutTxn(fmt.Sprint(i), strings.Repeat("x", 1<<20), 0))
@@ -68,7 +68,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 
 // A flood of commands from one client does not push out the earlier history, and the next failover
 // still takes place and is recorded.
-func TestFloodLeavesTheHistory(t *testing.T) {
+func TestCommandFloodDoesNotEvictHistory(t *testing.T) {
 	for name, flood := range map[string]func(s *witness.State, i int) entry.Command{
 		"refused keys": func(*witness.State, int) entry.Command {
 			return memlog.PutTxn("/service/pg/leader", "pg2", 2)
@@ -155,11 +155,11 @@ func TestClusterQuota(t *testing.T) {
 	}
 	if put("members/pg2", 1000) != nil || put("members/nobody", 1000) == nil ||
 		put("history", cluster.ClusterQuota) == nil {
-		t.Error("a declared member has room of its own, nobody else has, and none is without a bound")
+		t.Error("want a limited reserved quota for configured members only")
 	}
 	sc.Do(cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "patroni"})
 	if err := put("initialize", 0); err != nil || sc.Do(memlog.CreateTxn("/service/pg/leader", "pg1", 1)).Err != nil {
-		t.Error("no leader key in a full room")
+		t.Error("the leader key was rejected when the quota was full, want it accepted")
 	}
 	for range 420 {
 		if err := put("0", 200<<10); err != nil || sc.State().KV.Size() > 41<<20 {
@@ -184,7 +184,7 @@ func TestClusterQuota(t *testing.T) {
 
 // The key prefix of one cluster must not be inside that of another. A leader key would otherwise
 // belong to both clusters, and be protected by neither.
-func TestKeysApart(t *testing.T) {
+func TestKeyPrefixesMustNotOverlap(t *testing.T) {
 	fenced := func(n, ip string) host.Host {
 		return host.Host{Name: n, Addresses: []string{ip}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}}
 	}
@@ -214,7 +214,8 @@ func TestKeysApart(t *testing.T) {
 			}
 			problems := cfg.Validate(nil)
 			if ok := len(problems) == 0; ok != want || !ok && !strings.Contains(problems[0].Path, "scope") {
-				t.Errorf("namespace %s beside /service/a/: faults %v, want accepted=%v", namespace, problems, want)
+				t.Errorf("namespace %s alongside /service/a/: got errors %v, want accepted=%v",
+					namespace, problems, want)
 			}
 		}
 	}

@@ -104,7 +104,7 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	if c.Traits().SinglePrimary {
 		h.Reason = fmt.Sprintf("%s is primary, %s %s", c.Primary, conjunction, h.Reason)
 	} else {
-		h.Reason += ". The quorum device votes for " + c.Primary
+		h.Reason += ". Current state: the quorum device votes for " + c.Primary
 	}
 	h.Scenarios = outlook
 	return h
@@ -384,25 +384,24 @@ func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 	return fix
 }
 
-// SyncPlacementWarning warns if all synchronous standbys are at the site of the primary. A site
-// failure then takes every copy of the latest commits. It returns "" if there is nothing to warn
-// about.
-func (s *Registry) SyncPlacementWarning(c *Cluster) string {
+// CheckSyncPlacement returns an error if all synchronous standbys are at the site of the primary. A
+// site failure then takes every copy of the latest commits. The error is only a warning.
+func (s *Registry) CheckSyncPlacement(c *Cluster) error {
 	site := s.SiteOf(c.PrimaryHost)
 	model, ok := c.kind.(FailureModel)
 	atSite := func(member string) bool { return member != c.Primary && s.SiteOf(hostOf(c.Spec, member)) == site }
 	if !ok || site == "" {
-		return ""
+		return nil
 	}
 	// This check comes first, because it spares most clusters the parsing of their keys.
 	if !slices.ContainsFunc(c.Spec.Members, func(m MemberSpec) bool { return atSite(m.Name) }) {
-		return ""
+		return nil
 	}
 	standbys := model.SynchronousStandbys(s, c)
 	if len(standbys) == 0 || slices.ContainsFunc(standbys, func(member string) bool { return !atSite(member) }) {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("a failure of site %s can lose acknowledged commits. "+
+	return fmt.Errorf("a failure of site %s can lose acknowledged commits. "+
 		"Primary %s and all its synchronous standbys (%s) are at that site",
 		site, c.Primary, strings.Join(standbys, ", "))
 }

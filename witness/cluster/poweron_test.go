@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
@@ -216,7 +217,7 @@ func TestPlannedPowerOnYieldsToAnOperator(t *testing.T) {
 	f.promoteMember("pg2")
 	f.advanceTime(time.Minute)
 	on := f.applyDecisions()
-	must.Equal(t, f.State().ObsoleteReason(on), "")
+	must.NoError(t, f.State().CheckActionMayStart(on))
 	f.submitRequest(cluster.RequestFenceOff)
-	must.Contain(t, f.State().ObsoleteReason(on), "an operator requested")
+	must.Contain(t, textutil.ErrorText(f.State().CheckActionMayStart(on)), "an operator requested")
 }

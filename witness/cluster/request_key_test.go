@@ -15,7 +15,7 @@ import (
 
 // An idempotency key that is scoped to a principal is kept for a day, whatever others send, and
 // counts against that principal's quota.
-func TestOwnKeys(t *testing.T) {
+func TestIdempotencyKeysArePerPrincipal(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"),
 		l.SetPrincipalCommand("bert", access.KindUser, "admin"))
@@ -34,7 +34,7 @@ func TestOwnKeys(t *testing.T) {
 	}
 	first := submit("anna", "k", "x").ID
 	if submit("bert", "k", "x").ID == first || submit("anna", "k", "y").Err == nil {
-		t.Error("a key is that of one principal, for one order")
+		t.Error("an idempotency key must belong to one principal and one request")
 	}
 	cancelled := submit("bert", "cancelled", "x").ID
 	l.MustApply(cluster.CancelRequest{Request: cancelled, By: "bert", Reason: "x"})
@@ -47,7 +47,7 @@ func TestOwnKeys(t *testing.T) {
 	}
 	if err := submit("bert", "one more", "x").Err; entry.ErrorCode(err) != entry.CodeExhausted ||
 		l.State().Request(cancelled) != nil {
-		t.Errorf("with a full room: %v", err)
+		t.Errorf("got %v with a full quota, want an exhausted error and the canceled request removed", err)
 	}
 	for range 501 {
 		submit("anna", "", "x")
@@ -55,7 +55,7 @@ func TestOwnKeys(t *testing.T) {
 	}
 	l.Advance(cluster.IdempotencyKeyTTL - time.Minute)
 	if submit("anna", "other", "x").Err != nil || submit("anna", "k", "x").ID != first {
-		t.Error("what others send, or orders without a key, have taken a key or its room")
+		t.Error("requests from other users or without a key displaced an idempotency key or used its quota")
 	}
 	l.Advance(2 * time.Minute)
 	if submit("bert", "one more", "x").Err != nil || l.State().Request(first) != nil {

@@ -21,8 +21,14 @@ func TestIdempotencyKeyIsScopedToItsCluster(t *testing.T) {
 		})
 	}
 	first, other := submit("h1"), submit("h3")
-	if other.Err != nil || submit("h3").ID != other.ID || submit("h1").ID != first.ID || submit("h2").Err == nil {
+	if other.Err != nil {
 		t.Errorf("the first cluster: %v; the second cluster: %v", first.Err, other.Err)
+	}
+	if submit("h3").ID != other.ID || submit("h1").ID != first.ID {
+		t.Error("a repeated request does not return the ID of the original request")
+	}
+	if submit("h2").Err == nil {
+		t.Error("the idempotency key is accepted for a different request in the same cluster")
 	}
 }
 
@@ -56,7 +62,7 @@ func runUntilIdle(l *memlog.Log) {
 
 // Rebooting one host after another is limited too. It never has two hosts off at once, but would
 // still crash the whole cluster.
-func TestWalkThroughACluster(t *testing.T) {
+func TestConsecutiveRebootsAreLimited(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	l.MustApply(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	reboot := func(name string, override ...string) *cluster.Request {
@@ -119,7 +125,7 @@ func TestPrepareCluster(t *testing.T) {
 	version := sc.State().Cluster("pg").Version
 	sc.MustApply(good)
 	if c := sc.State().Cluster("pg"); c.PreparedChange == nil || c.PreparedChange.By != "anna" || c.Version != version {
-		t.Fatalf("%+v: it is recorded, and no decision is made anew for it", c)
+		t.Fatalf("got %+v, want the prepared change recorded and the version unchanged", c)
 	}
 
 	// An expiry that is reported too early or twice changes nothing and emits no event.

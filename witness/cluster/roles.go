@@ -64,10 +64,10 @@ func (s *Registry) HealthCheckFilter(c *Cluster, check string) func(member strin
 	return c.roleProvider().HealthCheckFilter(s, c, check)
 }
 
-// IneligibleReason returns why a member could not be promoted if the primary failed, or "" if it
-// could.
-func (s *Registry) IneligibleReason(c *Cluster, m *Member) string {
-	return c.roleProvider().IneligibleReason(s, c, m)
+// CheckEligible returns an error if a member could not be promoted after a failure of the primary.
+// The error tells an operator why not, and refers to the member as "it".
+func (s *Registry) CheckEligible(c *Cluster, m *Member) error {
+	return c.roleProvider().CheckEligible(s, c, m)
 }
 
 // PrimaryAddresses returns the addresses of the cluster's live primary, and the fallback addresses

@@ -50,8 +50,8 @@ func (s *Registry) Load(
 ) error {
 	for _, c := range clusters {
 		if c == nil || s.Config.Cluster(c.Name) == nil {
-			return fmt.Errorf("the data is inconsistent, because it has the status of a cluster but not its " +
-				"configuration. Replace this witness, or restore from a backup")
+			return fmt.Errorf("the stored witness data is inconsistent. The configuration of one cluster is missing. " +
+				"Replace this witness, or restore from a backup")
 		}
 		c.Spec = s.Config.Cluster(c.Name)
 		c.kind = s.Kinds.Of(c.Spec)

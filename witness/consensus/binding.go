@@ -39,7 +39,7 @@ const (
 )
 
 var errSuperseded = errors.New("this witness has stopped voting, because it was moved to another machine. " +
-	"An operator confirmed a copy of its data directory there with `witnessd confirm-move`. Shut this machine down")
+	"An operator ran `witnessd confirm-move` on the new machine. Shut this machine down")
 
 // machineIdentity maps the name of an identifier to its values.
 type machineIdentity map[string][]string
@@ -141,8 +141,8 @@ func ConfirmMove(o Options, by string, force bool) error {
 	}
 	if _, needed := record.needsConfirmation(current); !needed && !force {
 		return errors.New("nothing was changed, because this witness has not moved. " +
-			"If the machine was cloned and this is the one that you want to keep, " +
-			"repeat the command with --force and restart this witness. The other machine then loses its vote")
+			"If the machine was cloned and you want to keep this copy, " +
+			"repeat the command here with --force and restart this witness. The other copy then loses its vote")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }
@@ -287,7 +287,7 @@ func (b *peerTable) recordBinding(name, disk string, claimed binding) (raised bo
 	}
 	previous := peer.Seen.Binding
 	if previous.supersedes(claimed) {
-		return false, fmt.Errorf("witness %q was moved to a new machine, but this connection is with its old one. "+
+		return false, fmt.Errorf("witness %q was moved to a new machine, but its old machine is still running. "+
 			"An operator confirmed the move with `witnessd confirm-move`, so the old machine can no longer vote. "+
 			"Shut the old machine down",
 			name)

@@ -73,7 +73,7 @@ func TestMovedWitnessVotesOnlyAfterConfirmation(t *testing.T) {
 		c.stop("b")
 		time.Sleep(time.Minute)
 		if c.anyNode(func(r *runningNode) bool { return r.IsLeader() }) || moved.runningRaft() != nil {
-			t.Fatal("the unconfirmed copy takes part")
+			t.Fatal("the unconfirmed copy participates in Raft")
 		}
 		if cause := context.Cause(moved.ServingContext()); !errorContains(cause, "DMI UUID") ||
 			!errorContains(cause, "witnessd confirm-move") {
@@ -122,7 +122,7 @@ func TestConfirmationDisconnectsARunningOriginal(t *testing.T) {
 		must.NoError(t, ConfirmMove(c.copy, "anna", false))
 		waitUntil(t, "the copy takes part", func() bool { return moved.runningRaft() != nil })
 		if _, err := original.ProposeLocal(t.Context(), putCmd("/late", "v", 0)); err == nil {
-			t.Error("the original has committed an entry after the copy began to vote")
+			t.Error("the original committed an entry after the copy started to vote")
 		}
 		waitUntil(t, "the original stops", func() bool { return len(original.done) > 0 })
 		if err := c.stopAndWait("c"); !errors.Is(err, errSuperseded) {

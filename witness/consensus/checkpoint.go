@@ -19,8 +19,9 @@ func (n *Node) commitCheckpoints(lead *leadership, raftNode *raft.Raft, checkpoi
 	// There is no timeout, because the outcome must be known first: a renewal may only be
 	// acknowledged after a reset that follows this entry in the log.
 	if _, err := n.commitCommand(lead.ctx, lead, raftNode, cmd); err != nil {
-		n.opts.Log.Warn("cannot record the remaining TTL of leases in the Raft log. "+
-			"If the Raft leader changes now, the leases may expire late, which would delay a failover",
+		n.opts.Log.Warn("a failover may be delayed if the Raft leader changes now. "+
+			"This witness cannot record the remaining TTL of leases in the Raft log, "+
+			"so a new leader might let them expire late",
 			"leases", len(checkpoints), "err", err)
 		return
 	}

@@ -165,7 +165,7 @@ func TestLateRenewalsShareEntries(t *testing.T) {
 		}
 		for i := range leases {
 			if rest, ok := lead.State().RemainingTTL(int64(i + 1)); ok {
-				t.Fatalf("lease %d was renewed and the log says that it has %s left", i+1, rest)
+				t.Fatalf("lease %d was renewed, but the state still records %s of remaining TTL", i+1, rest)
 			}
 		}
 	})

@@ -174,7 +174,7 @@ func TestSnapshotRestoreAndRejoin(t *testing.T) {
 		time.Sleep(shortOrLong(241*time.Second, 10*time.Minute))
 		for name := range l.nodes {
 			if first, _ := l.disks[name].log.FirstIndex(); first < 100 {
-				t.Errorf("log of %s still begins at %d: no snapshot was taken", name, first)
+				t.Errorf("the log of %s still starts at %d, so no snapshot was taken", name, first)
 			}
 		}
 		l.start(f) // The follower must be sent a snapshot.
@@ -191,7 +191,7 @@ func TestSnapshotRestoreAndRejoin(t *testing.T) {
 	})
 }
 
-func TestMembersKnowEachOthersMeta(t *testing.T) {
+func TestWitnessMetadataIsSharedAndPersisted(t *testing.T) {
 	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.leader()
 		knowsAll := func(n *Node) bool {
@@ -276,7 +276,7 @@ func TestEventsArriveInOrder(t *testing.T) {
 
 // A verification round queries only as many voters as it needs, and turns to the others when one
 // does not respond. Later rounds avoid that voter.
-func TestSilentVoterDelaysProofOnce(t *testing.T) {
+func TestUnresponsiveVoterDelaysVerificationOnce(t *testing.T) {
 	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead := l.leader()
 		late := lead.opts.ElectionTimeout / slowVoterDivisor
@@ -300,7 +300,7 @@ func TestSilentVoterDelaysProofOnce(t *testing.T) {
 				}
 			}
 			if slow > 1 {
-				t.Errorf("%d of 5 proofs waited for %s, which is silent", slow, f.name)
+				t.Errorf("%d of 5 quorum checks waited for the unreachable %s, want at most 1", slow, f.name)
 			}
 			l.healAndConverge()
 		}

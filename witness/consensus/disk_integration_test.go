@@ -116,9 +116,11 @@ func TestLeaderWithAReadOnlyDisk(t *testing.T) {
 			put(t, r.leader(name).Node, "/after", "v")
 			t.Logf("writes go on after %s", time.Since(began))
 		}
-		waitUntil(t, "it says that what it shows is old", func() bool { return lead.ContactAge() > 2*time.Second })
+		waitUntil(t, "the witness reports that its state is stale", func() bool {
+			return lead.ContactAge() > 2*time.Second
+		})
 		if err := lead.CheckHealth(t.Context()); err != nil {
-			t.Errorf("it asks to be restarted, which mends nothing: %v", err)
+			t.Errorf("the health check failed, although a restart would not help: %v", err)
 		}
 		if kv := lead.State().KV.Get("/before"); kv == nil || lead.State().KV.Get("/lost") != nil {
 			t.Error("it does not show what it had")

@@ -165,7 +165,7 @@ func TestOpenRefuses(t *testing.T) {
 				t.Fatal("it was opened")
 			}
 			if !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("error %q does not say %q", err, tc.want)
+				t.Errorf("error %q does not contain %q", err, tc.want)
 			}
 		})
 	}
@@ -189,7 +189,7 @@ func TestEmptyDirectoryNeedsBootstrapOrJoin(t *testing.T) {
 
 // Open rejects a directory that has an identity but no log. The witness has lost the record of its
 // votes, but would show its peers the old disk ID.
-func TestLogGoneIdentityKept(t *testing.T) {
+func TestOpenRejectsAnIdentityWithoutALog(t *testing.T) {
 	dir := t.TempDir()
 	opts := Options{
 		Name: "w1", Cluster: "c", DataDir: dir, Listen: "127.0.0.1:0", Advertise: "127.0.0.1:7", Bootstrap: true,
@@ -201,10 +201,10 @@ func TestLogGoneIdentityKept(t *testing.T) {
 	must.NoError(t, os.RemoveAll(filepath.Join(dir, "raft")))
 	if n, err = Open(opts); err == nil {
 		_ = n.Close()
-		t.Fatal("it opens with an empty log and the old disk number: its peers cannot tell")
+		t.Fatal("the node opened with an empty log and the old disk ID, so its peers cannot detect the loss")
 	}
 	if !strings.Contains(err.Error(), "under a new name") {
-		t.Errorf("the error does not say what to do: %v", err)
+		t.Errorf("the error does not give the next step: %v", err)
 	}
 }
 
@@ -233,7 +233,7 @@ func TestSnapshotInstallOnDisk(t *testing.T) {
 	n := r.nodes[name]
 	first, err := n.stores.log.FirstIndex()
 	if err != nil || first < 50 {
-		t.Errorf("the log of the late follower begins with %d (%v): it got no snapshot", first, err)
+		t.Errorf("the log of the late follower starts at %d (%v), so it received no snapshot", first, err)
 	}
 	r.stop(name)
 	n = r.start(name)

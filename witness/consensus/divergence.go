@@ -323,8 +323,8 @@ func (n *Node) haltDiverged(reason string) {
 	n.guard.record.DivergenceReason = reason
 	if err := n.guard.record.save(); err != nil {
 		n.opts.Log.Error("do not restart this witness. Remove it with `witnessctl witness remove`. "+
-			"It has stopped serving because its data differs from the other witnesses. "+
-			"It could not record that on disk, so it might serve wrong data after a restart",
+			"The witness has stopped serving because its data differs from the other witnesses. "+
+			"It could not mark its data as wrong on disk, so it might serve that data after a restart",
 			"err", err)
 	}
 }
@@ -343,8 +343,8 @@ func (h *commitNotifier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddre
 ) error {
 	if h.node.disputed.Load() {
 		return errors.New(
-			"a majority of the witnesses has not confirmed that this witness's data is correct. " +
-				"Until then, it sends no Raft snapshot, so that wrong data cannot spread",
+			"this witness is not sending its data (a Raft snapshot) to other witnesses, as the data may be wrong. " +
+				"A majority of the witnesses must first confirm that the data is correct",
 		)
 	}
 	return h.NetworkTransport.InstallSnapshot(id, addr, req, res, data)

@@ -111,7 +111,7 @@ func TestTwoWitnessesThatDifferWaitForTheThird(t *testing.T) {
 		l.put("/after", "v")
 		time.Sleep(2 * time.Second)
 		if !healthy.hasLease(7) {
-			t.Error("a lease has expired although nobody could renew it")
+			t.Error("a lease expired while no client could renew it")
 		}
 	})
 }

@@ -125,7 +125,7 @@ func TestDeadLeaderIsReplacedAtOnce(t *testing.T) {
 
 // A follower that is the only one to lose contact with the leader cannot depose it, because the
 // other follower still hears the leader and rejects the pre-vote.
-func TestFollowerCutFromLeaderDeposesNobody(t *testing.T) {
+func TestPartitionedFollowerCannotDeposeTheLeader(t *testing.T) {
 	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		l.awaitConvergence()
 		lead, cut := l.leader(), l.follower()
@@ -186,7 +186,7 @@ func TestNoEarlyElectionWithoutCause(t *testing.T) {
 }
 
 // A sole witness becomes the leader without waiting for a timeout.
-func TestAloneLeadsAtOnce(t *testing.T) {
+func TestSingleWitnessBecomesLeaderImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		l := newSimulatedCluster(t, func(o *Options) { o.HeartbeatTimeout = 10 * time.Second }, "a")

@@ -71,7 +71,7 @@ func TestClusterClockNeverRunsBack(t *testing.T) {
 						t.Fatalf("cluster time %s is ahead of the %s that passed", now, real)
 					}
 					if s := n.State(); s.Now > now {
-						t.Fatalf("state is of %s, the clock says %s", s.Now, now)
+						t.Fatalf("the time of the state is %s, which is ahead of the clock at %s", s.Now, now)
 					}
 					last = now
 				}
@@ -169,7 +169,7 @@ func TestHealth(t *testing.T) {
 		go func() { _, _ = lead.Propose(t.Context(), putCmd("/k", "v", 0)) }()
 		time.Sleep(4 * time.Second)
 		if err := ask(lead); err == nil {
-			t.Error("a witness whose log does not take a write says that it is healthy")
+			t.Error("a witness that cannot write to its log reports that it is healthy")
 		}
 		l.disks[lead.name].log.resume()
 		time.Sleep(10 * time.Second)
@@ -228,7 +228,7 @@ func TestSlowDiskIsNamed(t *testing.T) {
 		}
 		time.Sleep(shortOrLong(2*slowDiskLogInterval, time.Minute))
 		if got := named(); got != 2 {
-			t.Errorf("later there are %d lines; the ones that were held back are one more", got)
+			t.Errorf("got %d lines later, want 2, including one for the suppressed messages", got)
 		}
 	})
 }

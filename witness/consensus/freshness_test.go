@@ -13,7 +13,7 @@ import (
 // A witness that reports contact with a quorum must have all entries that were committed before,
 // because clients read its state without asking another witness. Patroni would demote a healthy
 // primary if a witness that has just started showed no keys.
-func TestContactMeansCurrent(t *testing.T) {
+func TestQuorumContactImpliesCurrentState(t *testing.T) {
 	forEachCase(t, map[string]func(l *testCluster){
 		"all witnesses restarted": func(l *testCluster) { l.crashAndRestart(5*time.Second, abc...) },
 		"a new leader isolated before it took office": func(l *testCluster) {
@@ -27,7 +27,7 @@ func TestContactMeansCurrent(t *testing.T) {
 				}
 			}
 			if elected == nil {
-				l.t.Fatal("nobody was elected")
+				l.t.Fatal("no leader was elected")
 			}
 			l.net.Isolate(elected.name)
 			waitUntil(l.t, "it steps down", func() bool { return elected.leadership.Load() == nil })
@@ -96,7 +96,7 @@ func TestContactMeansCurrent(t *testing.T) {
 
 // A new leader reports a contact age of 0 from the start. A witness that considers itself stale
 // rejects writes, and fails the role checks that have a max_age.
-func TestLeaderIsInTouchFromTheStart(t *testing.T) {
+func TestNewLeaderHasZeroContactAge(t *testing.T) {
 	forEachCase(t, map[string]func(l *testCluster, r *runningNode){
 		"it leads for the second time": func(l *testCluster, r *runningNode) {
 			must.NoError(l.t, r.TransferLeadership(l.t.Context(), l.follower().name))
@@ -122,13 +122,13 @@ func TestLeaderIsInTouchFromTheStart(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if !seen {
-			t.Error("nobody took office")
+			t.Error("no witness took over as leader")
 		}
 	})
 }
 
 // Raft counts stepping down as a contact, but ContactAge must not.
-func TestSteppingDownIsNoContact(t *testing.T) {
+func TestSteppingDownDoesNotResetContactAge(t *testing.T) {
 	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		old := l.awaitUpgraded()
 		l.isolate(old.name)
@@ -137,7 +137,8 @@ func TestSteppingDownIsNoContact(t *testing.T) {
 		for range 3000 {
 			time.Sleep(time.Millisecond)
 			if age := old.ContactAge(); age < time.Since(cut) {
-				t.Fatalf("cut off for %s, it says %s", time.Since(cut), age)
+				t.Fatalf("the witness has been isolated for %s, but reports a contact age of only %s",
+					time.Since(cut), age)
 			}
 		}
 	})
@@ -164,7 +165,8 @@ func TestNoClientIsAdmittedBeforeTheLogIsApplied(t *testing.T) {
 			l.crash("a", "b")
 			a := l.start("a")
 			if err := a.CheckReplayed(t.Context()); (err != nil) != declared {
-				t.Errorf("alone, somebody is declared: %v: %v", declared, err)
+				t.Errorf("want an error from a lone witness only if principals are configured (%v), got %v",
+					declared, err)
 			}
 			l.start("b")
 			waitUntil(t, "the log is read", func() bool { return a.CheckReplayed(t.Context()) == nil })

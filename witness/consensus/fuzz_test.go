@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// FuzzStranger sends arbitrary bytes to the peer port, before and after a handshake. No client is
+// FuzzPeerPort sends arbitrary bytes to the peer port, before and after a handshake. No client is
 // accepted without a valid handshake, and a malformed call only closes its connection.
-func FuzzStranger(f *testing.F) {
+func FuzzPeerPort(f *testing.F) {
 	var hello bytes.Buffer
 	must.NoError(f, writeHandshake(&hello, kindRPC, handshake{
 		Version: protocolVersion,

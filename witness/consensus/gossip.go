@@ -101,7 +101,10 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	}
 	if len(n.opts.GossipSeeds) > 0 {
 		if _, err := list.Join(n.opts.GossipSeeds); err != nil {
-			n.opts.Log.Info("no other witness has responded on its gossip port yet", "err", err)
+			n.opts.Log.Info(
+				"no other witness has responded yet on the gossip port, which witnesses use to monitor each other",
+				"err", err,
+			)
 		}
 	}
 	g := &gossip{list: list, node: n}

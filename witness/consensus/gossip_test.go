@@ -59,7 +59,7 @@ func TestSlowGossipIsNotReportedAsRejected(t *testing.T) {
 		fmt.Fprintf(gossipLog{func(string, net.Addr, error) { got = true }},
 			"2026/01/01 00:00:00 %s from=127.0.0.2:7401\n", line)
 		if got != want {
-			t.Errorf("%s: a stranger: %t", line, got)
+			t.Errorf("%s: got reported as an unknown peer=%t, want the opposite", line, got)
 		}
 	}
 }

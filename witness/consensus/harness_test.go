@@ -240,8 +240,10 @@ func (l *testCluster) leader(except ...string) *runningNode {
 	waitUntil(l.t, "there is a leader", func() bool {
 		return l.anyNode(func(r *runningNode) bool {
 			lead = r
-			return r.IsLeader() && !slices.Contains(except, r.name) &&
-				(l.net != nil || r.VerifyLeader(l.t.Context()) == nil)
+			if !r.IsLeader() || slices.Contains(except, r.name) {
+				return false
+			}
+			return l.net != nil || r.VerifyLeader(l.t.Context()) == nil
 		})
 	})
 	if took := time.Since(began); l.net != nil && took > 30*time.Second {

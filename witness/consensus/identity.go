@@ -95,7 +95,7 @@ func claimDataDir(o *Options) (identity, error) {
 		return identity{}, fmt.Errorf("data directory %s has an identity file (%s) but no Raft log. "+
 			"Without that log, this witness could vote twice in one Raft election. "+
 			"Empty the directory and join this witness under a new name. "+
-			"A new name is unnecessary only if the witness has never run",
+			"If the witness has never run, it can keep its name",
 			o.DataDir, identityFile)
 	}
 	return id, nil

@@ -62,7 +62,7 @@ func TestReachableWitnessThatStoresNothingIsImpaired(t *testing.T) {
 			time.Sleep(time.Second)
 			for _, r := range l.nodes {
 				if got := impairmentCauses(r); len(got) > 0 {
-					t.Fatalf("%s says %v while all is well", r.name, got)
+					t.Fatalf("%s reports the impairments %v in a healthy cluster, want none", r.name, got)
 				}
 			}
 		}
@@ -72,7 +72,7 @@ func TestReachableWitnessThatStoresNothingIsImpaired(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for who, r := range l.nodes {
 			if got := impairmentCauses(r); who != bad && (len(got) != 1 || got[bad] != c.cause) {
-				t.Errorf("%s says %v of %s, want %s", who, got, bad, c.cause)
+				t.Errorf("%s reports %v for %s, want %s", who, got, bad, c.cause)
 			}
 		}
 		other := slices.DeleteFunc(l.followers(), func(r *runningNode) bool { return r.name == bad })[0].name

@@ -40,7 +40,7 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 			n.metrics.pauses.Inc()
 			n.opts.Log.Warn(
 				"all leases were reset to their full TTL, because this witness may have missed renewals. "+
-					"Its process was paused, for example by an overloaded or suspended machine",
+					"The witness process was paused, for example by an overloaded or suspended machine",
 				"pause", pause,
 			)
 			lead.lessor.Resume(now, n.State())

@@ -121,7 +121,7 @@ func TestRemoveTheLeader(t *testing.T) {
 				return errorContains(err, "was removed from this witness cluster")
 			})
 			if err := next.AddWitness(t.Context(), gone, gone); !errorContains(err, "witness.name") {
-				t.Errorf("%s was taken in again: %v", gone, err)
+				t.Errorf("adding %s again returned %v, want a witness.name error", gone, err)
 			}
 			l.crash(gone)
 		}
@@ -170,7 +170,7 @@ func TestRemovedWitnessIsCutOff(t *testing.T) {
 			}
 			raw := must.Get(witness.EncodeCommand(putCmd("/k", "gone", 0), entry.Stamp{}))(t)
 			if _, err := gone.rpcClient.call(t.Context(), n.name, methodPropose, raw); err == nil {
-				t.Errorf("%s was removed, and %s still takes its proposals", gone.name, n.name)
+				t.Errorf("%s was removed, but %s still accepts its proposals", gone.name, n.name)
 			}
 		}
 		l.crash(gone.name)
@@ -228,7 +228,7 @@ func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 		l.start("d")
 		err := l.leader().AddWitness(t.Context(), "d", "d")
 		if entry.ErrorCode(err) != entry.CodeRefused {
-			t.Errorf("a witness of an older version is taken in: %v", err)
+			t.Errorf("got %v when adding a witness of an older version, want a refusal", err)
 		}
 		waitUntil(t, "it is no member any more", func() bool { return len(l.leader().Witnesses()) == 3 })
 	})
@@ -266,7 +266,7 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 
 // A version on trial may be downgraded to the previous one, which could not read a log of a higher
 // feature level. The level therefore stays until the trial ends.
-func TestLevelWaitsForATrial(t *testing.T) {
+func TestFeatureLevelWaitsForATrialVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		version, trial := entry.MaxFeatureLevel-1, false
 		l := newSimulatedCluster(t, func(o *Options) { o.level, o.VersionOnTrial = new(version), trial }, abc...)
@@ -288,7 +288,7 @@ func TestLevelWaitsForATrial(t *testing.T) {
 
 // One of three witnesses is down, and a new witness fails at any moment while it joins, or
 // afterwards. The two running witnesses keep their leader, and commit every write.
-func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
+func TestFailedJoinDoesNotDisruptTheQuorum(t *testing.T) {
 	for _, op := range []string{membership.OpAdd, membership.OpReplace} {
 		for lost := time.Duration(0); lost <= 600*time.Millisecond; lost += shortOrLong(60*time.Millisecond,
 			20*time.Millisecond) {
@@ -304,7 +304,7 @@ func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 						change.Name, change.Replacement = down, "d"
 					}
 					go func() { _, _ = lead.ChangeMembership(t.Context(), change) }()
-					waitUntil(t, "it begins", func() bool { return lead.isMember("d") })
+					waitUntil(t, "the membership change starts", func() bool { return lead.isMember("d") })
 					time.Sleep(lost)
 					l.net.Isolate("d")
 					for range 10 {
@@ -320,7 +320,7 @@ func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 	}
 }
 
-func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
+func TestNewWitnessBecomesAVoterOnlyIfTheQuorumDoesNotNeedIt(t *testing.T) {
 	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		lead, down := l.leader(), l.follower().name
 		l.crash(down)

@@ -80,8 +80,8 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 		latest = p.lastSeenOf(name).Binding
 	}
 	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
-		err = errors.New("the machine that responds there cannot vote. " +
-			"It has halted or was replaced by another machine. Check its log")
+		err = errors.New("the witness at that address cannot vote. It has halted or was replaced by another machine. " +
+			"Check the log of that witness")
 	}
 	return remote.ProcessID, err
 }

@@ -149,10 +149,10 @@ func TestAMoveIsRefused(t *testing.T) {
 				if clone := l.nodes["copy"]; clone != nil {
 					moveToCopy := membership.Change{Op: membership.OpUpdate, Name: name, Peer: "copy"}
 					if _, err := lead.ChangeMembership(t.Context(), moveToCopy); err == nil {
-						t.Error("a person could give the vote to the copy")
+						t.Error("an operator could move the vote to the copy, want an error")
 					}
 					if lead.peers.get(name).Seen.ProcessID != seen || len(impairmentCauses(lead)) > 0 {
-						t.Errorf("the copy is held against the original: %v", impairmentCauses(lead))
+						t.Errorf("the copy affected the recorded health of the original: %v", impairmentCauses(lead))
 					}
 					mover = clone
 					l.crash(name) // The copy must not take over while the original is down either.

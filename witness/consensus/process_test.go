@@ -192,7 +192,7 @@ func newProcessCluster(t *testing.T) *processCluster {
 func (c *processCluster) startProcess(name string) *child {
 	c.t.Helper()
 	arg := must.Get(json.Marshal(childConfig{Name: name, Dir: c.dir, Peers: c.peers}))(c.t)
-	c.children[name] = startChild(c.t, "TestChildCrewman", "crew "+string(arg))
+	c.children[name] = startChild(c.t, "TestChildWitness", "crew "+string(arg))
 	c.children[name].awaitLine(c.t, "node is open")
 	return c.children[name]
 }
@@ -256,9 +256,9 @@ type childConfig struct {
 	Peers map[string]string
 }
 
-// TestChildCrewman is the child process for one witness of a processCluster. It executes the
+// TestChildWitness is the child process for one witness of a processCluster. It executes the
 // commands on its standard input.
-func TestChildCrewman(t *testing.T) {
+func TestChildWitness(t *testing.T) {
 	arg, ok := strings.CutPrefix(os.Getenv(childEnv), "crew ")
 	if !ok {
 		t.Skip("runs as a child of another test")

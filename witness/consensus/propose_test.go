@@ -86,7 +86,7 @@ func TestRequestFromBeforeAQuorumLossIsNotExecuted(t *testing.T) {
 			}
 		}
 		if logged == 0 {
-			t.Error("no order came into the log: this test shows nothing")
+			t.Error("no request reached the Raft log, so the test is ineffective")
 		}
 	})
 }
@@ -117,7 +117,7 @@ func TestShutdownWithEntriesUnderWay(t *testing.T) {
 
 // A write through a follower reaches the follower's state without waiting for a Raft timer. The
 // test uses virtual time.
-func TestFollowerHearsOfACommitAtOnce(t *testing.T) {
+func TestFollowerIsNotifiedOfACommitImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := newVMCluster(t)
 		for _, n := range l.nodes {

@@ -44,7 +44,7 @@ func TestWitnessOutagesAreRecordedOnce(t *testing.T) {
 				return f.IsLeader() || l.leader().TransferLeadership(l.t.Context(), f.name) == nil && f.IsLeader()
 			})
 		}, away},
-		"nobody reaches anybody": {func(l *testCluster) { l.isolateFor(apart, abc...) }, none},
+		"all witnesses are isolated": {func(l *testCluster) { l.isolateFor(apart, abc...) }, none},
 		"two are off": {func(l *testCluster) {
 			f := l.followers()
 			l.crashAndRestart(apart, f[0].name, f[1].name)
@@ -116,8 +116,8 @@ func crashAndRestartLeader(l *testCluster) {
 // cluster time for leases does not.
 func TestTimeWithoutALeaderIsCounted(t *testing.T) {
 	forEachCase(t, map[string]func(l *testCluster){
-		"the leader vanishes":                 func(l *testCluster) { l.crash(l.leader().name) },
-		"nobody reaches anybody for a minute": func(l *testCluster) { l.isolateFor(time.Minute, abc...) },
+		"the leader vanishes":                     func(l *testCluster) { l.crash(l.leader().name) },
+		"all witnesses are isolated for a minute": func(l *testCluster) { l.isolateFor(time.Minute, abc...) },
 		"the leader vanishes after a restart of the others": func(l *testCluster) {
 			for _, f := range l.followers() {
 				l.crashAndRestart(0, f.name)
@@ -139,7 +139,7 @@ func TestTimeWithoutALeaderIsCounted(t *testing.T) {
 		must.NoError(t, lead.waitApplied(t.Context(), done.Index))
 		after := lead.State()
 		if got := after.Elapsed().Sub(before.Elapsed()); (got - passed).Abs() > 300*time.Millisecond {
-			t.Errorf("%s passed, the state says %s", passed, got)
+			t.Errorf("%s passed, but the state advanced by %s", passed, got)
 		}
 		if stood := passed - after.Now.Sub(before.Now); stood < 30*time.Second {
 			t.Errorf("the clock of leases stood still for %s only", stood)
@@ -149,7 +149,7 @@ func TestTimeWithoutALeaderIsCounted(t *testing.T) {
 
 // The events of replayed and missed entries are marked as late, and those of new entries are not,
 // even if the wall clock of the witness is wrong.
-func TestWhatWasMissedIsLate(t *testing.T) {
+func TestEventsOfMissedEntriesAreMarkedLate(t *testing.T) {
 	for _, wrong := range []time.Duration{0, 24 * time.Hour, -24 * time.Hour} {
 		withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 			lead := l.awaitUpgraded()

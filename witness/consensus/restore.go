@@ -273,7 +273,7 @@ func checkAllOthersLost(configuration raft.Configuration, self string, lost []st
 			"Recovering while another witness still runs could cause split-brain. "+
 			"If the unlisted witnesses still work, skip the recovery and start this witness normally. "+
 			"Otherwise, stop those witnesses and list them as lost. "+
-			"They can later rejoin with an empty data directory and a new name",
+			"A lost witness can later rejoin with an empty data directory and a new name",
 			strings.Join(forgotten, ", "))
 	}
 	return nil

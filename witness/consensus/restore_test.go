@@ -31,7 +31,7 @@ func restoreEntry(lost ...string) func(*witness.State) (entry.Entry, error) {
 	}
 }
 
-func TestRestoredStateIsTheFirst(t *testing.T) {
+func TestRestoreSetsTheInitialState(t *testing.T) {
 	t.Parallel()
 	r, o := newStoppedSingleWitness(t)
 	n := r.start("a")
@@ -58,7 +58,8 @@ func TestRestoredStateIsTheFirst(t *testing.T) {
 		got := x.State()
 		isNewIncarnation := got.ClusterID == 99 && got.Incarnation == 1
 		continuesLog := got.Index > s.Index && got.Term > s.Term
-		if !isNewIncarnation || !continuesLog || got.KV.Len() != 51 || len(x.Witnesses()) != 1 {
+		hasExpectedContents := got.KV.Len() == 51 && len(x.Witnesses()) == 1
+		if !isNewIncarnation || !continuesLog || !hasExpectedContents {
 			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v",
 				got.ClusterID, got.Incarnation, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Witnesses())
 		}
@@ -127,20 +128,23 @@ func TestRecoverASurvivor(t *testing.T) {
 		ClusterID:     s.ClusterID,
 	}))
 	if again, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err != nil || again.Hash() != s.Hash() {
-		t.Fatalf("one more life begins: %v", err)
+		t.Fatalf("repeating the recovery failed or changed the state: %v", err)
 	}
 	n := r.start("a")
 	waitUntil(t, "the survivor leads alone", n.IsLeader)
 	put(t, n.Node, "/after", "v")
-	if got := n.State(); got.KV.Len() != 2 || got.ClusterID != 99 || got.WitnessRemovalIndex("b") == 0 ||
-		got.Index <= s.Index {
+	got := n.State()
+	if got.KV.Len() != 2 || got.ClusterID != 99 || got.WitnessRemovalIndex("b") == 0 {
 		t.Errorf("%d keys, cluster %d, b removed at %d", got.KV.Len(), got.ClusterID, got.WitnessRemovalIndex("b"))
+	}
+	if got.Index <= s.Index {
+		t.Errorf("the log index is %d, want more than %d", got.Index, s.Index)
 	}
 }
 
 // Recover resets the boot record, so a record of saved lost entries does not keep the witness from
 // starting.
-func TestRecoverForgetsWhatWasKept(t *testing.T) {
+func TestRecoverResetsTheBootRecord(t *testing.T) {
 	t.Parallel()
 	r := newRealCluster(t, nil, abc...)
 	r.put("/k", "v")

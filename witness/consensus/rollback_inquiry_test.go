@@ -14,7 +14,7 @@ import (
 
 // A rolled-back witness may vote again when the responding peers together have all committed
 // entries.
-func TestWhenAWitnessHasAskedEnough(t *testing.T) {
+func TestRolledBackWitnessNeedsEnoughPeerResponses(t *testing.T) {
 	three := map[string]string{"a": "", "b": "", "c": ""}
 	five := map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}
 	sound, back := peerReport{}, peerReport{RolledBack: true}
@@ -26,7 +26,7 @@ func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 		// if the witness continues with a warning.
 		missing string
 	}{
-		"nobody answers":                 {three, nil, "is waiting for b and c"},
+		"no peer answers":                {three, nil, "is waiting for b and c"},
 		"one of two":                     {three, map[string]peerReport{"b": sound}, "is waiting for c"},
 		"one of two, there all the time": {three, map[string]peerReport{"b": present}, "is waiting for c"},
 		"both":                           {three, map[string]peerReport{"b": sound, "c": sound}, ""},
@@ -98,7 +98,7 @@ func openUnstartedNode(t *testing.T, log raft.LogStore) *Node {
 
 // A witness resolves a second rollback before it has caught up, and the peer with the longest log
 // is unreachable by then. The vote floor and the first loss must be kept.
-func TestSettleTwice(t *testing.T) {
+func TestSecondRollbackKeepsTheVoteFloor(t *testing.T) {
 	n := openUnstartedNode(t, nil)
 	five := map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}
 	for _, index := range []uint64{9, 7} {
@@ -113,7 +113,7 @@ func TestSettleTwice(t *testing.T) {
 		t.Errorf("the floor has sunk: %v, %v", m.VoteFloor, n.stores.gate.floor)
 	}
 	if u := n.guard.record.UnreportedRollbacks; len(u) != 1 || u[0].FirstLostIndex != 10 {
-		t.Errorf("the first loss is forgotten before it was told: %v", u)
+		t.Errorf("the first rollback was forgotten before it was reported: %v", u)
 	}
 }
 
@@ -130,13 +130,13 @@ func TestUnreadableLogIsNotTreatedAsShort(t *testing.T) {
 		t.Error("it believes that it went back")
 	}
 	if raw, err := n.handleRollbackInquiry(t.Context(), "b", nil); err == nil {
-		t.Errorf("it tells another one %s", raw)
+		t.Errorf("the witness answered an inquiry with %s, want an error", raw)
 	}
 }
 
 // Two of five witnesses may be rolled back. If the first has resolved its rollback but not caught
 // up, it must report its vote floor to the second, and not its short log.
-func TestFloorIsPassedOn(t *testing.T) {
+func TestVoteFloorIsReportedToPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, floor := newSimulatedCluster(t, nil, "a").leader(), position{Term: 9, Index: 900}
 		n.guard.mu.Lock()

@@ -21,8 +21,8 @@ import (
 // applies all entries before it starts, and has buffer space for only some of them.
 
 var errLostEntries = errors.New("this witness is stopping, because it has committed Raft log entries that the others " +
-	"have lost. A copy of those entries is in the file lost-*.jsonl in its data directory. Restart this witness. " +
-	"It then discards the entries, so that its Raft log matches the other witnesses")
+	"have lost. Restart this witness. It then discards those changes, so that its data matches the other witnesses. " +
+	"A copy of the changes is in the file lost-*.jsonl in the data directory")
 
 // withCommitIndex returns the entries of one write, with the current commit index stored in the
 // Extensions field of the last entry.
@@ -158,7 +158,7 @@ func (m *bootRecord) restoreCommitIndex(st *stores) error {
 	m.CommitIndex = 0
 	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= incident.FirstLostIndex {
 		return fmt.Errorf("this witness cannot start, because the other witnesses have lost Raft log entries. "+
-			"Its Raft snapshot still contains those entries, so its state differs from theirs. "+
+			"This witness cannot discard those entries from its Raft snapshot, so its state differs from the others. "+
 			"Entries %d to %d are saved in %s. "+
 			"Remove this witness from the witness cluster, empty its data directory, and join it under a new name",
 			incident.FirstLostIndex, incident.ExpectedIndex, incident.SavedEntriesFile)

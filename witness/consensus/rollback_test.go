@@ -116,7 +116,7 @@ func TestRestoredMachineDoesNotVote(t *testing.T) {
 
 // Two of three data directories are rolled back, while the third witness keeps running and has all
 // entries. No entry may be lost.
-func TestFoldersPutBack(t *testing.T) {
+func TestRollbackOfTwoDataDirectoriesLosesNoEntry(t *testing.T) {
 	for round := 0; round < 10; round += shortOrLong(3, 1) {
 		withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 			l.put("/before", "v")
@@ -179,7 +179,7 @@ func TestLostEntriesAreNamed(t *testing.T) {
 }
 
 // Each write stores the commit index, so the index also survives a crash.
-func TestConfirmedIsWrittenWithTheLog(t *testing.T) {
+func TestCommitIndexIsWrittenWithTheLog(t *testing.T) {
 	dir := t.TempDir()
 	for i := uint64(1); i <= 3; i++ {
 		st := must.Get(openStores(&Options{DataDir: dir, Log: slog.New(slog.DiscardHandler)}))(t)
@@ -193,7 +193,7 @@ func TestConfirmedIsWrittenWithTheLog(t *testing.T) {
 
 // Two witnesses are rolled back and continue. The third then returns, and knows how far their logs
 // had reached.
-func TestThirdKnowsThatTwoWentBack(t *testing.T) {
+func TestThirdWitnessDetectsRollbackOfTheOtherTwo(t *testing.T) {
 	for name, off := range map[string]bool{"off": true, "cut": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

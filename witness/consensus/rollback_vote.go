@@ -8,7 +8,8 @@ import (
 )
 
 var errVoteBelowFloor = errors.New(
-	"this witness was rolled back, so it cannot vote for a candidate whose Raft log may be incomplete",
+	"this witness refused to vote for a Raft leader candidate that may be missing data. " +
+		"This is a precaution, because this witness was rolled back to an earlier state",
 )
 
 // voteGate keeps a rolled-back witness from voting for a candidate whose log is behind the log that

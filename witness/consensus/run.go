@@ -36,7 +36,7 @@ var errDiskStalled = errors.New("this witness is stopping, because a disk write 
 //   - It closes the log.
 func (n *Node) Run(ctx context.Context) error {
 	if !n.ran.CompareAndSwap(false, true) {
-		return errors.New("a Raft node can run only once")
+		return errors.New("internal error: a Raft node can run only once. Report this as a bug")
 	}
 	eventsDone, endEvents := startCancelable(context.Background(), func(ctx context.Context) {
 		panics.Loop(ctx, func() { n.events.run(ctx.Done()) })

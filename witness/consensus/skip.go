@@ -80,7 +80,7 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Raft log entry %d cannot be skipped. The Quorate version that previously ran on this "+
 			"witness may already have applied the entry. "+
-			"To get past the entry without skipping it, start that version again",
+			"Start that version again, so that it can apply the entry",
 			at.Index)
 	}
 	return nil
@@ -146,7 +146,8 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 	err := record.save()
 	n.guard.mu.Unlock()
 	if err != nil {
-		n.opts.Log.Error("cannot record the Raft log entry at which this witness crashed", "err", err)
+		n.opts.Log.Error("recovery from this crash may fail, because the witness cannot save the crash details. "+
+			"Make sure that the data directory is writable and has free space, then restart witnessd", "err", err)
 	}
 	next := fmt.Sprintf("If every witness stops at this entry, run this on each of them: "+
 		"witnessd skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
@@ -254,8 +255,8 @@ func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) 
 		// applied it anywhere. Another version may have, just before a power cut.
 		if !crashedVersions[statuses[name].Version] {
 			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
-				"No witness has crashed at this entry with the Quorate version that %[1]s runs, "+
-				"so that version may be able to apply it. Try that version on the witnesses that crash",
+				"On the witnesses that crash, try the Quorate version that %[1]s runs. "+
+				"That version has not crashed at this entry",
 				name)
 		}
 	}

@@ -30,7 +30,8 @@ var (
 	// done nothing wrong.
 	errProbed          = errors.New("another witness only checked whether this witness is running")
 	errRollbackPending = errors.New(
-		"this witness was rolled back, and cannot vote until it has checked with the other witnesses",
+		"this witness was rolled back to an earlier state. " +
+			"It cannot vote until it has compared its Raft log with the other witnesses",
 	)
 )
 
@@ -451,7 +452,8 @@ func (p *transport) initiateHandshake(c *trackedConn, kind byte, name string) (n
 		return nil, haltedError{*remote.Halted}
 	}
 	if remote.Halted != nil {
-		return nil, fmt.Errorf("a different witness (%q) responded at this address, and that witness is out of service",
+		return nil, fmt.Errorf("a different witness (%q) responded at this address, "+
+			"and that witness is out of service. Check the peer addresses",
 			remote.From)
 	}
 	// The addressee of a response needs no check. The identity of its sender is checked below.

@@ -69,9 +69,11 @@ func TestDNSTransferConfig(t *testing.T) {
 		"secret: c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0}]\n    allow: [10.0.0.0/8]\n" +
 		"    notify: [{address: \"10.0.0.1:53\", key: xfr.test}]\n")
 	must.NoError(t, err)
-	if got := cfg.DNS.Transfer.toServerConfig(); len(got.Keys) != 1 || len(got.Allow) != 1 || len(got.Notify) != 1 ||
-		cfg.DNS.rateLimit() != 0 {
-		t.Errorf("%+v, rate limit %d", got, cfg.DNS.rateLimit())
+	if got := cfg.DNS.Transfer.toServerConfig(); len(got.Keys) != 1 || len(got.Allow) != 1 || len(got.Notify) != 1 {
+		t.Errorf("want one key, one allowed network and one NOTIFY target: %+v", got)
+	}
+	if limit := cfg.DNS.rateLimit(); limit != 0 {
+		t.Errorf("the rate limit is %d, want 0", limit)
 	}
 	if cfg, err = load(""); err != nil || cfg.DNS.rateLimit() != defaultRateLimit {
 		t.Errorf("default: %v, %v", cfg, err)
@@ -81,7 +83,7 @@ func TestDNSTransferConfig(t *testing.T) {
 }
 
 // All invalid values are reported together, with their lines and without Go type names.
-func TestConfigSaysWhereAValueIsWrong(t *testing.T) {
+func TestConfigErrorsIncludeLineNumbers(t *testing.T) {
 	_, err := loadConfigText(t, `plaintext_ports: [peer, http]
 nod: w1
 data_dir: d

@@ -59,7 +59,8 @@ func TestMoveLeaderAndHashOfAllNodes(t *testing.T) {
 				first = h
 			}
 			if h.Hash != first.Hash || h.HashRevision != rev || h.Hash == 0 {
-				t.Errorf("%s at %d: %+v, but the first says %+v", witnessName(i), rev, h, first)
+				t.Errorf("%s at revision %d: got %+v, but the first witness returned %+v",
+					witnessName(i), rev, h, first)
 			}
 		}
 	}
@@ -89,7 +90,7 @@ func TestTimeToLiveDuringLeaderChanges(t *testing.T) {
 				}
 				answers.Add(1)
 				if r.TTL <= ttl-200 || r.TTL > ttl || r.GrantedTTL != ttl {
-					t.Errorf("%s says that %d s are left of %d", witnessName(i), r.TTL, r.GrantedTTL)
+					t.Errorf("%s reports the unexpected remaining TTL %d s of %d", witnessName(i), r.TTL, r.GrantedTTL)
 					return
 				}
 			}

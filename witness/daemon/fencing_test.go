@@ -75,11 +75,10 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 		http.StatusOK {
 		t.Errorf("rotate: %d %s", status, raw)
 	}
-	c.eventually("the secret is sealed anew", func() error {
+	c.eventually("the secret is sealed again", func() error {
 		body := getJSON[api.SecretsBody](t, c.nodes[1], "/v1/secrets")
-		return errorUnless(
-			body.Version == 2 && body.Encrypted == 1 && body.EncryptedWithOldKey == 0 && body.Unencrypted == 0, body,
-		)
+		usesOnlyNewKey := body.Encrypted == 1 && body.EncryptedWithOldKey == 0 && body.Unencrypted == 0
+		return errorUnless(body.Version == 2 && usesOnlyNewKey, body)
 	})
 	status, raw = c.callAPI(0, "POST", "/v1/fences",
 		`{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`)
@@ -132,7 +131,7 @@ func TestRebootContinuesOnAnotherWitness(t *testing.T) {
 	other := (leader + 1) % 3
 	request := `{"op":"reboot","host":"db1","by":"anna","reason":"test","key":"once"}`
 	c.callUntilStatus(http.StatusAccepted, other, "POST", "/v1/fences", request)
-	waitFor(t, "the machine is told to go off", func() bool { return len(bmc.Commands()) > 0 })
+	waitFor(t, "the BMC receives the power-off command", func() bool { return len(bmc.Commands()) > 0 })
 	c.stop[leader]() // The machine needs 3 s to power off, so another witness has to confirm that.
 	c.eventually("the reboot is over", func() error {
 		var body adminapi.RequestStatusBody

@@ -54,7 +54,7 @@ func TestHardware(t *testing.T) {
 		}
 		stop()
 		if got := readLED("trigger"); got != "mmc0" {
-			t.Errorf("the lamp is left with %s", got)
+			t.Errorf("the LED was left with the trigger %s, want mmc0", got)
 		}
 		must.WriteFile(t, filepath.Join(cfg.DataDir, "running"), "") // A crash leaves this file behind.
 	}
@@ -89,6 +89,6 @@ func TestDrift(t *testing.T) {
 	if !slices.ContainsFunc(status.Conditions, func(a api.Condition) bool {
 		return strings.Contains(a.Text, "cannot compare w3 with the other witnesses")
 	}) {
-		t.Errorf("the status does not tell: %+v", status.Conditions)
+		t.Errorf("the status lacks the expected condition: %+v", status.Conditions)
 	}
 }

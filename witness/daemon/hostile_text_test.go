@@ -229,11 +229,11 @@ clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members
 
 	all := d.checkOutputs(log.Name())
 	if pasted := regexp.MustCompile(`(?m)^ +\S*\$ .*Qa.*`).FindString(all); pasted != "" {
-		t.Errorf("foreign text in a command that people paste: %s", pasted)
+		t.Errorf("a suggested command contains untrusted text: %s", pasted)
 	}
 	for input := range strings.FieldsSeq("member state leader scope qnetd dns device by reason target token login") {
 		if !strings.Contains(all, "Qa"+input) {
-			t.Errorf("no output shows the input %q, so nothing is proven of it", input)
+			t.Errorf("no output shows the input %q, so its escaping is untested", input)
 		}
 	}
 	for i, text := range escapetest.Corpus {

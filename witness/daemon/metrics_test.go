@@ -56,7 +56,7 @@ func TestMetricsPageAndMixin(t *testing.T) {
 		text := string(must.ReadFile(t, file))
 		for _, name := range regexp.MustCompile(`quorate_\w+`).FindAllString(text, -1) {
 			if rows[strings.TrimSuffix(name, "_bucket")] == "" {
-				t.Errorf("%s asks for %s, which no witness exports", file, name)
+				t.Errorf("%s queries %s, which no witness exports", file, name)
 			}
 		}
 		for _, m := range regexp.MustCompile(`(?:runbooks/|kind=")([a-z-]+)`).FindAllStringSubmatch(text, -1) {

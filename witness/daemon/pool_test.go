@@ -103,7 +103,7 @@ pools:
 		took = append(took, c.waitForAddresses("www.web.test.", "127.0.0.21"))
 	}
 	slices.Sort(took)
-	t.Logf("from the order's acknowledgement to the answers of all witnesses: median %s, longest %s",
+	t.Logf("from the acknowledgment of the request to the answers of all witnesses: median %s, longest %s",
 		took[len(took)/2], took[len(took)-1])
 	_ = first.Close()
 	t.Logf("a dead target left the answers of all witnesses after %s",
@@ -142,6 +142,6 @@ func TestZoneKeyOfThreeWitnesses(t *testing.T) {
 		t.Errorf("the witnesses sign differently: %v", signatures)
 	}
 	if cds := query(0, dns.TypeCDS); len(cds) != 0 {
-		t.Errorf("the parent zone is told of a key that nobody knows yet: %v", cds)
+		t.Errorf("CDS records were published before the key had propagated: %v", cds)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // startQuorumDevice starts three witnesses that serve one two-node corosync cluster without TLS.
 func startQuorumDevice(t *testing.T) *testCluster {
 	b := startTestCluster(t)
-	b.eventually("the cluster is declared", func() error {
+	b.eventually("the cluster is configured", func() error {
 		_, err := b.nodes[0].node.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
 			Hosts: []host.Host{
 				{Name: "h1", Addresses: []string{"127.0.0.1"}},
@@ -184,7 +184,7 @@ func TestQnetdSplit(t *testing.T) {
 	}
 	s := b.nodes[0].node.State().Cluster("lab")
 	if s.Primary != "n1" || s.Epoch != 2 {
-		t.Errorf("holder %q with epoch %d, want n1 with 2", s.Primary, s.Epoch)
+		t.Errorf("got primary %q with epoch %d, want n1 with 2", s.Primary, s.Epoch)
 	}
 
 	// A session moves to another witness: the vote stays where it is.
@@ -192,7 +192,7 @@ func TestQnetdSplit(t *testing.T) {
 	b.eventually("the node has its vote again", again.expectVote(wire.ACK))
 	b.eventually("its old connection ends", one.checkSessionEnded)
 	if c := b.nodes[2].node.State().Cluster("lab"); c.Primary != "n1" || c.Epoch != 2 {
-		t.Errorf("after the move: holder %q with epoch %d, want n1 with 2", c.Primary, c.Epoch)
+		t.Errorf("after the move: got primary %q with epoch %d, want n1 with 2", c.Primary, c.Epoch)
 	}
 
 	// The winner disconnects. The vote moves only after the winner has certainly stopped using it.

@@ -13,7 +13,7 @@ import (
 
 // Each of three real witnesses can decrypt the secret URL of a receiver, and no response reveals
 // that URL.
-func TestReceiversAreTried(t *testing.T) {
+func TestReceiverTestUsesSecretURLWithoutRevealingIt(t *testing.T) {
 	t.Parallel()
 	chat, untrusted := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/hush" {

@@ -65,14 +65,14 @@ func TestRestoreKeepsTheCA(t *testing.T) {
 		}
 		_, err := runWitnessd(t, "", "restore", "--config", other.file, "--backup", file, "--key", key)
 		if err == nil || !strings.Contains(err.Error(), "a different CA") {
-			t.Errorf("into the folder of another cluster: %v", err)
+			t.Errorf("got %v for a restore into the directory of another cluster, want an error about the CA", err)
 		}
 		if left, _ := os.ReadDir(other.DataDir); len(left) > 0 {
 			t.Errorf("a refused restore leaves %v", left)
 		}
 	}
 	if _, err := runWitnessd(t, "", "restore", "--config", old.file, "--backup", file, "--key", key); err != nil {
-		t.Errorf("into its own folder: %v", err)
+		t.Errorf("the restore into the directory of the same cluster failed: %v", err)
 	}
 
 	dir := filepath.Join(t.TempDir(), "node")

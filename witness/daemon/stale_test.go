@@ -90,7 +90,7 @@ func TestStaleWitnessDoesNotRejectCredentialsAsInvalid(t *testing.T) {
 		}
 	}
 	if got := responseText(t, "GET", api+"/v1/status", known, ""); !strings.HasPrefix(got, "200") {
-		t.Errorf("somebody who is known: %s", got)
+		t.Errorf("got %s for an authenticated client, want status 200", got)
 	}
 }
 

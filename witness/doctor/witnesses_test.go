@@ -35,7 +35,7 @@ func TestClusterChecks(t *testing.T) {
 			"stale-witness-address",
 		},
 		{
-			"a stranger",
+			"a witness that is not in the member list",
 			WitnessResponses{
 				Preferred: newStatus("a", "b", "c"),
 				Status:    map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}},

@@ -20,7 +20,7 @@ func TestReportsAreMadeOnceASecond(t *testing.T) {
 	begin := time.Now()
 	for range 100 {
 		if d.currentReport(t.Context()).Firewall == "" {
-			t.Fatal("the rules are not looked at")
+			t.Fatal("the report lacks the firewall rules")
 		}
 	}
 	raw, err := os.ReadFile(ran)

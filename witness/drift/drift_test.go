@@ -52,7 +52,7 @@ func TestCompare(t *testing.T) {
 				"0.1.0 on w3; do: w3$ systemctl restart witnessd",
 		},
 		{
-			"an upgrade that has begun",
+			"an upgrade in progress",
 			func(h []ReceivedReport) { h[0].Version = "0.3.0" },
 			"drift.version w1",
 			"do: w2$ systemctl restart witnessd w3$ systemctl restart witnessd",
@@ -142,7 +142,7 @@ func TestCompare(t *testing.T) {
 				return strings.Contains(f.Text+"; do: "+formatCommands(f.NextSteps), c.text)
 			}
 			if c.text != "" && !slices.ContainsFunc(found, containsText) {
-				t.Errorf("%+v does not say %q", found, c.text)
+				t.Errorf("%+v does not contain %q", found, c.text)
 			}
 		})
 	}

@@ -5,7 +5,7 @@ package entry
 type Credential struct {
 	// Token is the ID of the token that was presented, if any.
 	Token string `json:"token,omitempty" doc:"ID of the token that was presented"`
-	// Roles are the roles of a person who is known only to the identity provider. The roles of a
+	// Roles are the roles of a user who is known only to the identity provider. The roles of a
 	// configured principal are always read from the current state.
 	Roles []string `json:"roles,omitempty" doc:"roles that the identity provider's claims granted"`
 	// AccessControlDisabled reports that no principal was configured, so that every caller had

@@ -145,7 +145,7 @@ func FuzzVerify(f *testing.F) {
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, text string) {
 		if tok, err := Verify(text, []Key{w1.key}, Expected{}); err == nil && strings.TrimSpace(text) != good {
-			t.Errorf("another token is taken: %q %+v", text, tok)
+			t.Errorf("a modified token was accepted: %q %+v", text, tok)
 		}
 	})
 }

@@ -37,7 +37,8 @@ func (s HighWaterFile) Advance(cluster string, epoch uint64) error {
 	case err != nil:
 		return err
 	case epoch < epochs[cluster]:
-		return fmt.Errorf("%w. It is for epoch %d, but this host has already seen epoch %d from a later promotion",
+		return fmt.Errorf("%w, because a newer primary has been promoted. "+
+			"The token is for epoch %d, but this host has already seen epoch %d",
 			ErrStale, epoch, epochs[cluster])
 	case epoch == epochs[cluster]:
 		return nil

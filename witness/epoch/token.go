@@ -130,7 +130,8 @@ func Verify(text string, keys []Key, want Expected) (*Token, error) {
 	case want.Nonce != "" && token.Nonce != want.Nonce:
 		return nil, fmt.Errorf("%w. It was issued for a different request (nonce)", ErrMismatch)
 	case token.Epoch < want.MinEpoch:
-		return nil, fmt.Errorf("%w. It is for epoch %d, but a later promotion has already raised the epoch to %d",
+		return nil, fmt.Errorf("%w. It was issued before the latest promotion. "+
+			"Its epoch (promotion counter) is %d, but must be at least %d",
 			ErrStale, token.Epoch, want.MinEpoch)
 	}
 	return &token, nil
@@ -152,7 +153,7 @@ func verifyAndDecode(keys []Key, id, payload string, signature []byte, t *Token,
 			continue
 		}
 		if err := decodePart(body, t); err != nil || t.Witness != k.Witness {
-			return fmt.Errorf("%w. The signing key does not belong to the witness that the token names", ErrForged)
+			return fmt.Errorf("%w. It is malformed, or was not signed by the witness that it names", ErrForged)
 		}
 		return nil
 	}

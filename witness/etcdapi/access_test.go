@@ -217,7 +217,7 @@ func TestCertificatesAreUsers(t *testing.T) {
 		t.Errorf("JSON with a certificate: %d", code)
 	}
 	if code := post(conf(p.issueCert("stranger")), ""); code != 403 {
-		t.Errorf("JSON with the certificate of a stranger: %d", code)
+		t.Errorf("a JSON request with the certificate of an unknown principal returned %d, want 403", code)
 	}
 	for _, header := range []string{
 		"", "Grpc-Metadata-Quorate-Certificate-Bin", "Quorate-Certificate-Bin", "Grpcgateway-Quorate-Certificate-Bin",

@@ -90,7 +90,7 @@ func TestAuthenticator(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d", name, code, text, status)
 		}
 	}
-	check("nobody is declared", "", "/v3/kv/range", leader, 200)
+	check("no principal is configured", "", "/v3/kv/range", leader, 200)
 	check("and there is nothing to log in to", "", "/v3/auth/authenticate", `{"name":"patroni","password":"t1"}`, 400)
 
 	open := keysOf("demo")
@@ -104,7 +104,7 @@ func TestAuthenticator(t *testing.T) {
 	check("another one, without a token", "", "/v3/kv/range", foreign, 400)
 	b.editLocked(func() { b.anonymous = nil })
 	check("it is closed", "", "/v3/kv/range", leader, 400)
-	check("somebody else's token", "", "/v3/auth/authenticate", `{"name":"root","password":"t1"}`, 400)
+	check("the token of another principal", "", "/v3/auth/authenticate", `{"name":"root","password":"t1"}`, 400)
 	token := s.fetchToken("patroni", "t1")
 	check("own keys", token, "/v3/kv/range", leader, 200)
 	check("foreign keys", token, "/v3/kv/range", foreign, 403)
@@ -113,7 +113,7 @@ func TestAuthenticator(t *testing.T) {
 	check("compaction", token, "/v3/kv/compaction", `{"revision":1}`, 403)
 	b.editLocked(func() {
 		if want := "patroni /service/other/leader 127.0.0.1"; !slices.Contains(b.denials, want) || len(b.denials) != 1 {
-			t.Errorf("refused: %q, want %q: whoever set up that Patroni looks for the reason", b.denials, want)
+			t.Errorf("got the denials %q, want only %q", b.denials, want)
 		}
 		if b.from != "127.0.0.1" {
 			t.Errorf("the client's address is %q", b.from)
@@ -151,7 +151,7 @@ func TestRevokedTokenEndsStreams(t *testing.T) {
 	select {
 	case r := <-watch:
 		for _, ev := range r.Events {
-			t.Errorf("a watch tells %s after its token was revoked", ev.Kv.Value)
+			t.Errorf("a watch delivered %s after its token was revoked", ev.Kv.Value)
 		}
 	case <-time.After(2 * time.Second):
 	}
@@ -159,11 +159,11 @@ func TestRevokedTokenEndsStreams(t *testing.T) {
 
 // A starting witness knows no principals until it has a leader and has applied its log. A call that
 // arrived before then must not bypass access control.
-func TestCallFromBeforeTheLogWasRead(t *testing.T) {
+func TestCallBeforeLogReplayCannotBypassAccessControl(t *testing.T) {
 	b := &lateAuthenticator{}
 	s := startServer(t, withAuthenticator(b))
 	if _, err := s.newClient().Put(ctxOf(t), "/service/demo/leader", "nobody"); err == nil {
-		t.Error("a stranger has written")
+		t.Error("an unauthenticated client wrote a key, want an error")
 	}
 }
 

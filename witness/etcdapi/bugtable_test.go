@@ -142,8 +142,9 @@ func createdKeyMissing(t *testing.T) {
 			t.Fatalf("%v %v", txn, err)
 		}
 		r, err := c.Get(ctx, key)
-		if err != nil || len(r.Kvs) != 1 || r.Kvs[0].CreateRevision != txn.Header.Revision || r.Kvs[0].Version != 1 {
-			t.Fatalf("%v %v", r, err)
+		must.NoError(t, err)
+		if len(r.Kvs) != 1 || r.Kvs[0].CreateRevision != txn.Header.Revision || r.Kvs[0].Version != 1 {
+			t.Fatalf("want the key that the transaction created: %v", r)
 		}
 		all, err := c.Get(ctx, "k", clientv3.WithPrefix(), clientv3.WithSerializable())
 		if err != nil || len(all.Kvs) != i+1 || all.Count != int64(i+1) {
@@ -263,7 +264,8 @@ func fullHeaders(t *testing.T) {
 	for i, h := range []*pb.ResponseHeader{
 		put.Header, get.Header, del.Header, txn.Header, l.ResponseHeader, ka.ResponseHeader,
 	} {
-		if h.GetClusterId() == 0 || h.MemberId == 0 || h.RaftTerm == 0 || h.Revision == 0 {
+		hasIDs := h.GetClusterId() != 0 && h.MemberId != 0
+		if !hasIDs || h.RaftTerm == 0 || h.Revision == 0 {
 			t.Errorf("reply %d: %v", i, h)
 		}
 	}

@@ -44,7 +44,8 @@ func progressOvertakesEvents(t *testing.T) {
 			answers++
 			w.requestProgress() // Request the next notification while the writes continue.
 			if r.Header.Revision > seen {
-				t.Fatalf("progress says %d, but the last event was of %d", r.Header.Revision, seen)
+				t.Fatalf("the progress notification has revision %d, but the last event had revision %d",
+					r.Header.Revision, seen)
 			}
 		}
 	}
@@ -68,7 +69,7 @@ func progressOfQuietWatch(t *testing.T) {
 		r := w.recv()
 		switch {
 		case r.WatchId == 1 && !r.Created:
-			t.Fatalf("a watch that did not ask: %v", r)
+			t.Fatalf("got a response for a watch that did not request one: %v", r)
 		case len(r.Events) > 0:
 			seen[0] = r.Events[len(r.Events)-1].Kv.ModRevision
 		case !r.Created && r.Header.Revision > max(seen[0], 1):
@@ -93,7 +94,8 @@ func progressWhileBehind(t *testing.T) {
 		seen += int64(len(r.Events))
 		if !r.Created && len(r.Events) == 0 {
 			if r.Header.Revision != 3001 || seen != 3001 {
-				t.Fatalf("progress says %d after the events up to %d", r.Header.Revision, seen)
+				t.Fatalf("got progress at revision %d after the events up to %d, want 3001 for both",
+					r.Header.Revision, seen)
 			}
 			return
 		}

@@ -27,8 +27,9 @@ func TestKeyspaceOverGRPC(t *testing.T) {
 		must.Get(c.Put(ctx, fmt.Sprint("k", i), "v"))(t)
 	}
 	put, err := c.Put(ctx, "k0", "w", clientv3.WithPrevKV())
-	if err != nil || string(put.PrevKv.Value) != "v" || put.Header.Revision != 7 || put.Header.MemberId != 7 {
-		t.Fatalf("%v %v", put, err)
+	must.NoError(t, err)
+	if string(put.PrevKv.Value) != "v" || put.Header.Revision != 7 || put.Header.MemberId != 7 {
+		t.Fatalf("unexpected response to Put: %v", put)
 	}
 	get, err := c.Get(ctx, "k", clientv3.WithPrefix(), clientv3.WithLimit(2),
 		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
@@ -77,8 +78,9 @@ func TestLeasesOverGRPC(t *testing.T) {
 	}
 	must.Get(c.Put(ctx, "a", "", clientv3.WithLease(l.ID)))(t)
 	ttl, err := c.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
-	if err != nil || ttl.GrantedTTL != 600 || ttl.TTL < 500 || string(ttl.Keys[0]) != "a" {
-		t.Fatalf("%v %v", ttl, err)
+	must.NoError(t, err)
+	if ttl.GrantedTTL != 600 || ttl.TTL < 500 || string(ttl.Keys[0]) != "a" {
+		t.Fatalf("unexpected response to TimeToLive: %v", ttl)
 	}
 	alive := must.Get(c.KeepAlive(ctx, l.ID))(t)
 	if ka := <-alive; ka == nil || ka.TTL != 600 {
@@ -103,7 +105,7 @@ func TestLeasesOverGRPC(t *testing.T) {
 }
 
 // The renewals of one stream run concurrently.
-func TestRenewalsSideBySide(t *testing.T) {
+func TestRenewalsOfAStreamRunConcurrently(t *testing.T) {
 	s, c, ctx := startWithClient(t)
 	const leases = 50
 	s.backend.awaitedRenewals.Store(leases)
@@ -293,8 +295,9 @@ func TestMaintenanceAndCluster(t *testing.T) {
 		t.Fatalf("%v %v", c.Endpoints(), err)
 	}
 	st, err := c.Status(ctx, s.addr)
-	if err != nil || st.Version != etcdapi.Version || st.Leader != 7 || st.RaftTerm != 1 {
-		t.Fatalf("%v %v", st, err)
+	must.NoError(t, err)
+	if st.Version != etcdapi.Version || st.Leader != 7 || st.RaftTerm != 1 {
+		t.Fatalf("unexpected response to Status: %v", st)
 	}
 	if a, err := c.AlarmList(ctx); err != nil || len(a.Alarms) != 0 {
 		t.Fatalf("%v %v", a, err)

@@ -197,7 +197,7 @@ func TestClearTextOnATLSPortIsExplained(t *testing.T) {
 }
 
 // The server resets the stream of a client that does not read its response.
-func TestLargeAnswersMustBeTaken(t *testing.T) {
+func TestUnreadLargeResponseIsReset(t *testing.T) {
 	s := startServer(t, withLimits(etcdapi.Limits{WriteTimeout: 300 * time.Millisecond}))
 	must.Get(s.newClient().Put(ctxOf(t), "a", strings.Repeat("x", 1<<20)))(t)
 	conn := s.dialTCP()
@@ -213,7 +213,7 @@ func TestLargeAnswersMustBeTaken(t *testing.T) {
 
 // A gRPC stream on a connection that has already served a plain HTTP request gets one response per
 // message.
-func TestStreamAtTheHTTPServer(t *testing.T) {
+func TestGRPCStreamAfterAPlainHTTPRequest(t *testing.T) {
 	s := startServer(t)
 	tr := onlyHTTP2(nil)
 	defer tr.CloseIdleConnections()

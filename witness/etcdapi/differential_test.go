@@ -193,7 +193,7 @@ func compareCall[Req proto.Message, Res responseWithHeader](
 	ourStatus := status.Convert(err)
 	if etcdStatus.Code() != ourStatus.Code() || etcdStatus.Message() != ourStatus.Message() {
 		request := formatMessage(req)
-		return fmt.Errorf("etcd says %q %s, we say %q %s to\n%s",
+		return fmt.Errorf("etcd returned %q %s, but Quorate returned %q %s for\n%s",
 			etcdStatus.Message(), etcdStatus.Code(), ourStatus.Message(), ourStatus.Code(), request)
 	}
 	if err != nil {
@@ -232,7 +232,7 @@ func (p *serverPair) compareResponses(req proto.Message, etcd, ours responseWith
 		slices.SortFunc(res.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	}
 	if !proto.Equal(etcd, ours) {
-		return fmt.Errorf("to\n%s\netcd says\n%s\nwe say\n%s",
+		return fmt.Errorf("for\n%s\netcd returned\n%s\nbut Quorate returned\n%s",
 			formatMessage(req), formatMessage(etcd), formatMessage(ours))
 	}
 	p.rev = max(p.rev, ours.GetHeader().Revision)

@@ -97,7 +97,7 @@ func TestPatroniConversation(t *testing.T) {
 
 // The renewal of a lease that does not exist must return no TTL field, because "TTL":"0" is true in
 // Python.
-func TestGoneLeases(t *testing.T) {
+func TestMissingLeaseResponses(t *testing.T) {
 	s := startServer(t)
 	s.wantResponse("/v3/lease/keepalive", `{"ID":"99"}`, 200, `{"result":{`+headerJSON(1)+`,"ID":"99"}}`)
 	s.wantResponse("/v3/lease/timetolive", `{"ID":"99"}`, 200, `{`+headerJSON(1)+`,"ID":"99","TTL":"-1"}`)

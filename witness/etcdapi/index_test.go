@@ -10,7 +10,7 @@ import (
 
 // A put wakes only the watches that may cover its key. The other watches skip the revision, so that
 // a compaction cannot cancel them.
-func TestOnlyWhomItConcernsIsWoken(t *testing.T) {
+func TestPutWakesOnlyMatchingWatches(t *testing.T) {
 	var x watchIndex
 	all := map[*watch]*waker{}
 	add := func(lo, hi string) {

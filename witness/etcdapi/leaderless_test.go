@@ -45,7 +45,7 @@ func TestLeaderlessNodeRejectsReadsAndEndsWatches(t *testing.T) {
 	url, body := "http://"+s.addr+"/v3/kv/range", strings.NewReader(`{"key":"YQ=="}`)
 	res, err := http.DefaultClient.Do(must.Get(http.NewRequestWithContext(ctx, http.MethodPost, url, body))(t))
 	if err == nil || ctx.Err() != nil {
-		t.Errorf("a JSON read was answered or held: %v, %v", res, err)
+		t.Errorf("a JSON read succeeded or blocked, want an immediate error: %v, %v", res, err)
 	}
 	must.Get(pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{}))(t)
 

@@ -51,9 +51,14 @@ func TestConnectionsAreBounded(t *testing.T) {
 		s.dialTCP()
 	}
 	s.wantResponse("/v3/kv/put", `{"key":"YQ=="}`, 200, `{`+headerJSON(2)+`}`)
-	if strangers, known, evicted := s.srv.Limiter.Stats(); strangers > 3 || known == 0 || evicted < 7 ||
-		w.next()["events"] == nil {
-		t.Errorf("%d strangers, %d known, %d made room", strangers, known, evicted)
+	if strangers, known, evicted := s.srv.Limiter.Stats(); strangers > 3 || known == 0 || evicted < 7 {
+		t.Errorf(
+			"got %d unauthenticated, %d authenticated and %d evicted connections, want at most 3, some and at least 7",
+			strangers, known, evicted,
+		)
+	}
+	if w.next()["events"] == nil {
+		t.Error("the existing watch received no events")
 	}
 }
 
@@ -200,13 +205,13 @@ func TestQuota(t *testing.T) {
 	wantError(c.Txn(ctx).Then(nested).Commit())(t, rpctypes.ErrNoSpace)
 	wantError(c.Grant(ctx, 60))(t, rpctypes.ErrNoSpace)
 	alarms, err := c.AlarmList(ctx)
-	if err != nil || len(alarms.Alarms) != 1 || alarms.Alarms[0].Alarm != pb.AlarmType_NOSPACE ||
-		alarms.Alarms[0].MemberID != 7 {
-		t.Fatalf("%v %v", alarms, err)
+	must.NoError(t, err)
+	if len(alarms.Alarms) != 1 || alarms.Alarms[0].Alarm != pb.AlarmType_NOSPACE || alarms.Alarms[0].MemberID != 7 {
+		t.Fatalf("want one NOSPACE alarm for member 7: %v", alarms)
 	}
-	if st, err := c.Status(ctx, s.addr); err != nil || len(st.Errors) != 1 || st.DbSizeQuota != 1<<20 ||
-		st.DbSize <= st.DbSizeQuota {
-		t.Fatalf("%v %v", st, err)
+	st := must.Get(c.Status(ctx, s.addr))(t)
+	if len(st.Errors) != 1 || st.DbSizeQuota != 1<<20 || st.DbSize <= st.DbSizeQuota {
+		t.Fatalf("want a status with one error and an exceeded quota: %v", st)
 	}
 	if _, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{MemberID: 7, Alarm: pb.AlarmType_NOSPACE}); err == nil {
 		t.Fatal("the alarm was disarmed while the quota is used up")
@@ -295,6 +300,6 @@ func TestOverloadRejectsOnlyStatusUpdates(t *testing.T) {
 	if !slices.ContainsFunc(s.srv.QuotaUsage(), func(u connlimit.Usage) bool {
 		return u.Resource == "load" && u.Ratio() == 1
 	}) {
-		t.Error("it does not say so")
+		t.Error("the quota usage does not report the load quota as full")
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 // A running Patroni keeps using its lease after it gets another principal, or its first one,
 // whether or not the old principal still exists. Any other use of another user's lease is denied.
-func TestLeaseStaysItsOwners(t *testing.T) {
+func TestLeaseOwnershipAfterAPrincipalChange(t *testing.T) {
 	for _, owner := range []string{"old", ""} {
 		demo, two := keysOf("demo"), etcdapi.User{
 			Permissions: append(keysOf("demo").Permissions, keysOf("other").Permissions...),
@@ -87,7 +87,7 @@ func (l *laggingBackend) Barrier(context.Context) error {
 	return nil
 }
 
-func TestLeaseThatThisWitnessHasNotHeardOf(t *testing.T) {
+func TestLeaseOwnerIsCheckedAtALaggingWitness(t *testing.T) {
 	for _, c := range []struct {
 		who, password string
 		wakes         bool
@@ -106,7 +106,7 @@ func TestLeaseThatThisWitnessHasNotHeardOf(t *testing.T) {
 
 // Watches and serializable reads do not wait for a leader. They must still be refused until the
 // Raft log has been applied.
-func TestLocalReadsBeforeTheLogWasRead(t *testing.T) {
+func TestLocalReadsBeforeLogReplay(t *testing.T) {
 	s := startServer(t, func(s *etcdapi.Server) {
 		s.CheckReplayed = func(context.Context) error { return etcdapi.ErrNoLeader }
 	})
@@ -149,11 +149,11 @@ func TestOwnerAtItsLimit(t *testing.T) {
 			err = c.do("wild")
 		}
 		if other := c.do("calm"); err == nil || !strings.Contains(err.Error(), c.refusal) || other != nil {
-			t.Errorf("%v, want %s; its neighbour: %v", err, c.refusal, other)
+			t.Errorf("got %v, want %s; the other tenant got %v, want no error", err, c.refusal, other)
 		}
 	}
 	if list, err := clients["calm"].Leases(ctx); err != nil || len(list.Leases) != 1 {
-		t.Errorf("the leases that the neighbour sees: %v, %v", list, err)
+		t.Errorf("the other tenant sees the leases %v (%v), want exactly one", list, err)
 	}
 	largePut := `{"key":"` + b64("/service/wild/leader") + `","value":"` + strings.Repeat("A", 1<<20) + `"}`
 	if _, text := s.postWithToken("wild", "/v3/kv/put", largePut); !strings.Contains(text, `"code":9`) {
@@ -161,7 +161,7 @@ func TestOwnerAtItsLimit(t *testing.T) {
 	}
 	long := `{"key":"` + b64("/service/calm/k") + `","value":"` + strings.Repeat("A", 8000)
 	if code, text := s.postWithToken("wrong", "/v3/kv/put", long); code != 401 {
-		t.Errorf("the long body of a stranger was looked at: %d %s", code, text)
+		t.Errorf("a long body with an invalid token returned %d %s, want 401", code, text)
 	}
 	if code, text := s.postWithToken("calm", "/v3/kv/put", long+`"}`); code != 200 {
 		t.Errorf("a long body: %d %s", code, text)
@@ -233,7 +233,8 @@ func FuzzOwner(f *testing.F) {
 			leaksValue := strings.Contains(response, b64("private"))
 			usesForeignLease := (id == 1 || id == 2) && strings.Contains(response, `"TTL"`)
 			if owned() != before || leaksValue || usesForeignLease {
-				t.Fatalf("%s: %s\nthe neighbour had %s\nand has %s", c, response, before, owned())
+				t.Fatalf("%s broke tenant isolation: %s\nthe other tenant had %s\nand has %s",
+					c, response, before, owned())
 			}
 		}
 	})
@@ -257,7 +258,7 @@ func TestRejectedClientIsReported(t *testing.T) {
 				t.Errorf("%s, want %s", got, want)
 			}
 		case <-ctx.Done():
-			t.Errorf("not told: %s", want)
+			t.Errorf("timed out waiting for the report %s", want)
 		}
 	}
 	wild := s.newClient(withLogin("wild", "wild"))

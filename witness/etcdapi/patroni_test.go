@@ -134,7 +134,7 @@ func TestPatroniGivesUpOnADeadLease(t *testing.T) {
 // A primary that returns while it is not being fenced must be able to continue. This happens if the
 // fence device is unreachable, or if the failover was blocked through no fault of the primary. The
 // primary creates a new lease and puts its own leader key.
-func TestPatroniComesBackToAHeldCluster(t *testing.T) {
+func TestPatroniPrimaryResumesDuringABlockedFailover(t *testing.T) {
 	s := startServer(t)
 	p := startPrimary(t, s, 10)
 	before := s.backend.Store().Get(leaderKey)

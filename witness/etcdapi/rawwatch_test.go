@@ -76,9 +76,10 @@ func TestWatchIDs(t *testing.T) {
 		}
 	}
 	w.sendCreate(&pb.WatchCreateRequest{Key: a, WatchId: 7})
-	if r := w.recv(); !r.Created || !r.Canceled || r.WatchId != -1 ||
-		r.CancelReason != "mvcc: duplicate watch ID provided on the WatchStream" {
-		t.Fatal(r)
+	duplicate := w.recv()
+	isRejected := duplicate.Created && duplicate.Canceled && duplicate.WatchId == -1
+	if !isRejected || duplicate.CancelReason != "mvcc: duplicate watch ID provided on the WatchStream" {
+		t.Fatal(duplicate)
 	}
 	w.sendCancel(99) // An unknown ID gets no response.
 	for _, id := range []int64{0, 1, 2} {

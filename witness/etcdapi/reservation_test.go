@@ -24,7 +24,7 @@ import (
 
 // Unfinished requests and unread responses count against the memory limit of their user. The usage
 // stops at the limit, does not affect other users, and is released afterwards.
-func TestMemoryOfAnOwner(t *testing.T) {
+func TestMemoryLimitIsPerUser(t *testing.T) {
 	t.Parallel()
 	const key, size = "/service/wild/k", 1 << 20
 	post := func(s *server, ctx context.Context, path, body string, missing int) {
@@ -94,7 +94,7 @@ func TestMemoryOfAnOwner(t *testing.T) {
 				return u.Owner == "wild" && u.Ratio() >= 1
 			})
 			if _, err := calm.Get(ctxOf(t), key); err != nil {
-				t.Errorf("its neighbour: %v", err)
+				t.Errorf("the request of the other tenant failed: %v", err)
 			}
 			memory()
 			cancel()

@@ -67,7 +67,7 @@ func TestOneOutletTwoHosts(t *testing.T) {
 			set{"url": "https://10.0.1.1", "system": "/redfish/v1/Systems/2"},
 			false,
 		},
-		{"a person for each", set{"text": "ask the desk"}, set{"text": "ask the desk"}, false},
+		{"a manual device for each", set{"text": "ask the desk"}, set{"text": "ask the desk"}, false},
 	} {
 		cfg := witness.Config{
 			Devices: []host.Device{{Name: "a", Driver: "x", Settings: c.a}, {Name: "b", Driver: "x", Settings: c.b}},

@@ -41,7 +41,7 @@ func TestFeedThatWasOffBefore(t *testing.T) {
 		return paths
 	}
 	if s.WrongDeviceReason("h1", powerOffReports()) == message.None {
-		t.Error("it counts although the host was not seen to fall silent")
+		t.Error("the device is trusted although the host was not seen to become unreachable")
 	}
 	if reason := s.WrongDeviceReason("h1", powerOffReports("feed-b")); reason != message.None {
 		t.Error(reason)

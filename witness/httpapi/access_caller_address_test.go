@@ -94,7 +94,8 @@ func TestTheCallOfACopyRenewsNothing(t *testing.T) {
 		p.expectInResponse(api.RuleLeaseEnded, "of-a", from, "/v1/leases/renew", batchOfA)
 	}
 	if holder := p.mem.State().Cluster("job").Primary; holder != "a" || p.renewals+len(p.alive) > 0 {
-		t.Errorf("holder %q, %d renewals, signs of life of %v", holder, p.renewals, p.alive)
+		t.Errorf("got lease holder %q, %d renewals and signs of life from %v, want a and neither of the others",
+			holder, p.renewals, p.alive)
 	}
 }
 

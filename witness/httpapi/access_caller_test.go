@@ -75,7 +75,7 @@ func newSecuredDemo(t *testing.T) (*demo, *fakeAuthenticator) {
 }
 
 // The author of a request is the authenticated principal, whatever name the request gives.
-func TestNobodySignsAsSomebodyElse(t *testing.T) {
+func TestRequestAuthorIsTheAuthenticatedPrincipal(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	order := func(who, body string) api.Request {
 		t.Helper()
@@ -117,7 +117,7 @@ func TestListsOmitForbiddenItems(t *testing.T) {
 		_, raw := d.doRequest("GET", path, "", "Who", "half")
 		for _, secret := range []string{"demo", "db1", "pg1", "fencer"} {
 			if strings.Contains(raw, secret) {
-				t.Errorf("%s tells a viewer of another cluster about %s: %s", path, secret, raw)
+				t.Errorf("%s reveals %s to a viewer of another cluster: %s", path, secret, raw)
 			}
 		}
 	}
@@ -179,7 +179,7 @@ func (s *laggingBackend) Barrier(context.Context) error {
 }
 
 // A removed admin cannot make changes through a witness that has not applied the removal yet.
-func TestDroppedAdminAtASlowWitness(t *testing.T) {
+func TestRemovedAdminCannotWriteThroughALaggingWitness(t *testing.T) {
 	d, authenticator := newSecuredDemo(t)
 	d.mustApply(access.SetPrincipal{
 		Principal: access.Principal{Name: "eve", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}},
@@ -199,7 +199,7 @@ func TestDroppedAdminAtASlowWitness(t *testing.T) {
 
 // A request that was admitted before the witness knew any principals is not served once it knows
 // them.
-func TestRequestFromBeforeTheLogWasRead(t *testing.T) {
+func TestRequestBeforeLogReplay(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	d.expectStatus(http.StatusServiceUnavailable, "GET", "/v1/config", "", "Who", "early")
 }
@@ -213,7 +213,7 @@ func TestUndecidedCallIsRefused(t *testing.T) {
 
 // A witness that has replayed its log only to a point before the first principal serves no
 // unauthenticated request.
-func TestHalfwayBeforeTheLogWasRead(t *testing.T) {
+func TestUnauthenticatedRequestIsRefusedDuringLogReplay(t *testing.T) {
 	d, authenticator := newSecuredDemo(t)
 	for _, c := range []struct {
 		method, path, body string

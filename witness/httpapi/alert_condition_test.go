@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-func TestWhoSeesWhichCondition(t *testing.T) {
+func TestConditionsAreFilteredByPermission(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	d.mem.Delete(t, "members/pg3")
 	d.mustApply(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutTxn("/service/nothing/leader", "x", 9))

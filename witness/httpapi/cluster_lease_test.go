@@ -69,7 +69,7 @@ func TestAcquireAtTwoWitnesses(t *testing.T) {
 }
 
 // The permission is checked separately for each call in a batch.
-func TestEachCallOfABatchIsJudged(t *testing.T) {
+func TestEachCallOfABatchIsAuthorized(t *testing.T) {
 	d, authenticator := newSecuredDemo(t)
 	configureLeases(t, d.mem, "mine", "theirs")
 	d.mem.Do(t, access.SetPrincipal{

@@ -37,7 +37,7 @@ func (u *uptimeTracker) checkAndRecord(m *lease.MemberUpdate) *entry.Error {
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
 		return entry.Refusedf(api.RuleLeaseEnded, "the lease request for member %s of cluster %s was rejected. "+
-			"The machine reports a lower uptime than in its previous request, although it has not rebooted. "+
+			"The machine's uptime went backwards without a reboot. "+
 			"It may be a copy of the member's machine, resumed from a snapshot. If so, stop the copy",
 			m.Member, m.Lease)
 	}

@@ -127,7 +127,7 @@ func (a *API) awaitRequest(ctx context.Context, id uint64, wait time.Duration) (
 		if r == nil || wait == 0 {
 			return true
 		}
-		// An approval by a person may take a long time, so do not wait for it.
+		// An approval by an operator may take a long time, so do not wait for it.
 		return !r.IsOpen() || r.Status == cluster.StatusAwaitingApproval
 	})
 	if r == nil {

@@ -21,7 +21,7 @@ const rebootBody = `{"op":"reboot","host":"db3","reason":"hangs"}`
 
 // A repeated idempotency key returns the result of the first request, and each principal has its
 // own keys.
-func TestRepeatedOrder(t *testing.T) {
+func TestRepeatedIdempotencyKey(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	send := func(who, body string, status int, replayed string) {
 		t.Helper()
@@ -47,7 +47,7 @@ func TestRepeatedOrder(t *testing.T) {
 	if raw := d.expectStatus(401, "POST", "/v1/fences", rebootBody, api.HeaderIdempotencyKey, "k"); strings.Contains(
 		raw, "effect",
 	) {
-		t.Errorf("a repetition that is not let in speaks for the order: %s", raw)
+		t.Errorf("a rejected retry reported the effect of the original request: %s", raw)
 	}
 	got := expectJSON[api.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests
 	if len(got) != 1 || got[0].Effect != api.EffectDone {
@@ -67,7 +67,7 @@ func (b lostResponseBackend) Propose(ctx context.Context, c entry.Command) (witn
 }
 
 // Without a quorum, the error states whether the request may have had an effect.
-func TestOrderWithoutMajority(t *testing.T) {
+func TestRequestWithoutQuorumReportsItsEffect(t *testing.T) {
 	for _, tc := range []struct {
 		sent   bool
 		key    string
@@ -120,7 +120,7 @@ func TestCancel(t *testing.T) {
 	cancel("bot", order("bot", "/v1/fences", onBehalf), 200)
 	next := d.mem.State().Index + 1
 	if cancel("fencer", fmt.Sprint("/v1/requests/", next, "/cancel"), 404); d.mem.State().Index == next {
-		t.Error("it was proposed, and could meet an order that nobody has looked at")
+		t.Error("canceling an unknown request was proposed, so it could cancel a future request")
 	}
 
 	path = order("admin", "/v1/clusters/demo/switchover", `{"reason":"x"}`)

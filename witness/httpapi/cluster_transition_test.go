@@ -21,7 +21,7 @@ func (d *demo) getTransition(id uint64) adminapi.TransitionBody {
 }
 
 // A failover stores the results of its rules, because they cannot be evaluated again afterward.
-func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
+func TestFailoverStoresItsRuleResultsAndEvents(t *testing.T) {
 	d := newDemo(t)
 	d.expirePrimaryLease()
 	id := d.mem.DemoCluster().CurrentTransition().ID

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
@@ -103,7 +104,7 @@ func viewMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 // take over. It returns "" for a member that is ready.
 func ineligibleReason(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 	if m.Name != c.Primary {
-		return s.IneligibleReason(c, m)
+		return textutil.ErrorText(s.CheckEligible(c, m))
 	}
 	if c.PendingFence != nil {
 		return "its lease has expired or was revoked"
@@ -116,7 +117,7 @@ func ineligibleReason(s *witness.State, c *cluster.Cluster, m *cluster.Member) s
 		// If an agent on the host reports for the member, prefer the more specific reason that a
 		// replica would get.
 	case !m.Healthy() && c.Traits().AgentSessions:
-		return cmp.Or(s.IneligibleReason(c, m), "its state is "+m.State)
+		return cmp.Or(textutil.ErrorText(s.CheckEligible(c, m)), "its state is "+m.State)
 	case !m.Healthy():
 		return "its state is " + m.State
 	}

@@ -25,7 +25,7 @@ import (
 )
 
 // Concurrent changes of the configuration do not overwrite each other.
-func TestNobodyLosesTheChangeOfAnother(t *testing.T) {
+func TestConcurrentConfigChangesAreNotLost(t *testing.T) {
 	d := newDemo(t)
 	const people = 20
 	var all sync.WaitGroup
@@ -156,7 +156,7 @@ func (l *lossyBackend) Propose(ctx context.Context, c entry.Command) (witness.Re
 
 // A configuration change is retried until its outcome is known. If that fails, the error says
 // whether it may have been applied.
-func TestTheAnswerKnowsTheOutcome(t *testing.T) {
+func TestConfigChangeIsRetriedUntilItsOutcomeIsKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &lossyBackend{Backend: newEmptyBackend()}
 		got := requireResponse(t, httpapi.New(httpapi.Options{Backend: l}), 200, "PUT", "/v1/config",
@@ -301,7 +301,7 @@ func TestConfig(t *testing.T) {
 }
 
 // All errors of an invalid configuration are reported with their file and line.
-func TestConfigFaults(t *testing.T) {
+func TestConfigErrorsIncludeFileAndLine(t *testing.T) {
 	d := newDemo(t)
 	const bad = "sites: [{nom: a}]\ndevices:\n  - {name: x, driver: telepathy}\n"
 	got := expectJSON[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)

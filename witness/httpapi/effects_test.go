@@ -397,7 +397,7 @@ func TestFreezeIsOverriddenByName(t *testing.T) {
 }
 
 // Powering off a host needs an override if another cluster has its primary there and no successor.
-func TestPowerOffSparesANeighbourWithoutSuccessor(t *testing.T) {
+func TestPowerOffOfAnotherClustersPrimaryNeedsAnOverride(t *testing.T) {
 	api := newSharedAPI()
 	for path, body := range map[string]string{
 		"/v1/fences":                 `{"op":"off","host":"db1","override":["fence.primary"%],"reason":"r"}`,

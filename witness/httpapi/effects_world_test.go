@@ -101,7 +101,7 @@ func (w *sharedWorld) markDevicesTested() {
 	}
 }
 
-// addUser creates a person, or replaces the roles of one. The token has the name of its owner.
+// addUser creates a user, or replaces the roles of one. The token has the name of its owner.
 func (w *sharedWorld) addUser(name string, roles ...string) {
 	cmd := access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.KindUser}, By: "test"}
 	for _, text := range roles {

@@ -102,7 +102,8 @@ func TestEventStreamsAreBounded(t *testing.T) {
 	index := d.mem.State().Index
 	res, _ := d.doRequest("POST", "/v1/fences", `{"op":"off","host":"db3","by":"x","reason":"x","wait":"1s"}`)
 	if res.StatusCode != http.StatusTooManyRequests || d.mem.State().Index != index {
-		t.Errorf("an order that cannot be waited for: %d, and %d entries", res.StatusCode, d.mem.State().Index-index)
+		t.Errorf("got status %d and %d entries for a request that cannot be awaited, want 429 and 0",
+			res.StatusCode, d.mem.State().Index-index)
 	}
 	for _, stop := range stops {
 		stop()
@@ -122,7 +123,8 @@ func TestStreamsOfOnePrincipal(t *testing.T) {
 	}
 	res, raw := d.doRequest("POST", "/v1/fences", `{"op":"off","host":"db3","reason":"x","wait":"1ms"}`, "Who", "admin")
 	if res.StatusCode >= 400 || refused == 0 {
-		t.Errorf("an order that waits beside the streams of a reader: %d %s", res.StatusCode, raw)
+		t.Errorf("want a waiting request to succeed while a reader's streams are limited, got %d %s",
+			res.StatusCode, raw)
 	}
 }
 
@@ -148,7 +150,8 @@ func TestEventList(t *testing.T) {
 	} {
 		got := getJSON[adminapi.EventsBody](d, "/v1/events"+tc.query)
 		startsElsewhere := len(got.Events) > 0 && got.Events[0].Seq != tc.first
-		if got.LastSeq != last || got.Gap != tc.gap || len(got.Events) != tc.n || startsElsewhere {
+		hasWrongEvents := len(got.Events) != tc.n || startsElsewhere
+		if got.LastSeq != last || got.Gap != tc.gap || hasWrongEvents {
 			t.Errorf("%q: last %d, gap %v, %d events", tc.query, got.LastSeq, got.Gap, len(got.Events))
 		}
 	}
@@ -164,7 +167,7 @@ func TestGapsAreEvents(t *testing.T) {
 	last, ofOrder := d.mem.State().LastEventSeq(), fmt.Sprint("/v1/fences/", order, "/events")
 	rest := d.expectStatus(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1))
 	if strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {
-		t.Errorf("the rest of an order: %s", rest)
+		t.Errorf("want only the request-done event in the rest of the stream, got %s", rest)
 	}
 	d.expectStatus(204, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last))
 

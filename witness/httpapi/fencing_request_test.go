@@ -166,7 +166,7 @@ func TestFollowOneFence(t *testing.T) {
 			last = at
 		}
 		if strings.Contains(got, "db2") {
-			t.Errorf("events of another order:\n%s", got)
+			t.Errorf("the stream contains events of another request:\n%s", got)
 		}
 		if got := <-streams[other.Request.ID]; !strings.Contains(got, "db2") || strings.Contains(got, "db3") {
 			t.Errorf("the other one:\n%s", got)
@@ -185,7 +185,7 @@ func TestFollowOneFence(t *testing.T) {
 }
 
 // A request whose timeout passes before the leader decides is refused, and powers nothing off.
-func TestOrderThatComesTooLate(t *testing.T) {
+func TestTimedOutFenceRequestIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		got := expectJSON[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences",

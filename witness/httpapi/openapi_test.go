@@ -83,7 +83,8 @@ func TestTimesHaveUnits(t *testing.T) {
 	)
 	for name, f := range schemaFields(t) {
 		said := strings.ToLower(strings.ReplaceAll(number.FindString(f.Description), " ", "-"))
-		if (f.Type == "integer" || f.Type == "number") && said != "" && f.Unit != said {
+		isNumeric := f.Type == "integer" || f.Type == "number"
+		if isNumeric && said != "" && f.Unit != said {
 			t.Errorf("%s is %q, and has the unit %q", name, f.Description, f.Unit)
 		}
 		if f.Type == "string" && text.MatchString(f.Description) && f.Format != "go-duration" {

@@ -257,7 +257,7 @@ func TestEveryOperation(t *testing.T) {
 	for route, id := range described {
 		tc, known := calls[id]
 		if !known {
-			t.Errorf("%s (%s): say in the table calls how it is called, and who passes", route, id)
+			t.Errorf("%s (%s): add the operation and its permitted callers to the calls table", route, id)
 			continue
 		}
 		for _, name := range append([]string{""}, everybody...) {
@@ -275,7 +275,7 @@ func TestEveryOperation(t *testing.T) {
 
 // Every operation except a GET records the principal, the named person, the reason and the ticket.
 // The table lists the exceptions and their reasons.
-func TestEveryChangeSaysWho(t *testing.T) {
+func TestEveryChangeRecordsItsAuthor(t *testing.T) {
 	reads := map[string]string{
 		"validate-config":   "it only looks",
 		"fence-test":        "it only looks",
@@ -289,10 +289,10 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		"end-task":          "the agent is who",
 		"report-backup":     "it is not in the log",
 		"run-drill":         "it takes a world in which nothing is wrong; who is in the entry, as for start-plan",
-		"create-backup":     "it is a copy for whoever asks",
+		"create-backup":     "it only returns a copy to the caller",
 		"confirm-appliance": "set-appliance is what counts",
 		"put-update":        "install-update is what counts",
-		"join":              "the invitation says who let it in",
+		"join":              "the join token records who invited the witness",
 		"sign-in":           "it is not in the log",
 		"sign-out":          "the session is who",
 		"break-glass":       "who and why are required, and there is no principal yet",

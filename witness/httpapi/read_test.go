@@ -64,7 +64,7 @@ func TestSecretsStayInside(t *testing.T) {
 	}
 }
 
-func TestHeadersTellTheAge(t *testing.T) {
+func TestHeadersReportStateAge(t *testing.T) {
 	d := newDemo(t)
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.ContactAge = 1500 * time.Millisecond })
 	for _, path := range []string{"/v1/status", "/healthz", "/v1/nowhere", "/v1/dns/db.example.org"} {

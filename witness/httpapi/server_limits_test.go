@@ -72,7 +72,7 @@ func TestWaitOutlivesTheReadDeadline(t *testing.T) {
 }
 
 // A client that sends its request too slowly, or never reads the response, is disconnected.
-func TestSlowClientsAreLetGo(t *testing.T) {
+func TestSlowClientsAreDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dial := startPipeServer(t, newDemo(t))
 		for name, send := range map[string]string{
@@ -127,7 +127,7 @@ func TestNoMoreIsReadThanCanBeUsed(t *testing.T) {
 }
 
 // A full chunk of an update is within the framework's own size limit, and a larger one is not.
-func TestPieceOfAnUpdate(t *testing.T) {
+func TestUpdateChunkSizeLimit(t *testing.T) {
 	d := newDemo(t)
 	for size, want := range map[int]int{
 		api.UpdateChunkSize:     http.StatusNotFound,

@@ -15,7 +15,7 @@ import (
 )
 
 // Anything in a request that the API would otherwise ignore or guess at is refused.
-func TestNothingIsIgnored(t *testing.T) {
+func TestUnknownOrAmbiguousInputIsRefused(t *testing.T) {
 	d := newDemo(t)
 	const off = `{"op":"off","host":"db3","by":"a","reason":"b"`
 	index := d.mem.State().Index
@@ -109,7 +109,7 @@ func TestProblemHeaders(t *testing.T) {
 	}
 }
 
-func TestPanicIsAnAnswerAndAnEvent(t *testing.T) {
+func TestPanicReturnsAnErrorAndRecordsAnEvent(t *testing.T) {
 	d, authenticator := newSecuredDemo(t)
 	d.rebuildAPI(httpapi.Options{Authenticator: authenticator, Hardware: func() hw.Report { panic("a fault") }})
 	assertContains(t,

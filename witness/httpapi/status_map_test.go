@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 )
 
-func TestMapIsWhatItsReaderMaySee(t *testing.T) {
+func TestTopologyIsFilteredByPermission(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	for who, text := range map[string]string{
 		"viewer": "1 cluster and 3 witnesses, with 5 single",

@@ -55,7 +55,7 @@ func TestOverviewHasTheWorstFirst(t *testing.T) {
 }
 
 // The overview of a restricted reader is unaffected by what happens in other clusters.
-func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
+func TestOverviewHidesForbiddenClusters(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	d.addManyClusters()
 	d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
@@ -130,7 +130,7 @@ func TestApprovalIsOfferedOnlyToEligibleUsers(t *testing.T) {
 
 // The overview shows the latest drill, but prefers one with measurements to a later one that passed
 // without any.
-func TestOverviewHasTheDrillThatMeasured(t *testing.T) {
+func TestOverviewPrefersADrillWithMeasurements(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	d.addManyClusters()
 	id := uint64(0)

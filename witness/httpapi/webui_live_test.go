@@ -71,7 +71,7 @@ func TestLiveTakesPlainReadsOnly(t *testing.T) {
 	}
 }
 
-func TestLiveAsksInItsCallersName(t *testing.T) {
+func TestLiveUsesTheCallersPermissions(t *testing.T) {
 	d, _ := newSecuredDemo(t)
 	_, status := d.openLiveStream([]string{"Who", "bot"}, "/v1/access")("/v1/access")
 	must.Equal(t, status, http.StatusForbidden)
@@ -79,7 +79,7 @@ func TestLiveAsksInItsCallersName(t *testing.T) {
 
 // The reads of a stream are rate-limited, and do not use up the limit for the caller's other
 // requests.
-func TestLiveHasABudget(t *testing.T) {
+func TestLiveReadsAreRateLimited(t *testing.T) {
 	d, token := newDemoWithSessions(t)
 	d.rebuildAPI(httpapi.Options{
 		Authenticator: authn.New(authn.Options{
@@ -108,6 +108,6 @@ func TestThePageIsServedUnderItsPolicy(t *testing.T) {
 		size += len(d.expectStatus(http.StatusOK, "GET", path, "", "Accept-Encoding", "gzip"))
 	}
 	if t.Logf("%d files, %d bytes as they are sent", len(webui.Files()), size); size > 60_000 {
-		t.Error("that is more than the 60,000 that the page may take")
+		t.Error("the web UI exceeds its limit of 60,000 bytes")
 	}
 }

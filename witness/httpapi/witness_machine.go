@@ -92,10 +92,10 @@ func (a *API) getApplianceSettings(ctx context.Context, _ *struct{}) (adminapi.A
 // may try such a change, which RiskDuration in the record ensures.
 func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.Trial, error) {
 	c := hw.SettingsChange{
-		Named:  in.Settings,
-		By:     resolveAuthor(ctx, "", "").by,
-		Limit:  cmp.Or(in.ConfirmTimeout, defaultConfirmTimeout),
-		DryRun: true,
+		Settings:       in.Settings,
+		By:             resolveAuthor(ctx, "", "").by,
+		ConfirmTimeout: cmp.Or(in.ConfirmTimeout, defaultConfirmTimeout),
+		DryRun:         true,
 	}
 	preview, err := a.opts.Appliance.ChangeSettings(ctx, c)
 	if preview == nil {
@@ -140,7 +140,8 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 	}
 	if preview.Risky && n.Leader == n.Name && len(n.Witnesses) > 1 {
 		if err := a.opts.Membership.TransferLeadership(ctx, ""); err != nil {
-			a.log.Warn("cannot transfer the Raft leadership before testing the new settings", "err", err)
+			a.log.Warn("cannot make another witness the Raft leader. "+
+				"The new settings are tested anyway, which may cause a leader election", "err", err)
 		}
 	}
 	c.DryRun = false

@@ -18,7 +18,7 @@ func (b *fakeAppliance) Settings(context.Context) (*hw.Settings, error) {
 }
 
 func (b *fakeAppliance) ChangeSettings(_ context.Context, c hw.SettingsChange) (*hw.Trial, error) {
-	t := hw.Trial{ID: "1", State: hw.TrialPending, Address: c.Named["address"], Risky: c.Named["ntp"] == ""}
+	t := hw.Trial{ID: "1", State: hw.TrialPending, Address: c.Settings["address"], Risky: c.Settings["ntp"] == ""}
 	if !c.DryRun {
 		b.trial = t
 	}
@@ -31,7 +31,7 @@ func (b *fakeAppliance) ConfirmSettings(context.Context, string) (*hw.Trial, err
 
 // Starting and confirming a change of settings depends on the other witnesses. before and after are
 // the numbers of other witnesses that are alive at these two moments.
-func TestSettingsNeedTheOthers(t *testing.T) {
+func TestSettingsChangeRequiresOtherLiveWitnesses(t *testing.T) {
 	for _, c := range []struct {
 		before, after        int
 		setting, force, want string

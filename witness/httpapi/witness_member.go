@@ -133,7 +133,8 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.Witness
 		By:   resolveAuthor(ctx, "", "").by,
 	}
 	if _, err := a.propose(ctx, record); err != nil {
-		a.log.Warn("cannot record who transferred the Raft leadership", "by", record.By, "err", err)
+		a.log.Warn("the Raft leadership was transferred, but the audit log may not show who requested the transfer",
+			"by", record.By, "err", err)
 	}
 	return a.witnessesBodyAfterChange(ctx, nil), nil
 }

@@ -91,7 +91,7 @@ func (l *lateMembershipBackend) NodeInfo() httpapi.NodeInfo {
 	return n
 }
 
-func TestChangeIsSeenInItsAnswer(t *testing.T) {
+func TestResponseReflectsTheMembershipChange(t *testing.T) {
 	d := newDemo(t)
 	d.rebuildAPI(httpapi.Options{Backend: &lateMembershipBackend{Backend: d.mem}, Membership: &fakeMembership{}})
 	if got := expectJSON[adminapi.WitnessesBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", ""); len(

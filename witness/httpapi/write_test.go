@@ -103,7 +103,7 @@ func TestErrors(t *testing.T) {
 			rule:    "confirm.live-lease",
 			explain: "witnessctl cluster explain demo",
 		},
-		"switchover to nobody": {
+		"switchover to an unknown member": {
 			method:  "POST",
 			path:    "/v1/clusters/demo/switchover",
 			body:    `{"to":"pg9","by":"anna","reason":"x","wait":"30s"}`,
@@ -256,7 +256,7 @@ func loseQuorum(d *demo) {
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, 42*time.Second })
 }
 
-func TestReadOnlyTellsTheAge(t *testing.T) {
+func TestReadOnlyErrorReportsTimeWithoutQuorum(t *testing.T) {
 	d := newDemo(t)
 	loseQuorum(d)
 	before := d.mem.State().Index
@@ -289,7 +289,7 @@ func TestForeignPagesCannotWrite(t *testing.T) {
 	d.expectStatus(http.StatusForbidden, "POST", "/v1/fences", fmt.Sprintf(powerOffFormat, "db3", "", ""),
 		"Sec-Fetch-Site", "cross-site", "Origin", "https://evil.example")
 	for range d.mem.State().Requests() {
-		t.Error("a request was taken")
+		t.Error("a request was accepted, want none")
 	}
 }
 

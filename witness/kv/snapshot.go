@@ -103,7 +103,7 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 func (snap *snapshot) buildStore() (*Store, error) {
 	first := max(snap.Compacted, 1) // Revision 1 is the empty store, and has no events.
 	if snap.Compacted < 0 || snap.Revision < first || snap.Revision-first != int64(len(snap.Log)) {
-		return nil, fmt.Errorf("the history from revision %d to %d has the wrong length of %d entries",
+		return nil, fmt.Errorf("revisions %d to %d do not match the number of history entries, which is %d",
 			snap.Compacted, snap.Revision, len(snap.Log))
 	}
 	s := &Store{rev: first, compacted: snap.Compacted, restoredRev: snap.RestoredRevision}

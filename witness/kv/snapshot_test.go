@@ -74,7 +74,8 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		}
 		for l := range s.Leases() {
 			b, ok := back.Lease(l.ID)
-			if !ok || b.Epoch != l.Epoch || b.Dead != l.Dead || !reflect.DeepEqual(b.Keys(), l.Keys()) {
+			hasSameState := ok && b.Epoch == l.Epoch && b.Dead == l.Dead
+			if !hasSameState || !reflect.DeepEqual(b.Keys(), l.Keys()) {
 				t.Fatalf("seed %d: lease %+v became %+v", n, l, b)
 			}
 		}
@@ -104,7 +105,7 @@ func TestSizeShrinksAfterDeleteAndCompaction(t *testing.T) {
 	}
 }
 
-func TestDigestTellsHistoriesApart(t *testing.T) {
+func TestDigestDistinguishesHistories(t *testing.T) {
 	seen := map[uint64]string{}
 	note := func(name string, s *kv.Store) {
 		if other, dup := seen[s.Digest()]; dup {

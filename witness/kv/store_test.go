@@ -105,7 +105,8 @@ func TestRevisions(t *testing.T) {
 		{Delete: &kv.DeleteRequest{Key: []byte("a")}},
 	}})
 	w.wantRev(4)
-	if len(evs) != 3 || evs[2].Type != kv.Delete || string(evs[2].Prev.Value) != "2" || evs[2].KV.ModRevision != 4 {
+	endsWithDelete := len(evs) == 3 && evs[2].Type == kv.Delete
+	if !endsWithDelete || string(evs[2].Prev.Value) != "2" || evs[2].KV.ModRevision != 4 {
 		t.Fatalf("events %+v", evs)
 	}
 	w.wantRange("b=@4/4/1/0 c=@4/4/1/0", allKeys)
@@ -193,8 +194,9 @@ func TestLeases(t *testing.T) {
 	}
 	rev := w.store.Revision()
 	next, evs, err := w.store.Revoke(7)
-	if err != nil || len(evs) != 2 || string(evs[0].KV.Key) != "a" || next.Revision() != rev+1 {
-		t.Fatalf("revoke: %v %v at %d", evs, err, next.Revision())
+	must.NoError(t, err)
+	if len(evs) != 2 || string(evs[0].KV.Key) != "a" || next.Revision() != rev+1 {
+		t.Fatalf("revoke: %v at %d", evs, next.Revision())
 	}
 	w.store = next
 	w.wantRange("c=@4/5/2/8 d=@6/7/2/0", allKeys)
@@ -287,7 +289,7 @@ func TestValidate(t *testing.T) {
 		"two puts":                  {kv.ErrDuplicateKey, []kv.Op{put("a"), put("a")}},
 		"put in a deleted range":    {kv.ErrDuplicateKey, []kv.Op{del("a", "c"), put("b")}},
 		"put after from-key delete": {kv.ErrDuplicateKey, []kv.Op{del("a", "\x00"), put("b")}},
-		"put beside a range":        {nil, []kv.Op{del("a", "c"), put("c")}},
+		"put next to a range":       {nil, []kv.Op{del("a", "c"), put("c")}},
 		"two deletes":               {nil, []kv.Op{del("a", ""), del("a", "c")}},
 		"both branches of one":      {nil, []kv.Op{nest([]kv.Op{put("a")}, []kv.Op{put("a")})}},
 		"two nested": {

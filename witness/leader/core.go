@@ -264,8 +264,8 @@ func (c *Core) AdmitAction(s *witness.State, a *cluster.Action) (execute bool, i
 	if !IsPending(s, a.ID) {
 		return false, nil
 	}
-	if reason := s.ObsoleteReason(s.Action(a.ID)); reason != "" {
-		result := c.unknownResult(a, "not executed: "+reason)
+	if err := s.CheckActionMayStart(s.Action(a.ID)); err != nil {
+		result := c.unknownResult(a, "not executed: "+err.Error())
 		return false, &result
 	}
 	return true, nil

@@ -28,7 +28,7 @@ func TestCoreScalesToThousandClusters(t *testing.T) {
 		c.Advance(100 * time.Millisecond)
 	}
 	if asked < 1000 || asked > 1100 {
-		t.Errorf("%d looks at a cluster", asked)
+		t.Errorf("got %d cluster evaluations, want 1000 to 1100", asked)
 	}
 	for id := range int64(300) {
 		c.Must(t, cluster.LeaseRevoke{ID: id + 1})

@@ -27,7 +27,7 @@ func TestRequestTimeoutLimitsExecutor(t *testing.T) {
 		time.Sleep(8 * time.Second)
 		for _, r := range c.State().Requests() {
 			if r.Status != cluster.StatusFailed {
-				t.Errorf("after its time the order is %s", r.Status)
+				t.Errorf("the request is %s after its deadline, want failed", r.Status)
 			}
 		}
 	})
@@ -65,7 +65,7 @@ func TestPowerOnIsNotHandedOverEarly(t *testing.T) {
 		startLoop(t, c, h)
 		time.Sleep(maxActionDuration + time.Second)
 		if h.commandCount() != 0 {
-			t.Error("another witness began while the first executor had time left")
+			t.Error("another witness sent a command before the first executor's deadline")
 		}
 		time.Sleep(20 * time.Second)
 		if h.commandCount() != 1 {
@@ -85,12 +85,12 @@ func TestPowerOnOutlivesItsLeadership(t *testing.T) {
 		c.Must(t, powerRequest(cluster.RequestFenceOn))
 		time.Sleep(time.Second)
 		if first.commandCount() != 1 {
-			t.Fatalf("the leader began %d power-ons", first.commandCount())
+			t.Fatalf("the leader started %d power-ons, want 1", first.commandCount())
 		}
 		c.SetLeader("w2")
 		time.Sleep(maxActionDuration)
 		if second.commandCount() != 0 {
-			t.Error("the next leader began while the first one had time left")
+			t.Error("the next leader sent a command before the first leader's deadline")
 		}
 	})
 }
@@ -123,7 +123,7 @@ func TestPowerOnOfARestartedExecutor(t *testing.T) {
 
 // An action whose cause is gone is abandoned when its executor has been unreachable for too long.
 // Otherwise it would block the host, and would be executed whenever its executor came back.
-func TestActionWithoutACauseEnds(t *testing.T) {
+func TestObsoleteActionIsAbandoned(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, powerRequest(cluster.RequestFenceOff))
 		assignNextAction(t, c, "w2")

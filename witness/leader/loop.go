@@ -147,8 +147,8 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 	if decisionCmd, ok := cmd.(cluster.DecisionCmd); ok {
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
 	}
-	l.Log.Warn("an automatic action is delayed, because it could not be committed to the Raft log. "+
-		"It will be retried if it is still needed", "about", about,
+	l.Log.Warn("an automatic action is delayed, because the witnesses could not record it. "+
+		"The action will be retried if it is still needed", "about", about,
 		"command", witness.CommandName(cmd), "err", err)
 	return false
 }

@@ -27,13 +27,14 @@ func TestLeaderFencesBeforeRelease(t *testing.T) {
 		c.ExpireLease(t, 1)
 		time.Sleep(time.Second)
 		if h.commandCount() != 1 || c.DemoCluster().Primary != "pg1" {
-			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held",
+			t.Fatalf("got %d power-offs and primary %q, want one in progress and the leader key still held",
 				h.commandCount(), c.DemoCluster().Primary)
 		}
 		close(h.release)
 		time.Sleep(time.Second)
 		if got := c.DemoCluster(); got.Primary != "" || got.LastRelease.Evidence != host.EvidenceObservedOff {
-			t.Errorf("after the proof: holder %q, release %+v", got.Primary, got.LastRelease)
+			t.Errorf("got primary %q and release %+v after fencing, want a release because the host is off",
+				got.Primary, got.LastRelease)
 		}
 	})
 }
@@ -49,12 +50,12 @@ func TestLeaderThatCannotVerifyTouchesNothing(t *testing.T) {
 			t.Errorf("a leader without a quorum touched a device %d times", h.commandCount())
 		}
 		if len(n.State().PendingActions()) != 1 {
-			t.Errorf("want the action still pending, for whoever leads next")
+			t.Errorf("the action is not pending, want it kept for the next leader")
 		}
 	})
 }
 
-func TestNextLeaderCarriesOn(t *testing.T) {
+func TestNewLeaderResumesFencing(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		first := &fakeExecutor{result: confirmedOff, release: make(chan struct{})}
 		stop1 := startLoop(t, c, first)
@@ -68,7 +69,8 @@ func TestNextLeaderCarriesOn(t *testing.T) {
 		c.SetLeader("w2")
 		time.Sleep(time.Second)
 		if second.commandCount() != 1 || c.DemoCluster().Primary != "" {
-			t.Errorf("the next leader did %d, holder %q", second.commandCount(), c.DemoCluster().Primary)
+			t.Errorf("the next leader sent %d commands and the primary is %q, want 1 and no primary",
+				second.commandCount(), c.DemoCluster().Primary)
 		}
 		stop1()
 	})
@@ -91,7 +93,8 @@ func TestAssignedWitnessExecutes(t *testing.T) {
 		startLoop(t, n, follower)
 		time.Sleep(15 * time.Second)
 		if follower.commandCount() != 1 || c.DemoCluster().Primary != "" {
-			t.Errorf("the assigned witness did %d, holder %q", follower.commandCount(), c.DemoCluster().Primary)
+			t.Errorf("the assigned witness sent %d commands and the primary is %q, want 1 and no primary",
+				follower.commandCount(), c.DemoCluster().Primary)
 		}
 	})
 }
@@ -111,7 +114,7 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 		c.ExpireLease(t, 1)
 		time.Sleep(5 * time.Second)
 		if h.commandCount() != 1 || c.DemoCluster().Primary != "" {
-			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports",
+			t.Errorf("got %d power-offs and primary %q, want one power-off that is recorded after five failed reports",
 				h.commandCount(), c.DemoCluster().Primary)
 		}
 	})
@@ -132,8 +135,10 @@ func TestUnconfirmedFencingIsRetried(t *testing.T) {
 		// moment.
 		time.Sleep(time.Minute - time.Second)
 		tries := h.commandCount()
-		if tries < 3 || tries > 8 || c.DemoCluster().Primary != "pg1" || c.DemoCluster().PendingFence.BlockedBy == "" {
-			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held",
+		pending := c.DemoCluster().PendingFence
+		isBlocked := c.DemoCluster().Primary == "pg1" && pending != nil && pending.BlockedBy != ""
+		if tries < 3 || tries > 8 || !isBlocked {
+			t.Errorf("got %d attempts in a minute, primary %q and state %+v, want a few attempts and a blocked cluster",
 				tries, c.DemoCluster().Primary, c.DemoCluster().PendingFence)
 		}
 	})
@@ -197,7 +202,8 @@ func TestJobsRunIndependently(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		got := [4]int32{runs[0][0].Load(), runs[0][1].Load(), runs[1][0].Load(), runs[1][1].Load()}
 		if got != [4]int32{11, 11, 0, 11} || c.State().Index != before {
-			t.Errorf("while idle: %v looks, %d entries", got, c.State().Index-before)
+			t.Errorf("got %v evaluations and %d entries while idle, want [11 11 0 11] and 0",
+				got, c.State().Index-before)
 		}
 	})
 }

@@ -23,7 +23,7 @@ func TestEveryChangeHasAnEffect(t *testing.T) {
 				if yamlName(f) != "name" || key == "zones." {
 					seen++
 					if describeEffect(op, at) == "" {
-						t.Errorf("%s %s says nothing", at, op)
+						t.Errorf("%s %s has no description of its effect", at, op)
 					}
 				}
 			}

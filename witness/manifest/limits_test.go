@@ -43,7 +43,7 @@ func TestLimitsApplyToAllDocumentsTogether(t *testing.T) {
 	must.Contain(t, errs.Error(), "aliases expand the file to more than", " values")
 }
 
-func TestDecodingStopsAfterTooManyFaults(t *testing.T) {
+func TestDecodingStopsAfterTooManyErrors(t *testing.T) {
 	source := manifest.Source{Name: "f", Raw: []byte("hosts: [" + strings.Repeat("1, ", 50_000) + "]")}
 	_, errs := manifest.Read(source).Validate(nil, manifest.Checks{})
 	must.Contain(t, errs[len(errs)-1].Message, "and 9001 more errors")

@@ -31,8 +31,10 @@ func loadDemoConfig(t *testing.T) *witness.Config {
 func TestLoad(t *testing.T) {
 	cfg := loadDemoConfig(t)
 	c := cfg.Cluster("demo")
-	if c == nil || c.FastFailover != "on" || time.Duration(c.SelfFencingMargin) != 90*time.Second ||
-		c.Members[1].Port != 5433 {
+	if c == nil {
+		t.Fatal("the cluster demo is missing")
+	}
+	if c.FastFailover != "on" || time.Duration(c.SelfFencingMargin) != 90*time.Second || c.Members[1].Port != 5433 {
 		t.Errorf("cluster demo is %+v", c)
 	}
 	want := map[string]string{
@@ -48,7 +50,7 @@ func TestLoad(t *testing.T) {
 }
 
 // One run reports all errors of a file, each with its line.
-func TestLoadReportsEveryFault(t *testing.T) {
+func TestLoadReportsEveryError(t *testing.T) {
 	cfg, errs := manifest.Load("faulty.yaml", readTestdata(t, "faulty.yaml"), map[string]bool{"redfish": true})
 	if cfg != nil {
 		t.Error("a faulty file gave a configuration")
@@ -164,9 +166,11 @@ clusters:
   strict_lms: yes
   members: [{name: n1, host: h1, node_id: 1}]
 `), nil)
-	if len(errs) > 0 || cfg.Clusters[0].WaitForAll != "no" || cfg.Clusters[0].StrictLMS != "yes" ||
-		cfg.Clusters[0].Members[0].NodeID != 1 {
-		t.Errorf("%+v, %v", cfg, errs)
+	if len(errs) > 0 {
+		t.Fatal(errs)
+	}
+	if c := cfg.Clusters[0]; c.WaitForAll != "no" || c.StrictLMS != "yes" || c.Members[0].NodeID != 1 {
+		t.Errorf("the cluster is %+v", c)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestMergeInto(t *testing.T) {
 	golden.Equal(t, "testdata/over.golden", strings.Join(lines, "\n")+"\n")
 	again, errs := manifest.Read(newSource("none.yaml", "{}")).MergeInto(current, manifest.Checks{})
 	if len(errs) > 0 || !reflect.DeepEqual(again, current) {
-		t.Errorf("nothing is declared, and it becomes %+v, %v", again, errs)
+		t.Errorf("an empty manifest changed the configuration to %+v (%v), want no change", again, errs)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestMergeIntoLocatesErrors(t *testing.T) {
 }
 
 // Two files may define the same object only with identical settings.
-func TestDeclaredTwice(t *testing.T) {
+func TestDuplicateDefinitions(t *testing.T) {
 	_, errs := manifest.Read(
 		newSource("a.yaml", "sites:\n- {name: north}\n- {name: south}\n"+
 			"backup: {recipients: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj], keep: 3}"),

@@ -61,7 +61,8 @@ func (tx Tx) applySettingsChange(c ApplianceSettingsChange) {
 	step, ok := settingsSteps[c.Step]
 	if !ok || c.Node == "" {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"an appliance sent an invalid report about a settings change (no witness name, or an unknown step)")
+			"internal error: the record of a settings change has no witness name or an unknown step. "+
+				"Please report this bug")
 		return
 	}
 	truncate := func(s string) string { return textutil.Truncate(s, textutil.MaxNoteBytes) }
@@ -157,7 +158,8 @@ func (tx Tx) applyApplianceUpdate(c ApplianceUpdate) {
 	step, ok := versionSteps[c.Step]
 	if !ok || c.Node == "" {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"an appliance sent an invalid report about an upgrade (no witness name, or an unknown step)")
+			"internal error: the record of an upgrade has no witness name or an unknown step. "+
+				"Please report this bug")
 		return
 	}
 	for _, s := range []*string{&c.Node, &c.Version, &c.PreviousVersion, &c.KeyID} {

@@ -274,7 +274,8 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 	if down < 0 || quorum.Alive > (quorum.Voters+1)/2 {
 		return nil
 	}
-	return fmt.Errorf("%s is down, so the quorum would depend on the new witness %s if it had a vote. "+
+	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. "+
+		"The quorum would depend on the new witness. "+
 		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 
@@ -340,7 +341,7 @@ func (j *changeEvaluator) evaluateReplace(leader string) error {
 	change := j.change
 	if change.Name == change.Replacement {
 		return entry.Errorf(entry.CodeInvalid, "the new witness needs a name that was never used. "+
-			"With the same name, the old witness could return and cast a second Raft vote")
+			"Otherwise, two witnesses could vote under one name if the old witness returns")
 	}
 	newWitness := j.findWitness(change.Replacement)
 	oldWitness := j.findWitness(change.Name)

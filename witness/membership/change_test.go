@@ -47,7 +47,7 @@ func TestEvaluateMembershipChange(t *testing.T) {
 		{"a dead one of three goes", "a b c!", membership.Change{Op: "remove", Name: "c"}, "", "", 0, 1},
 		{"a living one of three stays", "a b c", membership.Change{Op: "remove", Name: "c"}, "witness.spare", "", 0, 1},
 		{
-			"unless somebody says so",
+			"unless an operator forces it",
 			"a b c",
 			membership.Change{Op: "remove", Name: "c", Override: []string{"witness.spare"}},
 			"",
@@ -57,7 +57,7 @@ func TestEvaluateMembershipChange(t *testing.T) {
 		},
 		{"the last living majority", "a b c!", membership.Change{Op: "remove", Name: "b"}, "witness.quorum", "", -1, 1},
 		{
-			"nobody overrides that",
+			"that cannot be forced",
 			"a b c!",
 			membership.Change{Op: "remove", Name: "b", Override: []string{"witness.quorum"}},
 			"witness.quorum",
@@ -270,9 +270,11 @@ func TestNameServersFollowTheirWitness(t *testing.T) {
 		for _, f := range l.State().FormerAddresses(nil) {
 			former += fmt.Sprintf("%s %t,", membership.CanonicalHost(f.Peer), f.Reverted)
 		}
-		if ns[0].Address != "10.0.1.11" || ns[1].Address != c.ns || former != c.former ||
-			l.State().MovedPeerAddress("w2") != c.to {
+		if ns[0].Address != "10.0.1.11" || ns[1].Address != c.ns || former != c.former {
 			t.Errorf("%+v: %v, former %s", c, ns, former)
+		}
+		if moved := l.State().MovedPeerAddress("w2"); moved != c.to {
+			t.Errorf("%+v: the new peer address of w2 is %q", c, moved)
 		}
 		if changed := ns[1] != before.Config.Zones[0].NS[1]; changed != (l.State().ConfigVersion !=
 			before.ConfigVersion) || before.Hash() != hash {
@@ -287,7 +289,7 @@ func TestNameServersFollowTheirWitness(t *testing.T) {
 
 // Only one witness at a time may try a risky change. Two witnesses that try wrong network settings
 // at once would cause a loss of quorum.
-func TestOneRiskAtATime(t *testing.T) {
+func TestOneRiskyChangeAtATime(t *testing.T) {
 	l := newRestartingLog(t)
 	for _, c := range []struct {
 		at, risk           time.Duration

@@ -188,7 +188,8 @@ func (tx Tx) applyCA(c CA) {
 	switch {
 	case !isValidSize || !isKeySealed || hasPlaintextGossipKey:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the certificate authority (CA) of the witnesses must have a certificate and an encrypted key")
+			"cannot store the certificate authority (CA) of the witnesses. "+
+				"Its certificate or key is missing or too large, or a key is not encrypted")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
 		tx.Err = entry.Errorf(entry.CodeConflict,
@@ -366,7 +367,7 @@ func (tx Tx) applyCompleteEnrollment(c CompleteEnrollment) {
 func (tx Tx) applyCertificate(cert Certificate) {
 	if !cert.isWellFormed() {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the certificate record is invalid. It needs a serial number, a name and a known kind")
+			"cannot record the certificate, because its serial number, name or type is missing or invalid")
 		return
 	}
 	if cert.WarningDays == WarningForgotten {

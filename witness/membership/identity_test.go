@@ -96,7 +96,7 @@ func TestRemovePendingEnrollment(t *testing.T) {
 	l.AdvanceTo(entry.Time(3*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.name-taken", thief)
 }
 
-func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
+func TestCAIsNotReplacedByAccident(t *testing.T) {
 	l := newRestartingLog(t)
 	l.ExpectRejected(membership.CA{Cert: "PEM", Key: "in clear"})
 	l.MustApply(builtinCA)

@@ -112,7 +112,7 @@ func TestPlacement(t *testing.T) {
 				}
 				got = append(got, kind)
 				if !strings.Contains(r.Text, r.Witnesses[0]) {
-					t.Errorf("%q names nobody", r.Text)
+					t.Errorf("%q does not name the affected witness", r.Text)
 				}
 			}
 			if !slices.Equal(got, c.want) {

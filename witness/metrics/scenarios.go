@@ -47,7 +47,7 @@ func putFailoverReadiness(put sink, v witness.View, c *cluster.Cluster, h *healt
 			put("cluster_evidence_lost", boolToFloat(e.Lost), c.Name, string(e.Kind))
 		}
 	}
-	if v.State.SyncPlacementWarning(c) != "" {
+	if v.State.CheckSyncPlacement(c) != nil {
 		put("cluster_sync_at_one_site", 1, c.Name)
 	}
 }

@@ -116,7 +116,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		put("witness_healthy", boolToFloat(isHealthy), name, cause)
 	}
 	for name, c := range corosync.Clusters(&s.Registry) {
-		put("qnetd_voting", boolToFloat(corosync.NoVoteReason(c) == ""), name)
+		put("qnetd_voting", boolToFloat(corosync.CheckVoting(c) == nil), name)
 		put("qnetd_vote_moving", boolToFloat(c.IsVoteMoving()), name)
 	}
 	putClusters(put, v, cache)

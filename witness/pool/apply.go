@@ -134,7 +134,8 @@ func (tx Tx) applyDecision(decision Decision) {
 	old := tx.State.Pool(decision.Pool)
 	if old == nil || old.Version != decision.BaseVersion {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"pool %s changed while its DNS targets were being chosen, so that choice was discarded", decision.Pool)
+			"an automatic update of the DNS responses of pool %s was skipped. "+
+				"The pool had just changed", decision.Pool)
 		return
 	}
 	for _, name := range decision.Chosen {

@@ -79,7 +79,7 @@ func TestHeldPool(t *testing.T) {
 	p.MustApply(request(entry.OverrideRelease, ""))
 	if overrides := p.WebPool().Overrides; len(overrides) != 2 || overrides[0].Target != "c" ||
 		overrides[1].State != entry.OverridePrepare {
-		t.Errorf("the end of a hold takes more with it: %+v", overrides)
+		t.Errorf("releasing a hold also changed other overrides: %+v", overrides)
 	}
 	// The pool is no longer on hold.
 	p.ExpectRejectedAs(entry.CodeConflict, "", request(entry.OverrideRelease, ""))

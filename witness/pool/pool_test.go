@@ -77,7 +77,7 @@ func TestPoolAnswers(t *testing.T) {
 				"force b clear → a",
 		},
 		{"primary", nil, "force c primary → c | all c down → a b | all c up → c | force - clear → a b"},
-		{"proven off counts more than people", nil, "force a up → a b | h1 off → b | h1 on → a b"},
+		{"fencing takes precedence over an override", nil, "force a up → a b | h1 off → b | h1 on → a b"},
 		{
 			"too few to be true",
 			failOpenBelow(2, pool.RoutingAll),
@@ -86,13 +86,13 @@ func TestPoolAnswers(t *testing.T) {
 		},
 		{"too few of all levels", failOpenBelow(2, ""), "all a down → b | all b down → a b c | all a up → a"},
 		{
-			"too few, and a person knows better",
+			"too few, with an operator override",
 			failOpenBelow(3, pool.RoutingAll),
 			"force b primary → b | all b down → a b c | force b clear → a b c | all b up → a b c",
 		},
-		{"too few, and nobody else is there", failOpenBelow(3, ""), "force a down → b | h1 off → b"},
+		{"too few, and no other member is left", failOpenBelow(3, ""), "force a down → b | h1 off → b"},
 		{
-			"too few, as nobody has looked yet",
+			"too few, before the first health check",
 			func(p *pool.PoolSpec) { p.BelowMinUp, p.InitialState = pool.BelowMinUpAll, "down" },
 			"wait 1s →  | all c down → c | all a up → a",
 		},
@@ -113,7 +113,7 @@ func TestPoolAnswers(t *testing.T) {
 			"wait 1s → a b | force a down → b",
 		},
 		{
-			"down until somebody has looked",
+			"down until the first health check",
 			func(p *pool.PoolSpec) { p.InitialState = "down" },
 			"wait 1s →  | w1 b up →  | w2 b up → b",
 		},
@@ -135,9 +135,9 @@ func TestPoolAnswers(t *testing.T) {
 	}
 }
 
-// TestProbeResultsGoWithTheirWitness checks that the results of a removed witness are deleted, so
-// that the state does not grow with each replacement. The decision must stay the same.
-func TestProbeResultsGoWithTheirWitness(t *testing.T) {
+// TestProbeResultsOfARemovedWitnessAreDeleted checks that the results of a removed witness are
+// deleted, so that the state does not grow with each replacement. The decision must stay the same.
+func TestProbeResultsOfARemovedWitnessAreDeleted(t *testing.T) {
 	p := scenario.NewPool(t, nil)
 	p.Step("all c down")
 	results := func(want int) {

@@ -210,7 +210,8 @@ func (tx Tx) editOpenStep(id uint64, step string, states ...string) (*Execution,
 			id, textutil.TruncateName(step))
 	case !e.IsOpen() || !slices.Contains(states, e.Step(step).State):
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"it is too early or too late for this action on step %q of execution %d (step state: %s)",
+			"step %q of execution %d was not changed. "+
+				"The step or the execution is not in a state that allows the change (step state: %s)",
 			step, id, e.Step(step).State)
 	default:
 		e = e.clone()

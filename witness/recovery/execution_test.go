@@ -21,7 +21,7 @@ var siteToSouth = recovery.StartRequest{Plan: "site", To: "south"}
 // A site switchover moves db before app, and the failback restores both primaries. Strings such as
 // "ss" name the primaries of app and db.
 func TestSwitchoverAndFailback(t *testing.T) {
-	r := newRig(t, sitePlan)
+	r := newFixture(t, sitePlan)
 	e := r.expectEnd(r.startExecution(siteToSouth), recovery.Completed, "ss")
 	must.Equal(t, strings.Join(r.reportedSteps, ", "),
 		"check-db, reach-pool, drain-pool begin, resume-pool end, verify-db, rejoin-db, backup-db")
@@ -40,16 +40,16 @@ func TestSwitchoverAndFailback(t *testing.T) {
 
 // At whichever point an execution is interrupted, its drains end, and a rollback restores all
 // primaries.
-func TestEndsAtEveryMoment(t *testing.T) {
-	for name, interrupt := range map[string]func(r *rig, id uint64){
-		"abort": func(r *rig, id uint64) { r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no"}) },
-		"rollback": func(r *rig, id uint64) {
+func TestInterruptionAtEveryPoint(t *testing.T) {
+	for name, interrupt := range map[string]func(r *fixture, id uint64){
+		"abort": func(r *fixture, id uint64) { r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no"}) },
+		"rollback": func(r *fixture, id uint64) {
 			r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no", Rollback: true})
 		},
-		"no leader": func(r *rig, _ uint64) { r.MustApply(entry.Noop{Leaderless: time.Hour}) },
+		"no leader": func(r *fixture, _ uint64) { r.MustApply(entry.Noop{Leaderless: time.Hour}) },
 	} {
 		for turns, open := 0, true; open; turns++ {
-			r := newRig(t, sitePlan)
+			r := newFixture(t, sitePlan)
 			r.RestartAfterEachEntry = false
 			id := r.startExecution(siteToSouth)
 			for range turns {
@@ -85,19 +85,19 @@ func TestFailures(t *testing.T) {
 			`endpoint: pool, action: end}]}]`
 	}
 	for _, c := range []struct{ onFailure, fails, state, holders, way string }{
-		{"stop", "call", recovery.Stopped, "ns", "db now runs on s, so run `witnessctl execution failback"},
+		{"stop", "call", recovery.Stopped, "ns", "db now runs on s. To fail back, run `witnessctl execution failback"},
 		{"continue", "call", recovery.Completed, "ns", "the remaining steps"},
 		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s "},
-		{"stop", "hold", recovery.Stopped, "nn", "fix the cause"},
+		{"stop", "hold", recovery.Stopped, "nn", "once the cause no longer applies"},
 	} {
-		r := newRig(t, plan(c.onFailure))
+		r := newFixture(t, plan(c.onFailure))
 		r.failingStep = c.fails
 		must.Contain(t,
 			r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "p"}), c.state, c.holders).Remediation.String(),
 			c.way)
 		must.Contain(t, r.reportedSteps[len(r.reportedSteps)-1], " end")
 	}
-	r := newRig(t, plan("stop"))
+	r := newFixture(t, plan("stop"))
 	r.patroniStalled = true
 	e := r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "p"}), recovery.Stopped, "nn")
 	must.Contain(t, fmt.Sprint(e.Reason, e.Remediation), "timed out after 2m0s",
@@ -105,8 +105,9 @@ func TestFailures(t *testing.T) {
 }
 
 func TestDeadlineRollsBack(t *testing.T) {
-	r := newRig(t, `plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: rest, `+
-		`kind: wait, duration: 1h}]}]`)
+	r := newFixture(t,
+		`plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: rest, `+
+			`kind: wait, duration: 1h}]}]`)
 	e, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "p", Who: anna})
 	must.Contain(t,
 		r.expectEnd(r.Do(recovery.StartCommand{Execution: *e, Timeout: time.Minute}).ID, recovery.RolledBack,
@@ -115,7 +116,7 @@ func TestDeadlineRollsBack(t *testing.T) {
 
 // A failover leaves the old primary off, so neither a rollback nor a failback is possible.
 func TestFailoverPowersThePrimaryOff(t *testing.T) {
-	r := newRig(t, "")
+	r := newFixture(t, "")
 	id := r.startExecution(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover})
 	e := r.run(id, time.Minute)
 	progress, _ := r.view().StepProgress(e, e.Step("standby-db"))
@@ -129,7 +130,7 @@ func TestFailoverPowersThePrimaryOff(t *testing.T) {
 
 func TestAbortedFailoverGetsFollowUp(t *testing.T) {
 	for _, rollback := range []bool{false, true} {
-		r := newRig(t, "")
+		r := newFixture(t, "")
 		id := r.startExecution(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover})
 		for !r.State().Host("db-n").Fenced && r.State().Cluster("db").PendingFence == nil && r.playRound() {
 		}
@@ -146,22 +147,22 @@ func TestAbortedFailoverGetsFollowUp(t *testing.T) {
 }
 
 func TestALostPoolerStopsNoFailover(t *testing.T) {
-	r := newRig(t, sitePlan)
+	r := newFixture(t, sitePlan)
 	r.failingStep, r.RestartAfterEachEntry = "follow-pool", false
 	r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "site", To: "south", Mode: recovery.ModeFailover}),
 		recovery.Completed, "ss")
 }
 
 func TestNextStepCoversOnlyRemainingClusters(t *testing.T) {
-	r := newRig(t, sitePlan)
+	r := newFixture(t, sitePlan)
 	r.failingStep = "resume-pool"
 	must.Contain(t,
 		r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "site"}), recovery.Stopped, "ns").Remediation.String(),
-		"fix the cause and run `witnessctl plan run app --to s ")
+		"start again from the first step with `witnessctl plan run app --to s ")
 }
 
 func TestAutomaticFailoverGetsOneFollowUp(t *testing.T) {
-	r := newRig(t, "")
+	r := newFixture(t, "")
 	r.MustApply(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()})
 	for r.playRound() {
 	}
@@ -175,7 +176,7 @@ func TestAutomaticFailoverGetsOneFollowUp(t *testing.T) {
 // A start command is idempotent, and is rejected if its cluster is busy or has a new primary. An
 // endpoint cannot be removed while it is drained.
 func TestStartRechecksState(t *testing.T) {
-	r := newRig(t, sitePlan)
+	r := newFixture(t, sitePlan)
 	e, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "db", Who: anna, IdempotencyKey: "k"})
 	other, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "site", Who: anna})
 	id := r.Do(recovery.StartCommand{Execution: *e}).ID
@@ -192,7 +193,7 @@ func TestStartRechecksState(t *testing.T) {
 }
 
 func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
-	r := newRig(t, "")
+	r := newFixture(t, "")
 	r.patroniStalled = true
 	id := r.startExecution(recovery.StartRequest{Plan: "db"})
 	r.run(id, time.Minute)
@@ -204,7 +205,7 @@ func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
 func TestPoolersAreDrainedBeforeBalancers(t *testing.T) {
 	const balancer = "  - {name: proxy, driver: haproxy, cluster: db}\n"
 	for _, fails := range []string{"", "drain-proxy"} {
-		r := newRig(t, balancer+sitePlan)
+		r := newFixture(t, balancer+sitePlan)
 		r.failingStep = fails
 		wantState, wantPrimaries := recovery.Stopped, "nn"
 		if fails == "" {

@@ -26,7 +26,7 @@ func TestPauseAtEveryMoment(t *testing.T) {
 	for _, mode := range []string{recovery.ModePlanned, recovery.ModeFailover} {
 		settledPrimaries := map[string]bool{}
 		for turns := range 18 {
-			r := newRig(t, sitePlan)
+			r := newFixture(t, sitePlan)
 			r.RestartAfterEachEntry = turns == 0
 			id := r.startExecution(recovery.StartRequest{Plan: "site", To: "south", Mode: mode})
 			for range turns {
@@ -63,8 +63,8 @@ const slowPlan = `plans: [{name: p, clusters: [db], steps: [{id: nap, kind: wait
 	`kind: switchover, cluster: db}]}]`
 
 // startPausedExecution starts slowPlan, and pauses it during its first step.
-func startPausedExecution(t *testing.T) (*rig, uint64) {
-	r := newRig(t, slowPlan)
+func startPausedExecution(t *testing.T) (*fixture, uint64) {
+	r := newFixture(t, slowPlan)
 	id := r.startExecution(recovery.StartRequest{Plan: "p"})
 	r.playRound()
 	r.MustApply(pauseCommand(id))

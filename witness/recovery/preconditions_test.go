@@ -20,7 +20,7 @@ func planWithApproval(settings string) string {
 }
 
 func TestApprovalRequiresOtherUsers(t *testing.T) {
-	r := newRig(t, planWithApproval("approvers: [approver], required_approvals: 2"))
+	r := newFixture(t, planWithApproval("approvers: [approver], required_approvals: 2"))
 	id := r.startExecution(recovery.StartRequest{Plan: "p"})
 	r.run(id, time.Minute)
 	r.ExpectRejected(r.approvalCommand(id, "gate", "anna", "admin"), "a different user must approve")
@@ -41,7 +41,7 @@ func TestApprovalRequiresOtherUsers(t *testing.T) {
 }
 
 func TestApprovalEscalation(t *testing.T) {
-	r := newRig(t, planWithApproval("approvers: [bob, cara], escalate_after: 5m"))
+	r := newFixture(t, planWithApproval("approvers: [bob, cara], escalate_after: 5m"))
 	id := r.startExecution(recovery.StartRequest{Plan: "p"})
 	r.RestartAfterEachEntry = false
 	r.run(id, 4*time.Minute)
@@ -53,7 +53,7 @@ func TestApprovalEscalation(t *testing.T) {
 }
 
 func TestApprovalIsNeverAutomatic(t *testing.T) {
-	r := newRig(t, planWithApproval("timeout: 1m"))
+	r := newFixture(t, planWithApproval("timeout: 1m"))
 	must.Contain(t,
 		r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "p"}), recovery.Stopped, "nn").Reason.String(),
 		"timed out after 1m")
@@ -63,7 +63,7 @@ func TestApprovalIsNeverAutomatic(t *testing.T) {
 	deny.Approval.Deny = true
 	r.MustApply(deny)
 	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "denied by bob")
-	newRig(t, planWithApproval("approvers: [anna]")).expectRefusal(recovery.StartRequest{Plan: "p"},
+	newFixture(t, planWithApproval("approvers: [anna]")).expectRefusal(recovery.StartRequest{Plan: "p"},
 		"approval.no-approver", "other than the requester")
 }
 
@@ -72,7 +72,7 @@ func TestApprovalIsNeverAutomatic(t *testing.T) {
 func TestFreeze(t *testing.T) {
 	const freeze = `freezes: [{name: holidays, during: ["2000-01-01..2027-01-05"], clusters: [db], ` +
 		`reason: nobody is there}]`
-	r := newRig(t, freeze)
+	r := newFixture(t, freeze)
 	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC. ",
 		"Reason for the freeze: nobody is there")
 	r.FreezeClocks(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
@@ -95,7 +95,7 @@ func TestFreeze(t *testing.T) {
 }
 
 func TestFreezeAddedDuringApprovalStopsPlan(t *testing.T) {
-	r := newRig(t, planWithApproval("required_approvals: 1"))
+	r := newFixture(t, planWithApproval("required_approvals: 1"))
 	id := r.startExecution(recovery.StartRequest{Plan: "p"})
 	r.playRound()
 	r.MustApply(witness.Configure{Config: parseConfig(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)},
@@ -105,7 +105,7 @@ func TestFreezeAddedDuringApprovalStopsPlan(t *testing.T) {
 
 // Rules are checked before the start, and again before a drain begins.
 func TestRules(t *testing.T) {
-	r := newRig(t, sitePlan+`rules:
+	r := newFixture(t, sitePlan+`rules:
   - {name: one-stays, clusters: [app, db], invariant: at-site, site: north, at_least: 1}
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
@@ -150,7 +150,7 @@ freezes: [{name: f, during: [soon]}]`),
 		`no earlier step has the ID "z"`, "role viewer cannot approve",
 		"approvals. The number must be between", "would proceed without approval", "host cannot be used in a step",
 		`endpoint "pager" is not configured`, `step "z" is defined twice`, `"dance" is not one of`,
-		"exceeds its target_duration of 1m0s", `step "ask" is inside drain`, "the RTO of tier gold is 30s",
+		"exceeds its target_duration of 1m0s", `step "ask" could run while drain`, "the RTO of tier gold is 30s",
 		`drain "hold" is never ended`, "(in mode failover)",
 		`cluster "app" depends on "db"`, "at the same time", `most hosts of cluster "db" powered off`,
 		"requires `site`", "`low-lag` requires", "freezes[0].during[0]")
@@ -169,7 +169,7 @@ func TestGeneratedPlanCanBeDeclared(t *testing.T) {
 // The hash of an execution must equal that of its dry run even if the best standby has changed.
 // Under write load, standbys overtake each other constantly.
 func TestHashIgnoresBestStandby(t *testing.T) {
-	r, cfg := newRig(t, ""), parseConfig(t, "")
+	r, cfg := newFixture(t, ""), parseConfig(t, "")
 	third := cfg.Hosts[1]
 	third.Name, third.Addresses = "db-t", []string{"10.0.0.5"}
 	cfg.Hosts, cfg.Clusters[1].Members = append(cfg.Hosts, third), append(cfg.Clusters[1].Members,
@@ -184,5 +184,5 @@ func TestHashIgnoresBestStandby(t *testing.T) {
 	shown, started := build("south", "s"), build("south", "t")
 	must.Equal(t, shown.Targets[0].To+started.Targets[0].To, "ts")
 	must.Equal(t, started.Hash, shown.Hash)
-	must.Equal(t, build("s", "t").Hash == shown.Hash, false, "another wish")
+	must.Equal(t, build("s", "t").Hash == shown.Hash, false, "different options must change the hash")
 }

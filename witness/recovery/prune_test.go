@@ -9,8 +9,8 @@ import (
 )
 
 // Pruning deletes the executions of the cluster and the principal that have the most.
-func TestExecutionsDoNotPushOutThoseOfOthers(t *testing.T) {
-	r := newRig(t, "")
+func TestExecutionsArePrunedFairly(t *testing.T) {
+	r := newFixture(t, "")
 	r.RestartAfterEachEntry = false
 	run := func(plan, principal string) uint64 {
 		who := entry.Attribution{Principal: principal, By: principal, Reason: "test"}

@@ -21,7 +21,7 @@ plans:
 `
 
 // stepDown makes the primary of db release its leader key, and promotes successor.
-func (r *rig) stepDown(successor, standby string) {
+func (r *fixture) stepDown(successor, standby string) {
 	key := []byte("/service/db/leader")
 	r.MustApply(cluster.Txn{Req: kv.TxnRequest{
 		Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(r.State().Cluster("db").Primary)}},
@@ -31,7 +31,7 @@ func (r *rig) stepDown(successor, standby string) {
 }
 
 func TestTwoPlansCannotBreakOneRule(t *testing.T) {
-	r := newRig(t, oneStays)
+	r := newFixture(t, oneStays)
 	first := r.startExecution(recovery.StartRequest{Plan: "move-app"})
 	second := r.startExecution(recovery.StartRequest{Plan: "move-db"})
 	r.expectEnd(first, recovery.Completed, "sn")
@@ -39,7 +39,7 @@ func TestTwoPlansCannotBreakOneRule(t *testing.T) {
 }
 
 func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
-	r := newRig(t, oneStays)
+	r := newFixture(t, oneStays)
 	r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "move-app"}), recovery.Completed, "sn")
 	r.patroniStalled = true // The switchover of app back to north begins, but may still fail.
 	r.run(r.startExecution(recovery.StartRequest{Plan: "move-app"}), time.Second)
@@ -47,7 +47,7 @@ func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
 }
 
 func TestADirectPowerOffObeysRules(t *testing.T) {
-	r := newRig(t, oneStays)
+	r := newFixture(t, oneStays)
 	r.patroniStalled = true
 	r.run(r.startExecution(recovery.StartRequest{Plan: "move-app"}), time.Second)
 	request := cluster.Request{
@@ -75,27 +75,29 @@ const waitsThenFailsOver = `plans:
 
 func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 	for name, tc := range map[string]struct {
-		before, during func(*rig)
+		before, during func(*fixture)
 		state, holders string
 	}{
 		"the primary restarts": {
-			during: func(r *rig) { r.stepDown("n", "s") },
+			during: func(r *fixture) { r.stepDown("n", "s") },
 			state:  recovery.Stopped, holders: "nn",
 		},
 		"the failed primary recovers": {
-			before: func(r *rig) { r.MustApply(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()}) },
-			during: func(r *rig) {
+			before: func(r *fixture) {
+				r.MustApply(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()})
+			},
+			during: func(r *fixture) {
 				r.MustApply(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.PutTxn("/service/db/leader", "n", 77))
 			},
 			state: recovery.Stopped, holders: "nn",
 		},
 		"the wanted member takes over": {
-			during: func(r *rig) { r.stepDown("s", "n") },
+			during: func(r *fixture) { r.stepDown("s", "n") },
 			state:  recovery.Completed, holders: "ns",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, waitsThenFailsOver)
+			r := newFixture(t, waitsThenFailsOver)
 			if tc.before != nil {
 				tc.before(r)
 			}
@@ -111,7 +113,7 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 
 // A leader may decide to begin a step just before the permission is revoked.
 func TestStepIsCheckedAgainInTheLog(t *testing.T) {
-	r := newRig(t, oneStays)
+	r := newFixture(t, oneStays)
 	id := r.startExecution(recovery.StartRequest{Plan: "move-db"})
 	begin := r.view().DueCommands()
 	r.MustApply(r.SetPrincipalCommand("anna", access.KindUser, "viewer"))
@@ -127,7 +129,7 @@ func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
 		"anna": {recovery.RolledBack, "nn"},
 		"dora": {recovery.Stopped, "ns"},
 	} {
-		r := newRig(t, plan)
+		r := newFixture(t, plan)
 		r.MustApply(r.SetPrincipalCommand("dora", access.KindUser, "operator"))
 		id := r.startExecution(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
@@ -150,13 +152,13 @@ plans:
   - {name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, duration: 1h}]}
 `
 	const freeze = `freezes: [{name: year-end, during: ["2020-01-01..2099-12-31"], clusters: [db], reason: test}]`
-	for want, prepare := range map[string]func(*rig){
-		"rule one-stays": func(*rig) {},
-		"year-end": func(r *rig) {
+	for want, prepare := range map[string]func(*fixture){
+		"rule one-stays": func(*fixture) {},
+		"year-end": func(r *fixture) {
 			r.MustApply(witness.Configure{Config: parseConfig(t, plans[strings.Index(plans, "plans:"):]+freeze)})
 		},
 	} {
-		r := newRig(t, plans)
+		r := newFixture(t, plans)
 		id := r.startExecution(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
 		prepare(r)
@@ -172,7 +174,7 @@ plans:
 }
 
 func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
-	r := newRig(t, oneStays)
+	r := newFixture(t, oneStays)
 	r.MustApply(r.SetPrincipalCommand("anna", access.KindUser, "operator cluster=db"))
 	e, err := r.view().BuildExecution(recovery.StartRequest{
 		Plan:     "move-db",

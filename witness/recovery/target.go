@@ -105,7 +105,7 @@ func (v View) StandbyLag(c *cluster.Cluster, member string) StandbyLag {
 		out.IneligibleReason = "it is not reporting its status"
 	default:
 		if out.IneligibleReason == "" {
-			out.IneligibleReason = v.State.clusters.IneligibleReason(c, reported)
+			out.IneligibleReason = textutil.ErrorText(v.State.clusters.CheckEligible(c, reported))
 		}
 		if !out.Measured {
 			out.LagBytes = uint64(c.Lag(reported))

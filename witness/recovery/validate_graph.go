@@ -163,7 +163,8 @@ func (w *stepGraph) checkDrain(begin *StepSpec) {
 			return 0
 		}
 		if step.Kind == StepApprove {
-			w.addError(step, "approval step %q is inside drain %q, so clients would wait for the approval. "+
+			w.addError(step, "approval step %q could run while drain %q blocks client connections. "+
+				"Clients would wait for the approval. "+
 				"Move the step before the drain", step.ID, begin.ID)
 		}
 		return w.allottedTime(step)

@@ -134,8 +134,8 @@ func (tx Tx) addDataKey(c DataKey) {
 		hasPublicKey := tx.State.KeyUsers.WitnessPublicKey(wrapped.Node) != ""
 		if !hasPublicKey || !isValidKeyText(wrapped.Key) || seen[wrapped.Node] {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"the copy of the new key for witness %s was rejected. "+
-					"It is invalid or duplicated, or that witness has no public key",
+				"the encryption key for secrets was not changed. The new key cannot be shared with "+
+					"witness %s. Check `witnessctl secrets status`",
 				wrapped.Node)
 			return
 		}
@@ -143,7 +143,7 @@ func (tx Tx) addDataKey(c DataKey) {
 	}
 	if len(c.Wrapped) == 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the new key was rejected, because no witness would be able to read it")
+			"the encryption key for secrets was not changed, because no witness would be able to read the new key")
 		return
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
@@ -167,8 +167,10 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		}
 		usesPublishedKey := tx.State.KeyUsers.WitnessPublicKey(c.Node) == c.PublicKey && c.PublicKey != ""
 		if !usesPublishedKey || !isValidKeyText(c.Key) {
-			tx.Err = entry.Errorf(entry.CodeConflict, "witness %s would be unable to read its copy of key version "+
-				"%d. The copy was not made for the current public key of that witness", c.Node, c.Version)
+			tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was not given the key that decrypts "+
+				"stored secrets (key version %d). "+
+				"The key was not encrypted for the current public key of that witness. "+
+				"Check `witnessctl secrets status`", c.Node, c.Version)
 			return
 		}
 		if tx.State.WrappedKey(c.Version, c.Node) != "" {
@@ -183,7 +185,8 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		})
 		return
 	}
-	tx.Err = entry.Errorf(entry.CodeConflict, "key version %d does not exist, so it cannot be sent to witness %s",
+	tx.Err = entry.Errorf(entry.CodeConflict, "version %d of the encryption key for secrets does not exist. "+
+		"That version cannot be sent to witness %s",
 		c.Version, c.Node)
 }
 

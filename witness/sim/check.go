@@ -261,7 +261,7 @@ func (w *world) reportUnsettled() {
 		return
 	}
 	for _, c := range w.corosyncClusters {
-		w.reportViolation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s",
+		w.reportViolation("%s after all faults were healed, not all nodes of %s have the vote; the leader reports %s",
 			settleTime, c.name, witness.Evaluate(raftLeader.buildView(), c.name).Summary)
 	}
 	for _, s := range w.services {
@@ -274,7 +274,9 @@ func (w *world) reportUnsettled() {
 	for _, c := range w.patroniClusters {
 		verdict := witness.Evaluate(raftLeader.buildView(), c.name)
 		state := w.state.Cluster(c.name)
-		w.reportViolation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s",
-			settleTime, c.name, state.Primary, state.PendingFence, verdict.DecisiveRule, verdict.Summary)
+		w.reportViolation(
+			"%s after all faults were healed, %s has primary %q and pending fence %+v; the leader reports [%s] %s",
+			settleTime, c.name, state.Primary, state.PendingFence, verdict.DecisiveRule, verdict.Summary,
+		)
 	}
 }

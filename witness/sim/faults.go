@@ -268,7 +268,7 @@ func (w *world) proposeRequest(r cluster.Request) {
 	if raftLeader := w.findLeader(); raftLeader != nil {
 		r.By = "anna"
 		r.Reason = "simulated"
-		w.tracef("anna asks for %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
+		w.tracef("anna requests %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
 		cmd := cluster.RequestCmd{Request: r}
 		// The request's timeout runs from its arrival, on the clock that includes the time without
 		// a Raft leader.

@@ -255,7 +255,7 @@ func (w *world) checkEffects(s *witness.State) {
 			continue
 		}
 		if r.Effect() == api.EffectNone || r.Effect() == api.EffectPending {
-			w.reportViolation("request %d says that its effect is %s, and a device was told by action %s",
+			w.reportViolation("request %d reports the effect %s, but a device received the command of action %s",
 				id, r.Effect(), action)
 		}
 	}
@@ -293,7 +293,7 @@ func (w *world) checkDecision(prev *witness.State, decision *cluster.Decision) {
 		off := prev.Action(r.PowerOffAction)
 		isConfirmedOff := off != nil && off.Outcome == cluster.OutcomeConfirmed && off.Host == act.Host
 		if !isConfirmedOff {
-			w.reportViolation("a reboot of %s switches it on before its off is proven", act.Host)
+			w.reportViolation("a reboot powers on %s before its power-off is confirmed", act.Host)
 		}
 		w.report.Reboots++
 	}

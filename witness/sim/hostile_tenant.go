@@ -72,20 +72,19 @@ func (h *HostileTenant) NextCommand(s *witness.State) entry.Command {
 	return put("members/"+member.Name, fmt.Sprintf(`{"state":"running","tags":{"n":%d}}`, randN(1000)), 0)
 }
 
-// CheckHarm compares the states before and after one of the tenant's commands. It returns a
-// description of the harm if the command changed another cluster, caused an oversized event, or
-// exceeded the rate limit for events or DNS changes. Otherwise it returns "".
-// witness.CheckInvariants checks the tenant's key quota.
-func (h *HostileTenant) CheckHarm(prev, next *witness.State, cmd entry.Command) string {
+// CheckHarm compares the states before and after one of the tenant's commands. It returns an error
+// if the command changed another cluster, caused an oversized event, or exceeded the rate limit for
+// events or DNS changes. witness.CheckInvariants checks the tenant's key quota.
+func (h *HostileTenant) CheckHarm(prev, next *witness.State, cmd entry.Command) error {
 	for name, c := range next.Clusters() {
 		if name != h.Cluster && c != prev.Cluster(name) {
-			return fmt.Sprintf("%s has changed cluster %s", h.Cluster, name)
+			return fmt.Errorf("%s has changed cluster %s", h.Cluster, name)
 		}
 	}
 	for _, ev := range next.Events(prev.LastEventSeq() + 1) {
 		h.events++
 		if len(ev.Text()) > 2100 {
-			return fmt.Sprintf("%s has caused an event of %d bytes", h.Cluster, len(ev.Text()))
+			return fmt.Errorf("%s has caused an event of %d bytes", h.Cluster, len(ev.Text()))
 		}
 	}
 	if _, ok := cmd.(cluster.Txn); ok && next.DNSIndex != prev.DNSIndex && len(next.Config.Zones) > 0 {
@@ -95,8 +94,8 @@ func (h *HostileTenant) CheckHarm(prev, next *witness.State, cmd entry.Command) 
 	maxEvents := 510 + 2*int(elapsed/time.Minute)
 	maxDNSChanges := 1002 + 2*int(elapsed/time.Second)
 	if h.events > maxEvents || h.dnsChanges > maxDNSChanges {
-		return fmt.Sprintf("%s has caused %d events and %d changes of DNS in %s",
+		return fmt.Errorf("%s has caused %d events and %d changes of DNS in %s",
 			h.Cluster, h.events, h.dnsChanges, elapsed)
 	}
-	return ""
+	return nil
 }

@@ -15,7 +15,7 @@ type misconfiguration string
 const (
 	unusedOutlet misconfiguration = "unused outlet" // The outlet is off.
 	// The outlet is on, and powers an unrelated machine.
-	unrelatedOutlet misconfiguration = "outlet of a stranger"
+	unrelatedOutlet misconfiguration = "unrelated outlet"
 	// The cables are swapped with those of another member.
 	swappedCables misconfiguration = "exchanged cables"
 	// That BMC is also configured for its own machine.

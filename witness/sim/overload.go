@@ -59,8 +59,8 @@ func (w *world) sendHostileBurst() {
 // is the rate limit for changes of DNS answers.
 func (w *world) checkTenantIsolation(prev, next *witness.State, e *logEntry) {
 	if e.fromHostileTenant {
-		if fault := w.hostileTenant.CheckHarm(prev, next, e.cmd); fault != "" {
-			w.reportViolation("%s", fault)
+		if err := w.hostileTenant.CheckHarm(prev, next, e.cmd); err != nil {
+			w.reportViolation("%s", err)
 		}
 	} else if err := e.res.Err; err != nil && (err.Rule == "budget.answers" || errors.Is(err, kv.ErrNoSpace)) {
 		w.reportViolation("a calm cluster is refused: %s", err)

@@ -68,7 +68,7 @@ func RunPartition(seed uint64, opt Options) PartitionResult {
 	result.PrimaryFenced = !primary.host.on || w.witnesses[0].state.Host(primary.host.name).FencedIndex != 0
 	switch {
 	case result.PrimaryFenced && result.Candidates == 0:
-		w.reportViolation("%s was powered off, and nobody may follow %s", primary.host.name, primary.name)
+		w.reportViolation("%s was powered off although no member can replace %s", primary.host.name, primary.name)
 	case c.findWriter() == nil:
 		diagnosis := witness.Evaluate(w.findLeader().buildView(), c.name).Summary
 		w.reportViolation("%s has no writer %s after the cut: %s", c.name, result.Downtime, diagnosis)

@@ -213,7 +213,7 @@ func (m *patroniMember) actOnLeaderKey(sent time.Duration) {
 		m.demote("the leader key is gone")
 		m.raceForLeaderKey(state)
 	case string(leader.Value) != m.name:
-		m.demote("somebody else leads")
+		m.demote("another member is the leader")
 		m.followLeader(string(leader.Value))
 	case leader.Lease != m.lease:
 		// Patroni 3.0.2 attaches the key to its new lease with a put that has no comparison.

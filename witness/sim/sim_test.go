@@ -99,7 +99,7 @@ func TestMisconfiguredDevices(t *testing.T) {
 		kinds[r.Misconfiguration]++
 		fences += r.Fences
 	}
-	t.Logf("%v, %d power-offs proven", kinds, fences)
+	t.Logf("%v, %d confirmed power-offs", kinds, fences)
 	if len(kinds) != 5 || fences < 100 {
 		t.Error("too little happens in these schedules to prove anything")
 	}
@@ -122,7 +122,7 @@ func TestPartitions(t *testing.T) {
 			spared++
 		}
 	}
-	t.Logf("%d cuts: %d times nobody could follow and the primary was spared, %d times it was powered off and replaced",
+	t.Logf("%d partitions: the primary was spared %d times for lack of a candidate, and was replaced %d times",
 		len(seeds), spared, replaced)
 	if *seed == 0 && (spared < 30 || replaced < 30) {
 		t.Error("too little happens in these cuts to prove anything")

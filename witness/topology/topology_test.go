@@ -23,7 +23,7 @@ import (
 
 var (
 	update   = flag.Bool("update", false, "write docs/images/map.svg")
-	pictures = flag.String("pictures", "", "a folder for the drawing of each test, to look at")
+	pictures = flag.String("pictures", "", "directory to which each test writes its drawing")
 )
 
 var threeWitnesses = []membership.WitnessInfo{
@@ -109,7 +109,7 @@ func TestPicture(t *testing.T) {
 		must.WriteFile(t, "../../docs/images/map.svg", svg)
 	}
 	must.Equal(t, svg == string(must.ReadFile(t, "../../docs/images/map.svg")), true,
-		"docs/images/map.svg is out of date: look at what -update writes")
+		"docs/images/map.svg is out of date. Run the test with -update and review the result")
 }
 
 // TestReaderOfOneCluster checks that a restricted user learns nothing about other clusters, not
@@ -129,8 +129,8 @@ func TestReaderOfOneCluster(t *testing.T) {
 	}
 }
 
-// TestMany checks the limits and the filters of a map with many clusters.
-func TestMany(t *testing.T) {
+// TestMapOfManyClusters checks the limits and the filters of a map with many clusters.
+func TestMapOfManyClusters(t *testing.T) {
 	m, svg := drawMap(t, newStateWithClusters(t, 12), topology.MapOptions{Witnesses: threeWitnesses})
 	must.Equal(t, m.Summary, "12 clusters and 3 witnesses, with 40 single points of failure.")
 	must.Equal(t, strings.Index(svg, ">c003<") < strings.Index(svg, ">c009<"), true,

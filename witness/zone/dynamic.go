@@ -105,7 +105,8 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		return
 	case c.BaseIndex != tx.State.DNSIndex:
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the dynamic DNS update was not applied. The records changed after its prerequisites were checked")
+			"the dynamic DNS update was not applied. "+
+				"The DNS data changed while the update was being processed. Send the update again")
 		return
 	case len(c.Records) > MaxDynamicRecordBytes:
 		tx.Err = entry.Errorf(entry.CodeExhausted,

@@ -189,7 +189,8 @@ func (tx Tx) planExternalUpdate(c ExternalUpdate) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.BaseIndex {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the planned update of external record %s was discarded. The record has changed in the meantime", c.Name)
+			"an outdated update of external DNS record %s was skipped. "+
+				"The record has changed in the meantime", c.Name)
 		return
 	}
 	if !slices.Equal(c.Values, publishableAddresses(c.Values, tx.State.FencedAddresses())) {

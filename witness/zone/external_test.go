@@ -111,7 +111,7 @@ func TestExternalRecordAfterRestore(t *testing.T) {
 	p.MustApply(p.State().DueExternalUpdates()[0]) // This update has no addresses.
 	p.MustApply(p.RestoreCommand("w8"))
 	if due := p.State().DueExternalUpdates(); len(due) != 1 || len(due[0].Values) != 0 {
-		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
+		t.Errorf("got %+v, want one update that removes any address that the lost witnesses published", due)
 	}
 	cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{
 		Name:     "twice",
@@ -159,7 +159,7 @@ func TestExternalRecordFollowsEmptyPolicy(t *testing.T) {
 			}
 		})
 		if got := applyDueUpdate(p); len(want) == 0 && got != nil {
-			t.Errorf("%q: nobody has looked yet, and the name becomes %q", policy, got)
+			t.Errorf("%q: the name was updated to %q before any health check, want no update", policy, got)
 		}
 		p.Step("all c up")
 		if got := applyDueUpdate(p); !slices.Equal(got, []string{"192.0.2.3"}) {

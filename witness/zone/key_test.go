@@ -78,7 +78,7 @@ func TestZoneKeyRollOver(t *testing.T) {
 	p.ExpectRejected(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}},
 		"encrypted private key")
 	if p.MustApply(newKey("1")); p.State().DNSIndex != p.State().Index {
-		t.Error("the answers are not made anew")
+		t.Error("the DNS index did not advance, so the answers are not rebuilt")
 	}
 	p.ExpectRejected(advanceKey("1", zone.KeyActive, 24*time.Hour), "for another 2h0m0s")
 	p.advanceAndApplyDue(2 * time.Hour)
@@ -149,7 +149,7 @@ func TestZoneKeyAfterARestore(t *testing.T) {
 
 // A zone that one configuration omits by mistake returns with its keys. Without them, resolvers
 // would reject its answers for as long as they know its DS record.
-func TestZoneIsDeclaredAgain(t *testing.T) {
+func TestReconfiguredZoneKeepsItsKeys(t *testing.T) {
 	const before = "1 active, 3 active, 2 incoming"
 	p, drop := newSignedScenario(t, "1 active, 3z active, 2 incoming"), witness.Configure{
 		ConfirmedLosses: []string{"web", "a.test"},
@@ -195,13 +195,13 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 		p.ExpectRejected(leaving, "`witnessctl dns key remove")
 		p.MustApply(ending)
 		if s := p.State(); !s.IsDisablingDNSSEC("a.test.") || s.DNSIndex != s.Index {
-			t.Errorf("%s: the parent zone is not told: %+v", keys, s.ZoneKeys())
+			t.Errorf("%s: the removal of DNSSEC is not signaled to the parent zone: %+v", keys, s.ZoneKeys())
 		}
 		p.ExpectRejected(ending, "already")
 		p.ExpectRejected(gone, "cannot move from stage")
 		p.ExpectRejected(newKey("9"), "dns key cancel-removal")
 		if due := p.advanceAndApplyDue(100 * day); len(due) > 0 {
-			t.Errorf("%s: nobody has asked the parent zone, and time alone leads to %+v", keys, due)
+			t.Errorf("%s: the keys advanced to %+v without a check of the parent zone, want no change", keys, due)
 		}
 		p.MustApply(leaving)
 		p.Advance(23 * time.Hour)

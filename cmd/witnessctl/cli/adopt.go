@@ -121,11 +121,10 @@ func (a *app) requireCA(ctx context.Context) error {
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil || body.HasCA {
 		return err
 	}
-	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). " +
-		"This command needs that CA to issue a certificate for the cluster. " +
-		"To adopt the cluster manually, print its configuration with --dry-run, " +
-		"and apply the configuration with `witnessctl apply`. " +
-		"Then issue the certificate with your own CA (docs/guides/certificates.md)")
+	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). Without a CA, " +
+		"this command cannot issue the cluster's certificate. Adopt the cluster manually instead. Print its " +
+		"configuration with --dry-run, and apply that output with `witnessctl apply`. Then issue the " +
+		"certificate with your own CA (docs/guides/certificates.md)")
 }
 
 // witnessAddresses returns the IP addresses of all witnesses.
@@ -202,8 +201,8 @@ func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 		case i < 0:
 			additions.Clusters = append(additions.Clusters, c)
 		case current.Config.Clusters[i].Kind != c.Kind:
-			errs = append(errs, fmt.Errorf("a cluster named %s is already configured, with the different kind %s. "+
-				"Cluster names must be unique", c.Name, current.Config.Clusters[i].Kind))
+			errs = append(errs, fmt.Errorf("a cluster named %s is already configured, but it is a different kind of "+
+				"cluster (%s). Cluster names must be unique", c.Name, current.Config.Clusters[i].Kind))
 		case !haveSameHosts(&current.Config.Clusters[i], &c):
 			errs = append(errs, fmt.Errorf("a cluster named %s is already configured with other members. "+
 				"Cluster names must be unique", c.Name))
@@ -364,7 +363,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 		for _, d := range tests[0].Test.Devices {
 			cause += strings.Join(d.Errors, "; ")
 		}
-		errs = append(errs, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing: %s", h.Name, cause))
+		errs = append(errs, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing. Cause: %s", h.Name, cause))
 	}
 	if len(errs) > 0 {
 		return &exitError{

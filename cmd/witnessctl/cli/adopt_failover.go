@@ -56,7 +56,8 @@ func (o *adoptOptions) checkPatroniFlags() error {
 func (o *adoptOptions) checkFencingFlags() error {
 	switch {
 	case !slices.Contains([]string{"", cluster.FencingRequired, cluster.FencingSelf}, o.fencing):
-		return fmt.Errorf("invalid --fencing %q. Use required, or self for hosts without a BMC", o.fencing)
+		return fmt.Errorf("invalid --fencing %q. Use --fencing required if the hosts have a BMC. Otherwise, use "+
+			"--fencing self", o.fencing)
 	case o.fencing == cluster.FencingSelf && len(o.bmcs) > 0:
 		return errors.New("--fencing self is for hosts without a BMC. Remove --bmc or --fencing")
 	}

@@ -47,10 +47,10 @@ func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) er
 func (p *pairAdoption) incompleteRollbackError(cause error) error {
 	nextStep := "After you have fixed this problem, run the same command with --rollback to finish the rollback"
 	if errors.Is(cause, errFailedOver) {
-		nextStep = "Check the state of the pair with `witnessctl cluster show " + p.report.Cluster + "`"
+		nextStep = "To see which server is now the primary, run `witnessctl cluster show " + p.report.Cluster + "`"
 	}
-	return fmt.Errorf("the rollback of %s is incomplete, and the pair may have no automatic failover.\n  %s\n%s",
-		p.report.Cluster, cause.Error(), nextStep)
+	return fmt.Errorf("cannot undo the adoption of %s, so the pair may be left without automatic failover.\n"+
+		"Reason: %s.\n%s", p.report.Cluster, strings.TrimSuffix(cause.Error(), "."), nextStep)
 }
 
 // rollBackInterrupted runs `cluster adopt --rollback`. It undoes an interrupted adoption from the
@@ -114,8 +114,8 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 			return h.isPrepared && h.report.Name == m.Name
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
-			return fmt.Errorf("cannot roll back %s, because it is in use on %s. Nothing was changed. "+
-				"--rollback can undo only an interrupted adoption, and none was found on that host",
+			return fmt.Errorf("cannot roll back %s, because the cluster is in use on %s. Nothing was changed. "+
+				"--rollback can undo only an interrupted adoption, and that host has no record of an interruption",
 				name, m.Name)
 		}
 	}
@@ -167,8 +167,8 @@ func (p *pairAdoption) preventFailover(ctx context.Context) error {
 func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 	view, err := p.queryCluster(ctx)
 	if err != nil {
-		return fmt.Errorf("the agents were left running, because the witnesses cannot confirm which server is the "+
-			"primary. A rollback without that confirmation could cause split-brain. Cause: %w",
+		return fmt.Errorf("the witnesses cannot confirm which server is the primary.\nA rollback could cause "+
+			"split-brain, so the Quorate agents were left running.\nCause: %w",
 			withoutServerAdvice(err))
 	}
 	isFirstPrimary := view.Epoch == 1 && cmp.Or(view.Primary, view.LastPrimary) == p.primary.report.Name
@@ -179,8 +179,8 @@ func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 }
 
 // errFailedOver stops a rollback that a second attempt could not finish either.
-var errFailedOver = errors.New("the agents were left running, " +
-	"because the cluster has failed over since the adoption began. A rollback could now lose writes")
+var errFailedOver = errors.New("the pair has failed over since the adoption began.\n" +
+	"Returning to the original primary could lose writes, so the Quorate agents were left running")
 
 // restoreWitnesses removes the cluster, its principals, and the other objects that this run added.
 func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {

@@ -171,7 +171,7 @@ func findMemberView(view *adminapi.ClusterView, name string) api.MemberView {
 func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := findMemberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
-		return fmt.Errorf("replica %s has not reported its replication position (%s)",
+		return fmt.Errorf("replica %s has not reported its replication position. Cause: %s",
 			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	}
 	return nil
@@ -184,15 +184,16 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	primary, replica := p.primary.report.Name, findMemberView(view, p.replica.report.Name)
 	switch {
 	case view.Primary != primary || view.Epoch != 1:
-		return fmt.Errorf("the witnesses have not registered %s as the initial primary (%s)",
+		return fmt.Errorf("the witnesses have not registered %s as the initial primary. Current state: %s",
 			primary, view.Health.Reason)
 	case !replica.Ready:
-		return fmt.Errorf("replica %s is not eligible for promotion (%s)",
+		return fmt.Errorf("replica %s is not eligible for promotion. Cause: %s",
 			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	case !isSteady(view.Health):
 		return fmt.Errorf("%s (health status %q)", view.Health.Reason, view.Health.Status)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
-		return fmt.Errorf("%s does not replicate synchronously, although the replication mode is sync", primary)
+		return fmt.Errorf("synchronous replication was requested, but %s does not replicate synchronously "+
+			"yet", primary)
 	}
 	p.report.Health = &view.Health
 	return nil

@@ -104,12 +104,13 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return nil, err
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
-		return nil, errors.New("nothing was changed, because no failover would be automatic. " +
-			"With --fencing self, the witnesses cannot power off a failed primary, so they need another safeguard. " +
-			"Set --site-failover to sync, watchdog or lease-expiry")
+		return nil, errors.New("nothing was changed, because no failover would be automatic. With --fencing self, " +
+			"the witnesses cannot power off a failed primary. They need another way to be sure that it has stopped " +
+			"accepting writes. Set --site-failover to sync, watchdog or lease-expiry")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
-		return nil, fmt.Errorf("%s is configured with `fencing: self`. Add --fencing required to use BMCs", spec.Name)
+		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use BMCs. To use --bmc, also "+
+			"pass `--fencing required`", spec.Name)
 	}
 	keepFenceDevices(found, current.Config.Hosts, o.bmcs)
 	addresses, err := a.registerCluster(ctx, found, o.bmcs, false)
@@ -173,12 +174,13 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	fmt.Fprintf(w, "%s is configured on the witnesses. The database hosts are unchanged until you run the script %s.\n",
 		o.Cluster, o.Script)
-	fmt.Fprintf(w, "Site failover will be %s.\n\n", siteFailoverOutcomes[o.SiteFailover])
+	fmt.Fprintf(w, "Failover after the loss of the primary's site will be "+
+		"%s.\n\n", siteFailoverOutcomes[o.SiteFailover])
 	fmt.Fprintln(w, "If Patroni now uses another DCS, such as etcd, programs that read that DCS will stop working.")
 	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
 	fmt.Fprintln(w, "- Stop every such program outside the database hosts, such as confd on a load balancer.")
-	fmt.Fprintln(w, "- On the database hosts, only vip-manager may still read the old DCS. The script reconfigures")
-	fmt.Fprintln(w, "  vip-manager, and refuses to run if it finds any other such program.")
+	fmt.Fprintln(w, "- Stop such programs on the database hosts too, or the script will refuse to run.")
+	fmt.Fprintln(w, "  The exception is vip-manager, which the script reconfigures.")
 	fmt.Fprintln(w)
 	fmt.Fprintln(w,
 		"1. For a new cluster, skip this step. If Patroni is running, check each host and pause the cluster:")
@@ -224,12 +226,12 @@ func (a *app) ensureMemberPrincipal(ctx context.Context, principal, cluster, mem
 				return nil
 			}
 			if p.Disabled {
-				return fmt.Errorf("the principal %s already exists, but is disabled. "+
-					"If it is meant for member %s, run `witnessctl access enable %[1]s --reason TEXT`",
+				return fmt.Errorf("the account %s already exists, but is disabled. If member %s should use "+
+					"this account, run `witnessctl access enable %[1]s --reason TEXT`",
 					principal, member)
 			}
-			return fmt.Errorf("the principal %s already exists, but lacks the role to act as member %s of %s. "+
-				"If the principal is meant for that member, "+
+			return fmt.Errorf("the account %s already exists, but lacks the role to act as member %s of %s. "+
+				"If that member should use this account, "+
 				"run `witnessctl access grant %[1]s cluster:%[3]s --member %[2]s --reason TEXT`",
 				principal, member, cluster)
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// TestAskBMCs checks that a BMC can come from a flag or a prompt, and that invalid addresses are
-// rejected.
-func TestAskBMCs(t *testing.T) {
+// TestBMCFromFlagOrPrompt checks that a BMC can come from a flag or a prompt, and that invalid
+// addresses are rejected.
+func TestBMCFromFlagOrPrompt(t *testing.T) {
 	for _, c := range []struct {
 		bmc, typed, want string
 	}{
@@ -57,7 +57,7 @@ func TestAskBMCs(t *testing.T) {
 	a := &app{err: io.Discard}
 	err := a.askBMCs(t.Context(), &adopt.Cluster{}, map[string]string{"pg9": "ipmi://a@b"}, true)
 	if err == nil || !strings.Contains(err.Error(), "no such host") {
-		t.Errorf("a BMC of nobody: %v", err)
+		t.Errorf("got %v for a BMC of an unknown host, want a no such host error", err)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestAdoptCorosync(t *testing.T) {
 	dry := w.runCommand("cluster adopt --corosync corosync.conf --dry-run")
 	for _, want := range []string{"kind: corosync", "#     device {", "#         host: witness"} {
 		if !strings.Contains(dry, want) {
-			t.Errorf("the dry run does not say %q:\n%s", want, dry)
+			t.Errorf("the output of the dry run does not contain %q:\n%s", want, dry)
 		}
 	}
 	if files, _ := os.ReadDir("."); w.mem.State().Index != before || len(files) != 1 ||

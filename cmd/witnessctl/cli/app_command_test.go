@@ -87,8 +87,9 @@ func TestExitCodeOfEveryHealthStatus(t *testing.T) {
 		if code := healthExitCodes[health.Status(word)]; code != ExitOK {
 			want = fmt.Sprintf("[exit %d]\n", code)
 		}
-		if _, known := healthExitCodes[health.Status(word)]; !known || !strings.HasSuffix(out, want) ||
-			want == "" && strings.Contains(out, "[exit") {
+		_, known := healthExitCodes[health.Status(word)]
+		hasUnwantedExitCode := want == "" && strings.Contains(out, "[exit")
+		if !known || !strings.HasSuffix(out, want) || hasUnwantedExitCode {
 			t.Errorf("want %q at the end of\n%s", want, out)
 		}
 		t.Log(word, want)

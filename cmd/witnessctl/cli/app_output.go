@@ -242,7 +242,8 @@ func mapSlice[T, R any](items []T, f func(T) R) []R {
 // its data may be outdated.
 func writeReadOnlyNote(w io.Writer, m *api.Meta) {
 	if m.ReadOnly {
-		fmt.Fprintf(w, "READ-ONLY: %s has had no contact with a quorum for %s. This output may be outdated.\n",
+		fmt.Fprintf(w, "READ-ONLY: %s has had no contact with a quorum of witnesses "+
+			"for %s. This output may be outdated.\n",
 			m.Node, formatSeconds(m.Age))
 	}
 }
@@ -255,11 +256,29 @@ const detailMark = "  - "
 func writeMessage(w io.Writer, label, text string) {
 	// A quoted error stays on one line, so that its sentences do not look like separate problems.
 	text, cause, hasCause := strings.Cut(escape.Line(text), " Last error: ")
-	lines := usererror.Split(text, utf8.RuneCountInString(label))
+	lines := groupByMember(usererror.Split(text, utf8.RuneCountInString(label)))
 	if hasCause {
 		lines = append(lines, "Last error: "+cause)
 	}
 	fmt.Fprintln(w, label+strings.Join(lines, "\n"+detailMark))
+}
+
+// groupByMember joins each detail line that says "X is not eligible:" with the lines that continue
+// the explanation, so that each member has one list item. The first line is the summary and stays
+// unchanged.
+func groupByMember(lines []string) (grouped []string) {
+	inMember := false
+	for i, line := range lines {
+		startsMember := i > 0 && strings.Contains(line, " is not eligible:")
+		endsList := strings.HasPrefix(line, "This list omits ")
+		if inMember && !startsMember && !endsList {
+			grouped[len(grouped)-1] += " " + line
+			continue
+		}
+		grouped = append(grouped, line)
+		inMember = startsMember
+	}
+	return grouped
 }
 
 // formatReasonSuffix formats the reason that a user gave, for the end of a line. It returns "" if

@@ -62,7 +62,7 @@ func TestMemberDataCannotForgeALine(t *testing.T) {
 
 // Hostile text from a member, a user or a client must produce as many lines and columns as harmless
 // text.
-func TestHostileTextKeepsTheShape(t *testing.T) {
+func TestHostileTextKeepsTheLayout(t *testing.T) {
 	shape := func(text string) (out []string) {
 		fx, said := newFixture(t), escapetest.WithMarkers("", text)
 		m, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
@@ -133,7 +133,8 @@ func TestOutputFitsTheTerminal(t *testing.T) {
 				words[cols == 0] = strings.Join(strings.Fields(strings.Join(p.renderLines(), " ")), " ")
 			}
 			if words[true] != words[false] {
-				t.Errorf("folding loses words:\n%s\n%s", words[true], words[false])
+				t.Errorf("wrapping changed the words, want the same words in both outputs:\n%s\n%s",
+					words[true], words[false])
 			}
 			if isTerminal(tty) {
 				out := new(outputRecorder)

@@ -24,7 +24,7 @@ func openPTY(t *testing.T) (keys, tty *os.File) {
 	return keys, tty
 }
 
-func TestWatchOnAScreenEndsAtQ(t *testing.T) {
+func TestWatchInATerminalExitsOnQ(t *testing.T) {
 	fx := newFixture(t)
 	keys, tty := openPTY(t)
 	screen := new(outputRecorder)

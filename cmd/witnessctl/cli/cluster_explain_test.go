@@ -30,3 +30,14 @@ func TestLastErrorStaysOnOneLine(t *testing.T) {
 	writeMessage(&out, "", "demo is down. Last error: The BMC failed. Check the BMC.")
 	must.Equal(t, out.String(), "demo is down.\n  - Last error: The BMC failed. Check the BMC.\n", "the message")
 }
+
+func TestWriteMessageKeepsEachMemberInOneItem(t *testing.T) {
+	var out strings.Builder
+	writeMessage(&out, "", "demo is down. db2 is not eligible: it is behind. Its position is 1. "+
+		"db3 is not eligible: it is fenced")
+	want := "demo is down.\n  - db2 is not eligible: it is behind. Its position is 1.\n" +
+		"  - db3 is not eligible: it is fenced\n"
+	if out.String() != want {
+		t.Errorf("the output is %q, want %q", out.String(), want)
+	}
+}

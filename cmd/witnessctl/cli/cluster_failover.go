@@ -343,8 +343,8 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is really off, the failover continues when the lease of %s expires (TTL %s).\n"+
-			"If %[2]s keeps renewing its lease, there is no failover.\n",
+		fmt.Fprintf(w, "If %s is really off, the failover continues when the lease of %s expires (TTL %s).\nIf "+
+			"%[2]s keeps renewing its lease, it is still running and remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }
@@ -378,8 +378,8 @@ func (f *failoverRun) checkPowerOffAllowed(
 		return err
 	}
 	if body.Preview == nil {
-		return errors.New("no failover was started, because the witness did not report whether the power-off is " +
-			"safe. Run `witnessctl version` to check that witnessctl and the witnesses have the same version")
+		return errors.New("no failover was started. The witness did not report whether it is safe to power off the " +
+			"primary. Run `witnessctl version` to check that witnessctl and the witnesses have the same version")
 	}
 	if plan := body.Preview.Decision; plan != nil && plan.Refuse {
 		return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: plan.Rule, Message: plan.Reason}
@@ -391,8 +391,11 @@ func (f *failoverRun) checkPowerOffAllowed(
 // data loss. It warns if the fence device is untested.
 func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 	r := &f.report
-	fmt.Fprintf(w, "Power off:           %s, which runs the primary %s. The power is cut without a shutdown\n",
-		r.Host, r.PreviousPrimary)
+	primary := "the primary"
+	if r.PreviousPrimary != r.Host {
+		primary += " " + r.PreviousPrimary
+	}
+	fmt.Fprintf(w, "Power off:           %s, which runs %s. The power is cut without a shutdown\n", r.Host, primary)
 	fmt.Fprintf(w, "New primary:         %s\n", strings.Join(r.Candidates, " or "))
 	fmt.Fprintf(w, "Expected data loss:  %s\n", cmp.Or(r.DataLoss, "unknown"))
 	if devices, isTested := firstLevelDevices(view.FencePaths, r.Host); len(devices) > 0 && !isTested {
@@ -400,7 +403,8 @@ func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 		if view.Lease != nil {
 			ttl = " (TTL " + textutil.FormatAge(time.Duration(view.Lease.TTL)*time.Second) + ")"
 		}
-		fmt.Fprintf(w, "warning: the fence device of %s is untested, so it may control another machine\n", r.Host)
+		fmt.Fprintf(w, "warning: the fence device of %s is untested, so it might power off the wrong "+
+			"machine\n", r.Host)
 		fmt.Fprintf(w,
 			"warning: because the device is untested, the failover may wait until the lease of %s has expired%s\n",
 			r.PreviousPrimary, ttl)
@@ -493,7 +497,8 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 		return true, fmt.Errorf("%s did not fail over. %s is still the primary", c.Name, c.Primary)
 	case c.Primary == r.PreviousPrimary:
 		return true, fmt.Errorf("%s did not fail over to a replica. "+
-			"The old primary %s lost its lease, but then acquired the lease again", c.Name, c.Primary)
+			"The old primary %s lost its lease, but acquired the lease again and is the primary once "+
+			"more", c.Name, c.Primary)
 	}
 	r.Primary = c.Primary
 	r.Epoch = c.Epoch

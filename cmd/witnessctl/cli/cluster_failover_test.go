@@ -233,7 +233,7 @@ func TestFailoverOfASuspectPrimaryNeedsNoForce(t *testing.T) {
 
 // Patroni takes the leader key first, and promotes PostgreSQL afterward. That promotion can fail,
 // so the key alone does not complete a failover.
-func TestTheLeaderKeyAloneIsNoSuccess(t *testing.T) {
+func TestFailoverNeedsMoreThanTheLeaderKey(t *testing.T) {
 	fx := newFixture(t)
 	fx.markDeviceTested()
 	t.Cleanup(fx.mem.RunOnChange(func() {
@@ -246,7 +246,7 @@ func TestTheLeaderKeyAloneIsNoSuccess(t *testing.T) {
 	must.Equal(t, fx.mem.State().Cluster("demo").Primary, "pg2")
 }
 
-func TestFailoverWithoutAPromotionIsNoSuccess(t *testing.T) {
+func TestFailoverFailsWithoutAPromotion(t *testing.T) {
 	fx := newFixture(t)
 	fx.markDeviceTested()
 	wantParts(t, fx.runCommand(forcedFailover+" --timeout 2s"),

@@ -171,9 +171,8 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 		return nil, err
 	}
 	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
-		return nil, fmt.Errorf("cannot test %s automatically, because Pacemaker moves its resources. "+
-			"Put one node at a time in standby "+
-			"and run `witnessctl fence reboot HOST`", t.cluster)
+		return nil, fmt.Errorf("cannot test %s automatically, because only Pacemaker can move resources off a node. "+
+			"Test one node at a time. Put the node in standby, and then run `witnessctl fence reboot HOST`", t.cluster)
 	}
 	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Primary}
 	var last []fencingHost
@@ -285,7 +284,8 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 		h.Result = fencingFailed
 		return &exitError{
 			ExitUnconfirmed,
-			fmt.Errorf("the fence device %s is still untested. No witness saw %s go down during the power-off. "+
+			fmt.Errorf("the fence device %s is still untested. The test could not confirm that %s lost "+
+				"power, because no witness saw the host go down. "+
 				"Run `witnessctl fence test %[2]s`, and check that the witnesses can reach the host",
 				strings.Join(h.Devices, ", "), h.Host),
 		}
@@ -417,7 +417,8 @@ func (t *fencingTest) awaitCondition(ctx context.Context, goal string, check fun
 			t.app.printProgress("Waiting for %s: %s.", goal, current)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, min(time.Second, t.timeout)) {
-			return fmt.Errorf("the fencing test stopped while waiting for %s: %s. Run the command again to resume",
+			return fmt.Errorf("the fencing test stopped while waiting for %s. Last state: %s. Run the command again "+
+				"to resume",
 				goal, current)
 		}
 	}

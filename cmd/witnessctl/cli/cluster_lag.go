@@ -58,6 +58,6 @@ func writeLag(w io.Writer, body *api.LagBody) {
 	}
 	t.write(w)
 	barPeriod := time.Duration(width) * time.Millisecond
-	fmt.Fprintf(w, "from %s to %s, %s per bar, as measured by witness %s\n",
+	fmt.Fprintf(w, "The chart shows the lag from %s to %s. Each bar covers %s. Witness %s took the measurements.\n",
 		formatTime(time.UnixMilli(from)), formatTime(time.UnixMilli(to)), barPeriod, body.Node)
 }

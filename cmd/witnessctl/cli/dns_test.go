@@ -51,9 +51,9 @@ func TestEvaluateTTLSamples(t *testing.T) {
 		ttl  func(at time.Duration) int // seconds
 		want string
 	}{
-		{"counts down and fetches anew", func(at time.Duration) int { return 5 - int(at/time.Second)%5 }, "honors"},
+		{"counts down and fetches again", func(at time.Duration) int { return 5 - int(at/time.Second)%5 }, "honors"},
 		{
-			"began in the middle",
+			"starts in the middle",
 			func(at time.Duration) int { return 5 - int((at+2*time.Second)/time.Second)%5 },
 			"honors",
 		},

@@ -256,14 +256,15 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		case !r.IsComplete():
 			return &exitError{
 				ExitUnconfirmed,
-				errors.New("no tampering was found, but the file is not fully covered by trusted signatures"),
+				errors.New("no tampering was found, but the file is not fully covered by trusted signatures. " +
+					"Changes to the unsigned part cannot be detected"),
 			}
 		case !r.Trusted:
 			return &exitError{
 				ExitUnconfirmed,
-				errors.New("the file is consistent, but its origin is not verified. " +
-					"A forged file could contain its own keys. " +
-					"Pass trusted keys with --keys (save them with `witnessctl audit keys -o json`)"),
+				errors.New("the file is consistent, but its origin is not verified. Its signatures were checked " +
+					"only against keys in the file itself, which could be forged. Save the witnesses' public keys " +
+					"with `witnessctl audit keys -o json`, and pass them with --keys"),
 			}
 		}
 		return nil
@@ -281,11 +282,15 @@ func writeVerification(w io.Writer, r *archive.Report) {
 		fmt.Fprintf(w, "events %d to %d are missing: %s\n", g.From, g.To, g.Reason)
 	}
 	for _, p := range r.Signatures {
-		fmt.Fprintf(w, "%s has signed the events up to %d (key %s, %s)\n",
-			p.Witness, p.Seq, p.KeyID, formatTime(time.UnixMilli(p.Wall)))
+		fmt.Fprintf(w, "witness %s signed the audit log up to event %d (%s, key %s)\n",
+			p.Witness, p.Seq, formatTime(time.UnixMilli(p.Wall)), p.KeyID)
 	}
 	for _, id := range r.UnknownKeys {
-		fmt.Fprintf(w, "the file also has a signature by the untrusted key %s\n", id)
+		fmt.Fprintf(w, "warning: a signature was ignored, because its key %s is not trusted\n", id)
+	}
+	if len(r.UnknownKeys) > 0 && r.Trusted {
+		fmt.Fprintln(w, "  If you have added or replaced a witness, your list of trusted keys may be outdated.\n"+
+			"  Save the current keys with `witnessctl audit keys -o json`, and pass that file with --keys")
 	}
 	if r.IsComplete() && r.Trusted {
 		fmt.Fprintln(w, "verified: no event was changed, removed, reordered or forged")

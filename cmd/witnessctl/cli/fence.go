@@ -330,8 +330,8 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 	}
 	if untested := listUntestedDevices(b); len(untested) > 0 {
 		fmt.Fprintf(w, "? untested fence devices: %s\n"+
-			"    An untested device may be wired to the wrong machine, "+
-			"so a failover waits for the primary's lease to expire.\n"+
+			"    An untested device may be wired to the wrong machine.\n    Failovers are therefore slower, because "+
+			"they wait for the primary's lease to expire.\n"+
 			"    In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`.\n"+
 			"    For Pacemaker, test one standby node at a time with `witnessctl fence reboot HOST`.\n",
 			strings.Join(untested, ", "))

@@ -114,22 +114,46 @@ func writeFenceTests(w io.Writer, tests []fenceTestResult) {
 			}
 		}
 	}
-	var errs, warnings groupedMessages
+	errs, warnings := deviceMessages{}, deviceMessages{}
 	for i := range tests {
 		if tests[i].Error != "" {
 			fmt.Fprintf(w, "! no test result from %s: %s\n", tests[i].Server, tests[i].Error)
 		}
 		for _, d := range tests[i].Test.Devices {
-			for _, text := range d.Errors {
-				errs.add(tests[i].Node, "fence device "+d.Device+" failed: "+text)
-			}
-			for _, text := range d.Warnings {
-				warnings.add(tests[i].Node, "fence device "+d.Device+" got a warning: "+text)
-			}
+			errs.add(tests[i].Node, d.Device, d.Errors)
+			warnings.add(tests[i].Node, d.Device, d.Warnings)
 		}
 	}
-	errs.write(w, "! in the test run by %s, %s\n")
-	warnings.write(w, "? in the test run by %s, %s\n")
+	errs.write(w, "! Fence device %s failed the test (tested from %s).\n")
+	warnings.write(w, "? Fence device %s has a warning (tested from %s).\n")
+}
+
+// deviceMessages collects the errors or the warnings of a fence test by the name of the device.
+type deviceMessages map[string]groupedMessages
+
+// add records that a witness has reported texts about a device.
+func (m deviceMessages) add(witnessName, device string, texts []string) {
+	messages := m[device]
+	for _, text := range texts {
+		messages.add(witnessName, text)
+	}
+	m[device] = messages
+}
+
+// write prints each text indented below a heading. Consecutive texts with the same heading share
+// it. The arguments of headingFormat are the name of the device and the list of witnesses.
+func (m deviceMessages) write(w io.Writer, headingFormat string) {
+	previous := ""
+	for _, device := range slices.Sorted(maps.Keys(m)) {
+		for _, text := range m[device].texts {
+			heading := fmt.Sprintf(headingFormat, device, strings.Join(m[device].witnesses[text], ", "))
+			if heading != previous {
+				fmt.Fprint(w, heading)
+			}
+			previous = heading
+			writeMessage(w, detailMark, text)
+		}
+	}
 }
 
 // groupedMessages collects distinct texts in the order of their first appearance, each with the

@@ -131,7 +131,8 @@ func (a *app) confirmPowerOff(ctx context.Context, host string) error {
 		host, usage)
 	line, err := a.readLine()
 	if err != nil && line == "" {
-		return fmt.Errorf("the power-off was not confirmed, so nothing was changed. Cannot read the answer: %w", err)
+		return fmt.Errorf("the power-off was not confirmed, so nothing was changed. Your answer to the prompt could "+
+			"not be read: %w", err)
 	}
 	if got := strings.TrimSpace(line); got != host {
 		return fmt.Errorf("the host name does not match, so nothing was changed. You typed %q instead of %q", got, host)

@@ -171,7 +171,7 @@ func formatFlagList(flags *pflag.FlagSet) string {
 	return b.String()
 }
 
-var manDir = flag.String("man", "", "write the manual pages to this folder")
+var manDir = flag.String("man", "", "write the manual pages to this directory")
 
 // TestManPages generates the manual pages. `make release` keeps them by passing -man.
 func TestManPages(t *testing.T) {

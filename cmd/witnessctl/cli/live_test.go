@@ -82,7 +82,7 @@ func TestWatchPrintsEachChangeOnce(t *testing.T) {
 }
 
 // The event stream continues at the next witness, without repeating an event.
-func TestEventsFollowSurvivesAWitness(t *testing.T) {
+func TestEventsFollowResumesAtNextWitness(t *testing.T) {
 	fx := newFixture(t)
 	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: fx.mem}))
 	out := new(outputRecorder)
@@ -147,7 +147,7 @@ func TestFitToScreen(t *testing.T) {
 	must.Equal(t, len(fitToScreen([][]string{many, many, many}, many, 20, 2)), 2)
 }
 
-func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
+func TestWatchReconnectsToAnotherWitness(t *testing.T) {
 	fx := newFixture(t)
 	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: fx.mem}))
 	out := new(outputRecorder)
@@ -162,7 +162,7 @@ func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
 	must.Equal(t, strings.Contains(out.String(), "witnessctl:"), false, out.String())
 }
 
-func TestACheckIsNotFiledUnderWitnesses(t *testing.T) {
+func TestFailingCheckIsListedUnderChecks(t *testing.T) {
 	var out strings.Builder
 	writeCondition(&out, new(apiconv.Condition(alert.NewCondition(alert.CheckFailing, "web", "check web fails"))))
 	must.Equal(t, out.String(), "? checks: check web fails\n")

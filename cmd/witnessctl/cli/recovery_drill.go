@@ -95,7 +95,7 @@ func writeDrills(w io.Writer, body *api.DrillsBody) {
 	t.write(w)
 	for _, d := range body.Drills {
 		if d.BlockedReason != "" {
-			fmt.Fprintf(w, "Drill %s is blocked, and keeps trying to start until %s: %s\n",
+			fmt.Fprintf(w, "Drill %s is blocked and cannot start yet. Quorate retries until %s. Cause: %s\n",
 				d.Name, formatTime(d.Until), d.BlockedReason)
 		}
 	}

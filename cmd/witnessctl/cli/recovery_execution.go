@@ -180,7 +180,8 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	writeUnmetRules(w, e)
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Timeline of %s, measured by step %q, relative to the last write before the outage:\n",
+			fmt.Fprintf(w, "Timeline of %s, measured by step %q. Times are counted from the last write before the "+
+				"outage:\n",
 				s.Cluster, s.ID)
 			for _, p := range m.Phases {
 				fmt.Fprintf(w, "  %+7.2f s  %s\n", p.At.Std().Seconds(), p.Name)
@@ -194,8 +195,8 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	}
 	if p := e.Paused; p != nil {
 		fmt.Fprintf(w,
-			"Paused by %s%s\nThe execution will be aborted at %s unless you run `witnessctl execution resume "+
-				"%d --reason TEXT`.\n",
+			"Paused by %s%s\nThe execution will be aborted at %s unless you resume it. "+
+				"To resume it, run `witnessctl execution resume %d --reason TEXT`.\n",
 			p.By, formatReasonSuffix(p.Reason), formatTime(p.Until), e.ID)
 	}
 	if e.Reason != "" {
@@ -304,10 +305,9 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 			_ = a.withServer(server).send(ctx, request, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "The abort is queued, because witness %s has no Raft leader. "+
-				"The execution will be aborted when a leader is elected.\n"+
-				"Any client connections that the execution has paused do not wait for the election. "+
-				"This witness resumes them now.\n",
+			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach a leader among the witnesses. The "+
+				"execution will be aborted when the witnesses have elected a leader.\nIf the execution has paused "+
+				"client connections, this witness resumes them now.\n",
 				body.Node)
 		})
 	}

@@ -137,7 +137,8 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 					result.Head.Seq, formatTime(time.UnixMilli(result.Head.Wall)))
 			}
 			for _, id := range result.UnknownKeys {
-				fmt.Fprintf(w, "The report is signed with key %s, which is not trusted or was already retired.\n", id)
+				fmt.Fprintf(w, "A signature on the report was ignored. The signing key %s is not trusted or was "+
+					"already retired.\n", id)
 			}
 			if result.IsValid() {
 				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n",
@@ -152,13 +153,14 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 		return &exitError{ExitRefused, errors.New(result.Error)}
 	case keys == nil:
 		return &exitError{ExitUnconfirmed, errors.New("the report is consistent, but its origin is not verified. " +
-			"A forged report could contain its own keys. Give the trusted keys with --keys")}
+			"Its signatures were checked only against keys in the report itself, which could be forged. Save the " +
+			"witnesses' public keys with `witnessctl audit keys -o json`, and pass them with --keys")}
 	case len(result.UnknownKeys) > 0:
 		return &exitError{
 			ExitUnconfirmed,
 			errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
-				"This can happen after a witness was replaced. " +
-				"In that case, save the keys again with `witnessctl audit keys -o json`, or download the report again"),
+				"If a witness was replaced, your --keys file or the report may be outdated. Save the current keys " +
+				"with `witnessctl audit keys -o json`, or download the report again"),
 		}
 	}
 	return &exitError{

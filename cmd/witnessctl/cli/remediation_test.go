@@ -237,13 +237,13 @@ func (w *remediationFixture) simulateEvent(what string) {
 		w.connectQdevice(hostName)
 	case printed && w.runOnWitness(hostName, command):
 	case printed:
-		w.t.Fatalf("nobody could run %q on %s", command, hostName)
+		w.t.Fatalf("the test found no way to run %q on %s", command, hostName)
 	case w.injectFault(what):
 	case what == "pg1 is back":
 		w.startPatroni("pg1")
 	case what == "patroni is paused":
 		w.mem.Put(w.t, "config", `{"ttl":20,"loop_wait":5,"pause":true}`, 0)
-	case f[0] != "w2" && len(f) == 2 && (f[1] == "dies" || f[1] == "stops"):
+	case f[0] != "w2" && len(f) == 2 && slices.Contains([]string{"dies", "stops"}, f[1]):
 		w.applyCommand(cluster.LeaseExpire{IDs: []int64{w.memberLease(f[0])}, Term: 3})
 	case len(f) == 2 && f[1] == "fails":
 		w.mem.Put(w.t, "members/"+f[0], `{"role":"replica","state":"start failed"}`, w.memberLease(f[0]))

@@ -72,7 +72,7 @@ func (w *witnessSetup) checkCanSetUp() error {
 			continue
 		}
 		errs = append(errs, fmt.Errorf("%s already exists, so this machine is already a witness. "+
-			"Choose another directory with --dir, or, if the existing witness is no longer used, move that file away",
+			"If that witness is no longer used, move the file away. Otherwise, choose another directory with --dir",
 			name))
 	}
 	return errors.Join(append(errs, w.checkAddressIsLocal())...)
@@ -284,10 +284,12 @@ func (a *app) newVoterCheck(name string, body *adminapi.WitnessesBody) func(cont
 		case !body.Witnesses[i].Voter:
 			isVoterDown := func(m adminapi.WitnessInfo) bool { return m.Voter && !m.IsHealthy() }
 			if down := slices.IndexFunc(body.Witnesses, isVoterDown); down >= 0 {
-				return fmt.Errorf("this witness cannot become a voter while %s is down. "+
+				return fmt.Errorf("this witness cannot become a voter (count toward the quorum) while witness %s is "+
+					"down. "+
 					"Bring %[1]s back, or run `witnessctl witness remove %[1]s`", body.Witnesses[down].Name)
 			}
-			return errors.New("this witness is not a voter yet, because it is still copying the Raft log")
+			return errors.New("this witness is not a voter yet, because it is still copying data from the other " +
+				"witnesses")
 		}
 		return nil
 	}

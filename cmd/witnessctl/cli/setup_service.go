@@ -88,7 +88,7 @@ func startService(ctx context.Context) error {
 	if journalErr != nil {
 		logLines = out
 	}
-	return fmt.Errorf("the witness is set up, but failed to start (%w). Its last log lines are:\n  %s\n"+
+	return fmt.Errorf("the witness is set up, but failed to start: %w\nThe last lines of its log are:\n  %s\n"+
 		"Fix the problem, and then run `systemctl restart witnessd`",
 		err, strings.ReplaceAll(strings.TrimSpace(string(logLines)), "\n", "\n  "))
 }

@@ -62,10 +62,10 @@ func TestInit(t *testing.T) {
 	}
 }
 
-// TestJoinEndsWithTheConfiguration checks that join writes witnessd.yaml last. A machine with a
+// TestJoinWritesTheConfigurationLast checks that join writes witnessd.yaml last. A machine with a
 // configuration counts as a witness, so a power failure before the certificate is written would
 // otherwise leave a witness that never starts.
-func TestJoinEndsWithTheConfiguration(t *testing.T) {
+func TestJoinWritesTheConfigurationLast(t *testing.T) {
 	now := time.Now()
 	ca := must.Get(pki.NewCA("quorate", time.Hour, now))(t)
 	key := must.Get(pki.NewKey())(t)

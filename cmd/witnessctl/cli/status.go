@@ -115,7 +115,11 @@ func writeHealth(w io.Writer, h *health.Health) {
 // healthLabel returns the prefix of a health message: the status, and the name of the cluster
 // unless the message starts with it.
 func healthLabel(h *health.Health) string {
-	if h.Cluster == "" || strings.HasPrefix(h.Reason, h.Cluster+" is ") {
+	// The verb tells the name of the cluster from an ordinary first word, such as "primary".
+	startsWithName := slices.ContainsFunc([]string{" is ", " has ", " would "}, func(verb string) bool {
+		return strings.HasPrefix(h.Reason, h.Cluster+verb)
+	})
+	if h.Cluster == "" || startsWithName {
 		return string(h.Status) + ": "
 	}
 	return string(h.Status) + ": " + h.Cluster + ": "

@@ -189,7 +189,7 @@ func (a *app) setAppliance(ctx context.Context, name string, request api.Setting
 		fmt.Fprintln(w, describeTrial(name, trial))
 		if moved {
 			fmt.Fprintf(w, "The witness has the new address %s.\n"+
-				"Next, update it in the Patroni and corosync configurations and in the parent DNS zones.\n",
+				"Next, update this address in the Patroni and corosync configurations and in the parent DNS zones.\n",
 				trial.Address)
 		}
 	})
@@ -209,9 +209,9 @@ func (a *app) confirmTrial(ctx context.Context, trial *hw.Trial, force bool) (ad
 	lastPrinted := ""
 	for {
 		if !retry.Sleep(ctx, time.Second) {
-			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting before the witness passed " +
-				"its health check with the new settings. Without that check, " +
-				"the appliance restores its previous settings automatically. " +
+			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting, and the new settings are " +
+				"not confirmed. Unless the witness passes its health check with these settings, the appliance " +
+				"restores its previous settings automatically. " +
 				"To see the outcome, check `witnessctl events` and the appliance's console")
 		}
 		var body adminapi.SettingsTrialBody

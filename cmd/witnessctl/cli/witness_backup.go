@@ -236,8 +236,8 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 				"It contains %s, %s, %s, %s and %s. All secrets can be decrypted.\n", out.StateHash,
 				clusters, hosts, storedKeys, events, secrets)
 			if !out.Trusted {
-				fmt.Fprintln(w, "The origin of the backup was not verified. "+
-					"Anyone who has the public backup key could have created it.\n"+
+				fmt.Fprintln(w, "The origin of the backup was not verified. Anyone who has the public key that "+
+					"encrypts backups could have created this file.\n"+
 					"To verify that a witness signed the backup, "+
 					"save the output of `witnessctl audit keys -o json` and pass that file to --keys.")
 			}

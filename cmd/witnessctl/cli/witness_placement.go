@@ -37,7 +37,7 @@ func (a *app) checkPlacement(ctx context.Context, _ []string) error {
 func writePlacementCheck(w io.Writer, body *adminapi.PlacementCheckBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	s := body.Quorum
-	fmt.Fprintf(w, "%d of %d voters are reachable. The quorum is %d, so %d more can fail.\n",
+	fmt.Fprintf(w, "%d of %d voting witnesses are reachable. A quorum needs %d, so %d more can fail.\n",
 		s.Alive, s.Voters, s.Majority, max(s.FailureTolerance, 0))
 	names := slices.Sorted(maps.Keys(body.RoundTrips))
 	t := &table{head: append([]string{"Round trip from"}, names...)}

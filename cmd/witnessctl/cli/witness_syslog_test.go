@@ -111,9 +111,9 @@ func TestConsoleLog(t *testing.T) {
 	}
 }
 
-// TestConsoleLogEnds checks that the forwarder stops when it is canceled while it waits for a
-// record.
-func TestConsoleLogEnds(t *testing.T) {
+// TestConsoleLogStopsOnCancel checks that the forwarder stops when it is canceled while it waits
+// for a record.
+func TestConsoleLogStopsOnCancel(t *testing.T) {
 	quiet, last := io.Pipe()
 	defer last.Close()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -152,7 +152,7 @@ func TestConsoleLogTLS(t *testing.T) {
 	}()
 	conn := must.Get(l.Accept())(t)
 	if n, err := conn.Read(make([]byte, 1)); err == nil {
-		t.Errorf("a stranger hears %d bytes", n)
+		t.Errorf("an untrusted collector received %d bytes, want none", n)
 	}
 	cancel()
 	conn.Close()

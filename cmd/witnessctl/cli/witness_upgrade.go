@@ -152,8 +152,8 @@ func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
 			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. "+
-				"Either that witness has not rejoined the quorum with version %s, "+
-				"or the witness cluster is not fully healthy. The remaining witnesses were not upgraded. "+
+				"It may not have rejoined the quorum with version %s, or another witness may be unhealthy. "+
+				"The remaining witnesses were not upgraded. "+
 				"Check `witnessctl status` and the witness's console, and then run the command again",
 				u.witnessTimeout, name, u.version)
 		}
@@ -292,7 +292,7 @@ func (u *rollingUpgrade) installOnNextWitness(
 	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
 	} else if current.Name != target.Name {
-		return nil, fmt.Errorf("the state of the witnesses changed during the upload, so %s must be upgraded before %s",
+		return nil, fmt.Errorf("the upgrade order changed during the upload. Witness %s must now be upgraded before %s",
 			current.Name, target.Name)
 	}
 	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},
@@ -302,7 +302,7 @@ func (u *rollingUpgrade) installOnNextWitness(
 	case isNonAPIError(err) && !isUndelivered(err):
 		// The witness may have received the request and be about to restart. It is treated as
 		// installing, so that no other witness is restarted at the same time.
-		fmt.Fprintf(u.err, "%s has not confirmed the installation of version %s. Waiting for it.\n",
+		fmt.Fprintf(u.err, "%s has not confirmed the installation of version %s. Waiting for the witness to restart.\n",
 			target.Name, u.version)
 	default:
 		return nil, fmt.Errorf("cannot install the update on witness %s: %w", target.Name, err)

@@ -147,8 +147,8 @@ func TestUpgradeThroughAnElection(t *testing.T) {
 	}
 }
 
-// TestUpgradeAgain resumes an upgrade that was interrupted while w2 was starting its new version.
-func TestUpgradeAgain(t *testing.T) {
+// TestUpgradeResumes resumes an upgrade that was interrupted while w2 was starting its new version.
+func TestUpgradeResumes(t *testing.T) {
 	f := newUpgradeFixture(t, 0, false)
 	f.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Version = "v0.3.0" })
 	f.setElectionPolls(1000)

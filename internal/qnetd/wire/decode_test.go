@@ -115,7 +115,7 @@ func TestTolerance(t *testing.T) {
 	}
 }
 
-func TestMissingNamesAll(t *testing.T) {
+func TestAllMissingOptionsAreReported(t *testing.T) {
 	_, err := Decode(Frame{Type: TypeInit, Body: decodeHex(t, "0000 0004 00000009 0009 0004 00000001")})
 	var missing *MissingOptionsError
 	if !errors.As(err, &missing) {

@@ -52,8 +52,8 @@ func TestTruncatedAnywhere(t *testing.T) {
 	}
 }
 
-// TestNotOneByteMore checks that the reader leaves the bytes after STARTTLS for TLS.
-func TestNotOneByteMore(t *testing.T) {
+// TestReaderDoesNotReadPastStartTLS checks that the reader leaves the bytes after STARTTLS for TLS.
+func TestReaderDoesNotReadPastStartTLS(t *testing.T) {
 	raw := must.Get(Append(nil, StartTLS{Seq: 2}))(t)
 	in := strings.NewReader(string(raw) + "\x16\x03\x01")
 	must.Get(NewReader(in, MaxMessage).Next())(t)
@@ -98,9 +98,9 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// TestAnnouncedIsNotReserved checks that a thousand peers that announce the largest message, but
-// send only one byte of it, do not make the reader allocate the announced size.
-func TestAnnouncedIsNotReserved(t *testing.T) {
+// TestAnnouncedSizeIsNotPreallocated checks that a thousand peers that announce the largest
+// message, but send only one byte of it, do not make the reader allocate the announced size.
+func TestAnnouncedSizeIsNotPreallocated(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range 1000 {

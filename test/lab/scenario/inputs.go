@@ -30,7 +30,11 @@ var inputHandlers = map[string]func(*Scenario, input){
 	"moot": func(sc *Scenario, in input) {
 		for _, a := range sc.State().PendingActions() {
 			if a.Host == in.positionalArg(0) {
-				sc.printLine("not begun: %s", sc.State().ObsoleteReason(a))
+				reason := ""
+				if err := sc.State().CheckActionMayStart(a); err != nil {
+					reason = err.Error()
+				}
+				sc.printLine("not begun: %s", reason)
 			}
 		}
 	},

@@ -158,9 +158,10 @@ func TestMariaDBRefusalAndRollback(t *testing.T) {
 	load.stopAndCount(t)
 }
 
-// TestMySQLIsNamed checks that the adoption identifies Oracle MySQL and refuses it. Debian has no
-// package of it, so QUORATE_MYSQLD must name its server program, for example from conda-forge.
-func TestMySQLIsNamed(t *testing.T) {
+// TestOracleMySQLIsRefused checks that the adoption identifies Oracle MySQL and refuses it. Debian
+// has no package of it, so QUORATE_MYSQLD must name its server program, for example from
+// conda-forge.
+func TestOracleMySQLIsRefused(t *testing.T) {
 	program := os.Getenv("QUORATE_MYSQLD")
 	if program == "" {
 		t.Skip("QUORATE_MYSQLD is not set")

@@ -21,9 +21,9 @@ func (n *node) runReconcile() {
 	n.mustRun(n.Synchronous.(driver.Reconciler).Reconcile)
 }
 
-// TestDemotionEndsWhatIsInItsWay checks that a demotion ends sessions that hold locks, have open
+// TestDemotionKillsSessions checks that a demotion ends sessions that hold locks, have open
 // transactions, are idle or run slow statements.
-func TestDemotionEndsWhatIsInItsWay(t *testing.T) {
+func TestDemotionKillsSessions(t *testing.T) {
 	a, b := startReplicatingPair(t, "", syncDriverKeys)
 	a.waitInSync()
 	a.execSQL("CREATE TABLE other (n INT)")
@@ -43,7 +43,7 @@ func TestDemotionEndsWhatIsInItsWay(t *testing.T) {
 		}
 	}
 	if err := a.service.Write(t.Context(), a.Member, 4); <-slow == nil || !errors.Is(err, pairs.ErrRefused) {
-		t.Errorf("it takes writes: %v", err)
+		t.Errorf("got %v for a write, want it refused", err)
 	}
 	a.mustFollow(b.mustPromote(2))
 	b.waitInSync()
@@ -51,16 +51,16 @@ func TestDemotionEndsWhatIsInItsWay(t *testing.T) {
 	a.waitRows(1, 5)
 }
 
-// TestStopLooksAtTheProcess checks that Stop acts only on the server that uses the configured data
+// TestStopVerifiesTheProcess checks that Stop acts only on the server that uses the configured data
 // directory. Stop must end a frozen server, and must not trust the PID file.
-func TestStopLooksAtTheProcess(t *testing.T) {
+func TestStopVerifiesTheProcess(t *testing.T) {
 	a, b := newParallelPair(t, "", "")
 	a.mustRun(a.Start)
 	a.mustPromote(1)
 	// Member b now has the socket of a server that uses another data directory.
 	b.config.Socket = a.config.Socket
 	b.recreateDriver()
-	must.NoError(t, lab.CheckContains(fmt.Sprint(b.Stop(t.Context())), "holds no lock", "Set `datadir`"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(b.Stop(t.Context())), "no process has locked", "Set `datadir`"))
 	// A missing data directory is no reason to reset the machine, so Stop must succeed.
 	b.config.Socket = b.Dir + "/s"
 	b.config.DataDir = "/not/mounted"
@@ -81,9 +81,9 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 	a.waitStatusText("Role:replica")
 }
 
-// TestEventsMove checks that enabled scheduled events run on the new primary after a switchover,
-// and that disabled events stay disabled.
-func TestEventsMove(t *testing.T) {
+// TestScheduledEventsFollowThePrimary checks that enabled scheduled events run on the new primary
+// after a switchover, and that disabled events stay disabled.
+func TestScheduledEventsFollowThePrimary(t *testing.T) {
 	a, b := startReplicatingPair(t, "", "event_scheduler: true")
 	a.execSQL("CREATE TABLE ran (who INT, what TEXT)")
 	a.openSession("app", "CREATE EVENT `o``n` ON SCHEDULE EVERY 1 SECOND DO INSERT INTO ran VALUES (@@server_id, 'on')")
@@ -125,9 +125,9 @@ func TestLogsExpireWithoutAReplica(t *testing.T) {
 	b.waitStatusText("rebuild it")
 }
 
-// TestUnsafeSettingsAreNamed checks that the status names unsafe settings and direct writes on a
+// TestUnsafeSettingsAreReported checks that the status names unsafe settings and direct writes on a
 // replica, and that a server is not started without read_only.
-func TestUnsafeSettingsAreNamed(t *testing.T) {
+func TestUnsafeSettingsAreReported(t *testing.T) {
 	a, b := startReplicatingPair(t, "", "")
 	b.execSQL("INSERT INTO t VALUES (7)")
 	b.waitStatusText("Transaction 0-2-", "written directly on this replica")
@@ -146,15 +146,15 @@ func TestUnsafeSettingsAreNamed(t *testing.T) {
 	must.NoError(t, lab.CheckContains(fmt.Sprint(a.Start(t.Context())), "not started", "read_only=ON"))
 }
 
-// TestEmptyCopyIsNoTrueOne checks that an empty server is not mistaken for an up-to-date replica.
-// The test table predates the binary log, so replication cannot deliver it.
-func TestEmptyCopyIsNoTrueOne(t *testing.T) {
+// TestEmptyReplicaIsNotUpToDate checks that an empty server is not mistaken for an up-to-date
+// replica. The test table predates the binary log, so replication cannot deliver it.
+func TestEmptyReplicaIsNotUpToDate(t *testing.T) {
 	a, b := newParallelPair(t, "", "")
 	a.mustRun(a.Start)
 	b.mustRun(b.Start)
 	b.execSQL("SET STATEMENT sql_log_bin = 0 FOR DROP TABLE t")
 	if full, none := a.mustStatus().Position, b.mustStatus().Position; none.Covers(full) {
-		t.Errorf("the empty one could be granted: %v, %v", none, full)
+		t.Errorf("the empty member could be promoted, because %v covers %v", none, full)
 	}
 	h := a.mustPromote(1)
 	_, err := b.Follow(t.Context(), h)

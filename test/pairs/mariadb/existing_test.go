@@ -83,7 +83,7 @@ func TestExistingTLSIsKept(t *testing.T) {
 	usesTLS(b, verified...)
 }
 
-func TestGaleraIsNamedAndNotStarted(t *testing.T) {
+func TestGaleraIsDetectedAndNotStarted(t *testing.T) {
 	a, _ := newParallelPair(t, "wsrep_on = ON", "")
 	err := a.Start(t.Context())
 	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "Galera", "not supported", "Nothing was changed"))
@@ -92,10 +92,10 @@ func TestGaleraIsNamedAndNotStarted(t *testing.T) {
 	}
 }
 
-// TestOracleMySQLIsNamedAndLeftRunning checks that the driver identifies Oracle MySQL and refuses
-// to control it. Debian has no package of it, so QUORATE_MYSQLD must name its server program, for
-// example from conda-forge.
-func TestOracleMySQLIsNamedAndLeftRunning(t *testing.T) {
+// TestOracleMySQLIsDetectedAndLeftRunning checks that the driver identifies Oracle MySQL and
+// refuses to control it. Debian has no package of it, so QUORATE_MYSQLD must name its server
+// program, for example from conda-forge.
+func TestOracleMySQLIsDetectedAndLeftRunning(t *testing.T) {
 	mysqld := os.Getenv("QUORATE_MYSQLD")
 	if mysqld == "" {
 		t.Skip("QUORATE_MYSQLD is not set")

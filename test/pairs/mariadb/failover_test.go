@@ -37,7 +37,7 @@ func TestPromotionAppliesWhatWasReceived(t *testing.T) {
 	acknowledged := a.binlogPosition()
 	a.mustRun(a.Stop)
 	if _, err := b.Follow(t.Context(), driver.Holder{Epoch: 9, Address: a.Host.IP()}); err == nil {
-		t.Error("it follows a dead holder")
+		t.Error("following a dead primary succeeded, want an error")
 	}
 	if err := b.Promote(shortContext(t), driver.Holder{}); err == nil {
 		t.Fatal("it was promoted before it had applied all")
@@ -56,9 +56,9 @@ func TestPromotionAppliesWhatWasReceived(t *testing.T) {
 	a.waitRows(1, 2, 3, 4)
 }
 
-// TestReplicaThatForgotIsUnfit checks that a replica cannot be promoted while it may lack
+// TestReplicaMissingCommitsIsIneligible checks that a replica cannot be promoted while it may lack
 // transactions that it acknowledged but did not apply.
-func TestReplicaThatForgotIsUnfit(t *testing.T) {
+func TestReplicaMissingCommitsIsIneligible(t *testing.T) {
 	a, b := startReplicatingPair(t, "", syncDriverKeys)
 	a.waitInSync()
 	b.openSession("root", "LOCK TABLES t READ")
@@ -82,10 +82,10 @@ func TestReplicaThatForgotIsUnfit(t *testing.T) {
 	b.waitStatusText("IneligibleReason: Warnings:")
 }
 
-// TestReplicaGoesAndComes freezes a synchronous replica and resumes it. Commits must wait until the
-// primary is allowed to continue alone, and the primary must not report that it is in sync before
-// the replica has caught up.
-func TestReplicaGoesAndComes(t *testing.T) {
+// TestSyncReplicaFreezesAndResumes freezes a synchronous replica and resumes it. Commits must wait
+// until the primary is allowed to continue alone, and the primary must not report that it is in
+// sync before the replica has caught up.
+func TestSyncReplicaFreezesAndResumes(t *testing.T) {
 	a, b := startReplicatingPair(t, "", syncDriverKeys)
 	a.waitInSync()
 	b.signalServer(syscall.SIGSTOP)
@@ -153,10 +153,10 @@ func TestCrashedPrimaryRejoins(t *testing.T) {
 	}
 }
 
-// TestNumbersAreNotUsedTwice lets a primary roll back row 2 in a crash and then continue. Its
+// TestGTIDsAreNotReused lets a primary roll back row 2 in a crash and then continue. Its
 // replica has that row, under a GTID that the primary would normally use again. The replica must
 // report the row as lost, and must refuse to follow.
-func TestNumbersAreNotUsedTwice(t *testing.T) {
+func TestGTIDsAreNotReused(t *testing.T) {
 	a, b := startReplicatingPair(t, "", syncDriverKeys)
 	a.waitInSync()
 	b.signalServer(syscall.SIGSTOP)
@@ -172,7 +172,8 @@ func TestNumbersAreNotUsedTwice(t *testing.T) {
 	a.mustRun(a.Start)
 	h := a.mustPromote(2)
 	if !h.Base.Covers(reportedPosition) {
-		t.Errorf("it had said %v, and has %v: the witnesses would not grant it", reportedPosition, h.Base)
+		t.Errorf("the member had reported %v but has %v, so the witnesses would not promote it",
+			reportedPosition, h.Base)
 	}
 	a.writeRows(3, 4)
 	for range 2 {
@@ -183,10 +184,10 @@ func TestNumbersAreNotUsedTwice(t *testing.T) {
 	}
 }
 
-// TestCrashKeepsWhatWasAcknowledgedAlone checks that writes that a primary acknowledged without a
+// TestUnreplicatedCommitsSurviveACrash checks that writes that a primary acknowledged without a
 // replica survive a crash. With innodb_flush_log_at_trx_commit=1 the last of them would be lost,
 // which is why the driver reports that setting.
-func TestCrashKeepsWhatWasAcknowledgedAlone(t *testing.T) {
+func TestUnreplicatedCommitsSurviveACrash(t *testing.T) {
 	a, _ := newParallelPair(t, "", syncDriverKeys)
 	a.mustRun(a.Start)
 	a.mustPromote(1)
@@ -196,9 +197,9 @@ func TestCrashKeepsWhatWasAcknowledgedAlone(t *testing.T) {
 	a.waitRows(1, 2, 3)
 }
 
-// TestForkIsNamedAndRebuilt lets the histories of the servers diverge. The former primary must
-// report exactly its extra transactions, and must be able to follow after a rebuild.
-func TestForkIsNamedAndRebuilt(t *testing.T) {
+// TestDivergedServerIsReportedAndRebuilt lets the histories of the servers diverge. The former
+// primary must report exactly its extra transactions, and must be able to follow after a rebuild.
+func TestDivergedServerIsReportedAndRebuilt(t *testing.T) {
 	a, b := startReplicatingPair(t, "", "")
 	a.mustRun(a.Demote)
 	a.mustFollow(b.mustPromote(2))

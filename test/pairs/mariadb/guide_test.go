@@ -14,10 +14,10 @@ import (
 	"github.com/quorate/quorate/test/pairs"
 )
 
-// TestThePage follows docs/guides/mariadb.md as a new user would, with Debian's files, unit and
-// user under a real systemd, and with the driver's defaults. It then tests a failover and the
-// guide's rebuild of a replica.
-func TestThePage(t *testing.T) {
+// TestGuideOnStockPackages follows docs/guides/mariadb.md as a new user would, with Debian's files,
+// unit and user under a real systemd, and with the driver's defaults. It then tests a failover and
+// the guide's rebuild of a replica.
+func TestGuideOnStockPackages(t *testing.T) {
 	if !pairs.IsFullRun() {
 		t.Skip("two machines are too much for the sample: make integration RUN=pairs")
 	}

@@ -54,9 +54,9 @@ func TestResetOfTheBinaryLogBlocksFailover(t *testing.T) {
 	}
 }
 
-// TestRoutineLogMaintenanceIsNoBreak checks that flushing and purging logs, and local table
+// TestLogMaintenanceIsNotAReplicationGap checks that flushing and purging logs, and local table
 // maintenance, are not mistaken for a gap in replication.
-func TestRoutineLogMaintenanceIsNoBreak(t *testing.T) {
+func TestLogMaintenanceIsNotAReplicationGap(t *testing.T) {
 	a, b := startReplicatingPair(t, "", syncDriverKeys)
 	a.waitInSync()
 	for row := range int64(3) {
@@ -173,9 +173,9 @@ func TestSkippedTransactionIsFound(t *testing.T) {
 	}
 }
 
-// TestAcknowledgementsOfAnOutsiderDoNotCount checks that a primary is not reported as in sync while
+// TestExternalReplicaAcksDoNotCount checks that a primary is not reported as in sync while
 // a replica outside the cluster can acknowledge its commits.
-func TestAcknowledgementsOfAnOutsiderDoNotCount(t *testing.T) {
+func TestExternalReplicaAcksDoNotCount(t *testing.T) {
 	a, b := startReplicatingPair(t, "", syncDriverKeys)
 	a.waitInSync()
 	c, _ := newStoppedPair(t, "", "")

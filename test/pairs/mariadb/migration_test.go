@@ -14,10 +14,10 @@ import (
 	"github.com/quorate/quorate/test/pairs"
 )
 
-// TestRunningPairMovesIn follows the guide to put a running pair with MariaDB's default settings
-// under the agents. No server may be restarted, the primary must keep its sessions, and a
+// TestMigrationOfARunningPair follows the guide to put a running pair with MariaDB's default
+// settings under the agents. No server may be restarted, the primary must keep its sessions, and a
 // switchover must lose no row.
-func TestRunningPairMovesIn(t *testing.T) {
+func TestMigrationOfARunningPair(t *testing.T) {
 	parallelUnlessFullRun(t)
 	s := &service{driverKeys: "synchronous: true"}
 	p := pairs.Prepare(t, pairs.Options{Service: s, Port: 3306, TTL: 10 * time.Second, RealClock: true})

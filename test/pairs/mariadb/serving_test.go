@@ -151,7 +151,7 @@ func TestRefusingServerIsAlive(t *testing.T) {
 	}
 }
 
-func TestBackupLocksAreNoFailure(t *testing.T) {
+func TestBackupLocksAreNotAFailure(t *testing.T) {
 	a, b := startReplicatingPair(t, "", syncDriverKeys)
 	a.waitInSync()
 	a.requireStableConditions(isEligible)

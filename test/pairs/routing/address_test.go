@@ -26,11 +26,11 @@ func guideHooks(t *testing.T) struct{ Promoted, Demoted string } {
 	return config.Hooks
 }
 
-// TestOneAddress moves the lease away from a primary whose host keeps running, and watches which
-// member has each virtual IP address. When the new primary has an address, the old one must have
-// released it. As a control, keepalived without the guide's script must leave its address on both
-// members.
-func TestOneAddress(t *testing.T) {
+// TestVirtualIPHasOneOwner moves the lease away from a primary whose host keeps running, and
+// watches which member has each virtual IP address. When the new primary has an address, the old
+// one must have released it. As a control, keepalived without the guide's script must leave its
+// address on both members.
+func TestVirtualIPHasOneOwner(t *testing.T) {
 	t.Parallel()
 	if !pairs.IsFullRun() {
 		t.Skip("part of `make integration RUN=pairs`")

@@ -58,7 +58,7 @@ s.ThreadingTCPServer(("", int(sys.argv[2])), H).serve_forever()`, m.Name(), fmt.
 	r.startHAProxy(t, r.Client, 5432, readExample(t, "haproxy.cfg"))
 	r.Client.WaitPort(t, lab.DefaultTimeout, "127.0.0.1:5432")
 	if got := askServerName(dial()); got != "" {
-		t.Errorf("before anybody said who is the primary, HAProxy leads to %s", got)
+		t.Errorf("HAProxy routed to %s before any primary was reported", got)
 	}
 	responder := r.startAgentCheck(t, r.Client)
 	old := waitRoutedTo("a")

@@ -57,10 +57,11 @@ func readProbes(probes []*lab.Process) map[probeClient]replyTimes {
 	return all
 }
 
-// TestWhoStays performs a switchover while the old server stays up, and measures which clients stay
-// on the old primary. It prints the results as a table for docs/dev/dns.md. The guide's settings
-// must lead to the new primary, and `witnessctl dns test` must detect the clients that stayed.
-func TestWhoStays(t *testing.T) {
+// TestClientsLeftOnOldPrimary performs a switchover while the old server stays up, and measures
+// which clients stay on the old primary. It prints the results as a table for docs/dev/dns.md. The
+// guide's settings must lead to the new primary, and `witnessctl dns test` must detect the clients
+// that stayed.
+func TestClientsLeftOnOldPrimary(t *testing.T) {
 	t.Parallel()
 	r := newFixture(t, "ttl: 30s")
 	r.startPostgres(t)

@@ -102,7 +102,7 @@ func TestCommandsAndHooks(t *testing.T) {
 		expectOutput(t, a, late, 2, "not signed")
 		must.NoError(t, lab.CheckContains(lab.ReadFile(t, dir, "latest"), "two"))
 	})
-	t.Run("a silent witness, and hooks by the guard", func(t *testing.T) {
+	t.Run("an unreachable witness, and hooks run by self-fencing", func(t *testing.T) {
 		note := ` $QUORATE_EPOCH ${QUORATE_EPOCH_TOKEN:+signed} >>` + env.leaseDir("hooks") + `/notes"`
 		agent := a.MustStart(t,
 			env.runCommand(t, "hooks", "a", `hooks: {promoted: "echo up`+note+`, demoted: "echo down`+note+`}`))
@@ -121,7 +121,7 @@ func TestCommandsAndHooks(t *testing.T) {
 		expectOutput(t, a, status, 0, "a holds the lease hooks in epoch 1")
 		agent.Signal(syscall.SIGSTOP)
 		waitForNotes("up 1 signed\ndown 1 signed\n")
-		lab.WaitFor(t, lab.DefaultTimeout, "status to say no", func() bool {
+		lab.WaitFor(t, lab.DefaultTimeout, "the status to report the refusal", func() bool {
 			_, err := a.Exec(t.Context(), status)
 			return lab.ExitCode(err) == 2
 		})

@@ -11,9 +11,10 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// TestAReleaseOutlivesItsAgent checks that an agent that exits while the witnesses are down still
-// releases its lease when they return. The witnesses would otherwise treat it as a hung primary.
-func TestAReleaseOutlivesItsAgent(t *testing.T) {
+// TestLeaseIsReleasedAfterAgentExits checks that an agent that exits while the witnesses are down
+// still releases its lease when they return. The witnesses would otherwise treat it as a hung
+// primary.
+func TestLeaseIsReleasedAfterAgentExits(t *testing.T) {
 	t.Parallel()
 	g := newSelfFencedEnv(t, "10s", "command", "service", "container")
 	a := g.hosts["a"]

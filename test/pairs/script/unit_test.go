@@ -11,10 +11,10 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// TestUnit runs the packaged systemd unit of the agent under a real systemd, with TLS and the least
-// privileged role. It checks that the service recovers after the agent is killed or stopped, and
-// that stopping the unit releases the lease.
-func TestUnit(t *testing.T) {
+// TestSystemdUnit runs the packaged systemd unit of the agent under a real systemd, with TLS and
+// the least privileged role. It checks that the service recovers after the agent is killed or
+// stopped, and that stopping the unit releases the lease.
+func TestSystemdUnit(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
 	witnesses := l.InitWitnesses(t, lab.WitnessOptions{})

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// cutScenarios are the network failures of TestCuts. Each scenario starts with a synchronized pair
-// whose primary is h, and interrupts the DRBD replication link.
+// cutScenarios are the network failures of TestPartitionsCauseNoSplitBrain. Each scenario starts
+// with a synchronized pair whose primary is h, and interrupts the DRBD replication link.
 var cutScenarios = []struct {
 	name string
 	do   func(c *cutCampaign, h, standby *guest)
@@ -51,7 +51,7 @@ var cutScenarios = []struct {
 		c.waitForWrite(standby)
 		c.assertNoWritesSince(h, began)
 	}},
-	{"nobody can ask", func(c *cutCampaign, h, standby *guest) {
+	{"no node reaches the witnesses", func(c *cutCampaign, h, standby *guest) {
 		c.lab.Isolate(c.t, h.Host)
 		began := time.Now()
 		c.lab.Isolate(c.t, standby.Host)
@@ -60,12 +60,12 @@ var cutScenarios = []struct {
 		c.assertNoWritesSince(h, began)
 		c.assertNoWritesSince(standby, began)
 	}},
-	{"the standby cannot ask", func(c *cutCampaign, h, standby *guest) {
+	{"the standby cannot reach the witnesses", func(c *cutCampaign, h, standby *guest) {
 		c.lab.Isolate(c.t, standby.Host)
 		c.waitForWrite(h)
 		c.assertPromotionRefused(standby)
 	}},
-	{"nobody can ask for a while", func(c *cutCampaign, h, standby *guest) {
+	{"no node reaches the witnesses for a while", func(c *cutCampaign, h, standby *guest) {
 		c.lab.Partition(c.t, []*lab.Host{h.Host, standby.Host}, c.witnesses.Hosts())
 		c.lab.Cut(c.t, h.Host, standby.Host)
 		began := time.Now()
@@ -108,14 +108,14 @@ var cutScenarios = []struct {
 	}},
 }
 
-// TestCuts lets both heads try to write to the DRBD device all the time, bypassing any file system
-// or virtual IP that could stop them. Two heads must never be Primary and complete writes at the
-// same time.
+// TestPartitionsCauseNoSplitBrain lets both heads try to write to the DRBD device all the time,
+// bypassing any file system or virtual IP that could stop them. Two heads must never be Primary and
+// complete writes at the same time.
 //
 // If they did, the writer would change more often than the lease holder, DRBD would detect a
 // split-brain, or a completed write would be missing from the surviving copy. The test checks for
 // all three after each network failure.
-func TestCuts(t *testing.T) {
+func TestPartitionsCauseNoSplitBrain(t *testing.T) {
 	pairs, cutsPerPair := 1, 1
 	if isFullRun {
 		pairs, cutsPerPair = 2, 25

@@ -31,6 +31,6 @@ func TestDRBD9(t *testing.T) {
 	must.NoError(t, lab.CheckContains(must.Get(dump("9.2.0", "drbd-9.res"))(t), " resource-and-stonith;",
 		"drbd fence-peer", "drbd unfence-peer", "auto-promote"))
 	if out, err := dump("8.4.11", "drbd-9.res"); err == nil {
-		t.Errorf("drbdadm takes it for 8.4, too, so it checks nothing: %s", out)
+		t.Errorf("drbdadm also accepts the file for 8.4, so this check is ineffective: %s", out)
 	}
 }

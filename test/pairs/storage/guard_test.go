@@ -30,10 +30,10 @@ position | follow) exit 3 ;;
 esac
 `
 
-// TestGuard checks self-fencing, with witnesses that never power a host off. A second member keeps
-// trying to acquire the lease. By the time it succeeds, the machine of the former primary must have
-// been reset.
-func TestGuard(t *testing.T) {
+// TestSelfFencing checks self-fencing, with witnesses that never power a host off. A second member
+// keeps trying to acquire the lease. By the time it succeeds, the machine of the former primary
+// must have been reset.
+func TestSelfFencing(t *testing.T) {
 	skipUnlessFullRun(t)
 	const (
 		watchdogConfig = "watchdog: /dev/watchdog0\nreset: none\n"
@@ -74,7 +74,7 @@ func TestGuard(t *testing.T) {
 				return lab.ErrorUnless(response.HoldsLease, response.Reason)
 			}
 			if acquire(t.Context()) == nil || primary.isOff() {
-				t.Fatal("the holder has not lasted until the fault")
+				t.Fatal("the lease holder lost the lease before the fault was injected")
 			}
 
 			began, reset := time.Now(), make(chan time.Time, 1)
@@ -87,14 +87,14 @@ func TestGuard(t *testing.T) {
 			must.NoError(t, lab.PollEvery(t.Context(), waitTimeout, 50*time.Millisecond, "the grant", acquire))
 			granted := time.Now()
 			if !primary.isOff() {
-				t.Fatal("another member holds the lease, and the machine of the old holder runs")
+				t.Fatal("another member acquired the lease while the machine of the old lease holder was running")
 			}
 			wasResetBySysRq := strings.Contains(primary.qemu.Output(), "sysrq: Resetting")
 			wantSysRq := testCase.guard == "software"
 			if primary.qemu.Err() != nil || wasResetBySysRq != wantSysRq {
 				t.Fatalf("something else has ended it: %v", primary.qemu.Err())
 			}
-			t.Logf("reset %.1f s after the fault, granted after %.1f s",
+			t.Logf("reset %.1f s after the fault, lease acquired after %.1f s",
 				(<-reset).Sub(began).Seconds(), granted.Sub(began).Seconds())
 		})
 	}

@@ -30,10 +30,10 @@ const delayClientTracking = `mv /sbin/nfsdcld /sbin/nfsdcld.real
 printf '#!/bin/sh\nsleep 5\nexec /sbin/nfsdcld.real "$@"\n' >/sbin/nfsdcld; chmod +x /sbin/nfsdcld
 `
 
-// TestHeads lets the kernel's own NFS and iSCSI clients write numbers during a power loss and a
-// switchover of the storage servers (heads). No client may see an error, and no completed write may
-// be missing.
-func TestHeads(t *testing.T) {
+// TestNFSAndISCSIFailover lets the kernel's own NFS and iSCSI clients write numbers during a power
+// loss and a switchover of the storage servers (heads). No client may see an error, and no
+// completed write may be missing.
+func TestNFSAndISCSIFailover(t *testing.T) {
 	skipUnlessFullRun(t)
 	for _, testCase := range []struct{ name, format, open, write, read string }{
 		{

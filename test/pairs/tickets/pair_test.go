@@ -34,9 +34,9 @@ func (r *testEnv) splitCluster(t *testing.T, holder, other *node) {
 	r.waitForService(t, holder)
 }
 
-// TestPair checks that the service runs only once when both nodes have quorum, and that the
-// survivor of a power loss takes over.
-func TestPair(t *testing.T) {
+// TestTwoNodeCluster checks that the service runs only once when both nodes have quorum, and that
+// the survivor of a power loss takes over.
+func TestTwoNodeCluster(t *testing.T) {
 	t.Parallel()
 	r, first := newTestEnv(t, envOptions{sites: []int{2}})
 	second := r.otherNodes(first)[0]
@@ -70,9 +70,9 @@ func TestResourceAgent(t *testing.T) {
 		"Set it to the name of the lease")
 }
 
-// TestPairCases covers the remaining failures in the table of docs/guides/pacemaker-tickets.md. It
-// runs only with `make integration RUN=pairs`.
-func TestPairCases(t *testing.T) {
+// TestTwoNodeClusterFailures covers the remaining failures in the table of
+// docs/guides/pacemaker-tickets.md. It runs only with `make integration RUN=pairs`.
+func TestTwoNodeClusterFailures(t *testing.T) {
 	t.Parallel()
 	if !pairs.IsFullRun() {
 		t.Skip("the whole table is part of `make integration RUN=pairs`")

@@ -15,9 +15,9 @@ func (n *node) waitTicket(t *testing.T, granted string) {
 	n.waitForOutput(t, "crm_ticket --ticket shop --get-attr granted --default false", granted)
 }
 
-// TestSites checks that the Pacemaker ticket follows the lease between a two-node cluster in the
-// north and a one-node cluster in the south.
-func TestSites(t *testing.T) {
+// TestTicketFollowsLeaseAcrossSites checks that the Pacemaker ticket follows the lease between a
+// two-node cluster in the north and a one-node cluster in the south.
+func TestTicketFollowsLeaseAcrossSites(t *testing.T) {
 	t.Parallel()
 	r, holder := newTestEnv(t, envOptions{sites: []int{2, 1}, selfFencing: true})
 	north, south := r.nodes[:2], r.nodes[2]
@@ -58,7 +58,7 @@ func TestSites(t *testing.T) {
 	north[1].waitTicket(t, "false")
 
 	r.waitReady(t, north[1])
-	r.runStep(t, "the service fails for good", func() {
+	r.runStep(t, "the service fails permanently", func() {
 		south.runScript(t, "touch /run/broken; crm_resource --restart --resource svc --timeout 20s || true")
 	}, north[1])
 	r.WaitCtlOutput(t, lab.DefaultTimeout, "svc has failed on this node", "cluster", "show", "shop")

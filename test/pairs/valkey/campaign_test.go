@@ -31,10 +31,10 @@ func TestCampaign(t *testing.T) {
 		}})
 }
 
-// TestCutOffPrimaryTellsItsLoss checks that an isolated primary reports exactly which writes were
-// lost. Its host is not powered off, so the former primary has counted every write that it
+// TestIsolatedPrimaryReportsLostWrites checks that an isolated primary reports exactly which writes
+// were lost. Its host is not powered off, so the former primary has counted every write that it
 // accepted.
-func TestCutOffPrimaryTellsItsLoss(t *testing.T) {
+func TestIsolatedPrimaryReportsLostWrites(t *testing.T) {
 	t.Parallel()
 	s := &service{settings: "appendonly yes"}
 	p := pairs.Open(t, pairs.Options{

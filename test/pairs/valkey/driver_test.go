@@ -182,9 +182,9 @@ func (n *node) killServer() {
 	n.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
-// TestPlannedMove checks that a switchover disconnects the clients of the old primary and loses no
+// TestSwitchover checks that a switchover disconnects the clients of the old primary and loses no
 // write, even if the replica is far behind.
-func TestPlannedMove(t *testing.T) {
+func TestSwitchover(t *testing.T) {
 	a, b := startReplicatedPair(t, "")
 	client := must.Get(dialServer(t.Context(), a.dir))(t)
 	defer client.Close()
@@ -237,9 +237,9 @@ func TestServerThatStartsAsAPrimary(t *testing.T) {
 	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
-// TestLoss checks that a former primary reports the writes that its successor lacks, and saves them
-// in a file, whether it kept running or was restarted.
-func TestLoss(t *testing.T) {
+// TestLostWritesAreReported checks that a former primary reports the writes that its successor
+// lacks, and saves them in a file, whether it kept running or was restarted.
+func TestLostWritesAreReported(t *testing.T) {
 	for name, c := range map[string]struct{ settings, says string }{
 		// This is the size of the lost SET in the replication stream.
 		"running":     {"", "exactly 31 bytes"},
@@ -308,7 +308,7 @@ func TestSynchronous(t *testing.T) {
 	waitForSync(driver.InSync)
 }
 
-func TestFullDiskIsAliveAndStops(t *testing.T) {
+func TestServerWithAFullDiskCanBeStopped(t *testing.T) {
 	a, _ := startTwoNodes(t, "save 3600 1", valkey.Config{})
 	a.mustPromote(1)
 	must.NoError(t, os.MkdirAll(filepath.Join(a.dir, "dump.rdb", "in the way"), 0o755))
@@ -337,9 +337,9 @@ func TestHungServerWithoutItsSocketStops(t *testing.T) {
 	}
 }
 
-// TestUserOfThePage checks that the permissions that docs/guides/database-pairs.md gives the
-// agent's user are sufficient.
-func TestUserOfThePage(t *testing.T) {
+// TestDocumentedACLIsSufficient checks that the permissions that docs/guides/database-pairs.md
+// gives the agent's user are sufficient.
+func TestDocumentedACLIsSufficient(t *testing.T) {
 	settings := lab.ReadExample(t, "redis/acl.conf")
 	a, b := startTwoNodes(t, settings, valkey.Config{
 		User:         "quorate",

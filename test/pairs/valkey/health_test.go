@@ -195,9 +195,9 @@ func TestPriorityZero(t *testing.T) {
 	must.NoError(t, lab.CheckContains(b.waitForStatus(isEligible).NoFailover, "replica-priority 0"))
 }
 
-// TestFailedPromotionSaysWhetherTheServerWasOpened checks that Promote returns
+// TestFailedPromotionReturnsErrNotPromoted checks that Promote returns
 // driver.ErrNotPromoted if it fails before the server has become a primary.
-func TestFailedPromotionSaysWhetherTheServerWasOpened(t *testing.T) {
+func TestFailedPromotionReturnsErrNotPromoted(t *testing.T) {
 	for name, prevent := range map[string]func(*node){
 		"stopped": (*node).killServer,
 		"restarted without data": func(b *node) {

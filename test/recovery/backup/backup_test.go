@@ -103,9 +103,9 @@ func (s *testDatabase) expectJob(
 	must.NoError(s.t, s.CleanUp(s.t.Context()))
 }
 
-// TestHoleInTheChain checks that the jobs detect a gap in the WAL archive that pgBackRest does not
+// TestGapInWALArchive checks that the jobs detect a gap in the WAL archive that pgBackRest does not
 // report, and that a new backup makes a restore possible again.
-func TestHoleInTheChain(t *testing.T) {
+func TestGapInWALArchive(t *testing.T) {
 	t.Parallel()
 	s := newTestDatabase(t)
 	s.expectJob(s.Restore, false, "has no backup")
@@ -118,7 +118,7 @@ func TestHoleInTheChain(t *testing.T) {
 	)
 	s.writeAndArchive()
 	if info := s.runScript("pgbackrest check; pgbackrest info"); !strings.Contains(info, "status: ok") {
-		t.Errorf("pgBackRest sees the hole by itself now:\n%s", info)
+		t.Errorf("pgBackRest now detects the WAL gap, but this test expects status ok:\n%s", info)
 	}
 	s.expectJob(s.Restore, false, "has a gap. 1 segment")
 	s.expectJob(s.Backup, true, "has a gap. 1 segment")
@@ -126,9 +126,9 @@ func TestHoleInTheChain(t *testing.T) {
 	s.expectJob(s.Restore, true, "missing=0")
 }
 
-// TestRestoreTouchesNothing checks that a test restore changes neither the production data nor the
-// backup repository, and that it fails if a new timeline appears in the archive.
-func TestRestoreTouchesNothing(t *testing.T) {
+// TestRestoreHasNoSideEffects checks that a test restore changes neither the production data nor
+// the backup repository, and that it fails if a new timeline appears in the archive.
+func TestRestoreHasNoSideEffects(t *testing.T) {
 	t.Parallel()
 	s := newTestDatabase(t)
 	s.expectJob(s.Backup, true)
@@ -152,10 +152,10 @@ func TestRestoreTouchesNothing(t *testing.T) {
 	s.expectJob(s.Restore, false, "00000003.history appeared in the WAL archive")
 }
 
-// TestWhatComesAfterTheBackup checks restores after later changes: a new tablespace, a failing
+// TestRestoreAfterLaterChanges checks restores after later changes: a new tablespace, a failing
 // check query and a corrupt WAL segment. It also checks that the cleanup never stops the production
 // server.
-func TestWhatComesAfterTheBackup(t *testing.T) {
+func TestRestoreAfterLaterChanges(t *testing.T) {
 	t.Parallel()
 	s := newTestDatabase(t)
 	s.expectJob(s.Backup, true)

@@ -119,7 +119,7 @@ func TestDrains(t *testing.T) {
 		lab.WaitFor(t, lab.DefaultTimeout, "the pause", func() bool { return r.isPaused(t, "behind") })
 		depose()
 		if got := <-outcome; got.OK || r.isPaused(t, "behind") || r.isPaused(t, "named") {
-			t.Fatalf("clients are held after %+v", got)
+			t.Fatalf("the drain succeeded or clients are still paused after %+v", got)
 		}
 
 		expectStep(t, r.openPgBouncer(t, "behind", "drain_timeout=200ms", "on_drain_timeout=terminate"),
@@ -131,7 +131,7 @@ func TestDrains(t *testing.T) {
 		must.Get(conn.Exec(t.Context(), "COMMIT"))(t)
 	})
 
-	t.Run("an end without a holder", func(t *testing.T) {
+	t.Run("ending a drain without a primary", func(t *testing.T) {
 		expectStep(t, balancer, r.stepInput(actionBegin, first), true, "no new sessions")
 		if r.checkWriteReaches(t.Context(), slowPort, "postgres", first) == nil {
 			t.Error("a drained server gets a client")

@@ -63,9 +63,9 @@ func (r *testEnv) startPooler(t *testing.T, h *lab.Host, name string, port int, 
 	return dir
 }
 
-// TestLayouts performs one switchover with several arrangements of HAProxy and PgBouncer in front
-// of the cluster at the same time.
-func TestLayouts(t *testing.T) {
+// TestProxyLayouts performs one switchover with several arrangements of HAProxy and PgBouncer in
+// front of the cluster at the same time.
+func TestProxyLayouts(t *testing.T) {
 	r := newTestEnv(t)
 	first, second := r.cluster.Members[0], r.cluster.Members[1]
 	r.cluster.Exec(t, "CREATE ROLE quorate LOGIN PASSWORD 'hush'")

@@ -137,7 +137,7 @@ func (r *testEnv) watchSpare(t *testing.T) (bootSpare func()) {
 		must.Equal(t, len(must.Get(spare.Host.PIDs())(t)), 0, "processes have outlived the power-off")
 		r.db.Start(t, spare)
 		if _, err := r.bmcs[primary.Name].OffSince(since); err == nil {
-			t.Error("the holder was powered off")
+			t.Error("the primary was powered off, want it left running")
 		}
 	}
 }
@@ -168,7 +168,7 @@ func (r *testEnv) verifyReport(t *testing.T, name string, args ...string) {
 		file := r.Ctl(t, append([]string{"report", "-o", format}, args...)...)
 		lab.WriteFile(t, r.Lab.LogDir(), name+extension, file)
 		r.ExpectCtl(t, 0, "Verified: the report is signed by w", file, "audit", "verify", "-", "--keys", keys)
-		r.ExpectCtl(t, 5, "Give the trusted keys with --keys", file, "audit", "verify", "-")
+		r.ExpectCtl(t, 5, "and pass them with --keys", file, "audit", "verify", "-")
 		r.ExpectCtl(t, 2, "", strings.Replace(file, "passed", "failed", 1), "audit", "verify", "-", "--keys", keys)
 	}
 }

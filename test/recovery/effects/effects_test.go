@@ -19,10 +19,10 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// TestClaimsWithoutEffect runs plans of one step, so that no later step can notice the failure.
-func TestClaimsWithoutEffect(t *testing.T) {
+// TestStepsDetectFalseSuccess runs plans of one step, so that no later step can notice the failure.
+func TestStepsDetectFalseSuccess(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	t.Run("hook and notify", r.testReceiverDropsRequests)
 	t.Run("approve", r.testAuthorApproves)
 	t.Run("dns", r.testSecondaryIgnoresNotify)
@@ -34,7 +34,7 @@ func TestClaimsWithoutEffect(t *testing.T) {
 // TestBMCIgnoresRequests uses BMCs that respond with 204 No Content and leave the host running.
 func TestBMCIgnoresRequests(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	for _, bmc := range r.bmcs {
 		bmc.SetFaults(t, "lie")
 	}
@@ -47,7 +47,7 @@ func TestBMCIgnoresRequests(t *testing.T) {
 // testReceiverDropsRequests uses a webhook receiver that responds with success but drops the job.
 // Only an endpoint with confirm_url can notice that. Without confirm_url, the step must report that
 // the effect was not checked.
-func (r *rig) testReceiverDropsRequests(t *testing.T) {
+func (r *fixture) testReceiverDropsRequests(t *testing.T) {
 	var drops atomic.Bool
 	var finished sync.Map
 	mux := http.NewServeMux()
@@ -81,7 +81,7 @@ func (r *rig) testReceiverDropsRequests(t *testing.T) {
 
 // testAuthorApproves checks that the author of an execution cannot approve it. An approval step has
 // no endpoint that could claim success, so an approval that does not count is the closest case.
-func (r *rig) testAuthorApproves(t *testing.T) {
+func (r *fixture) testAuthorApproves(t *testing.T) {
 	execution := r.startPlan(t, "kind: approve, message: continue, approvers: [approver], timeout: 4s")
 	out, code := r.CtlWithInput(t, "", "execution", "approve", execution, "--reason", "test")
 	must.Equal(t, code != 0, true, out)
@@ -106,7 +106,7 @@ zone:
 
 // testSecondaryIgnoresNotify uses a DNS secondary that acknowledges each NOTIFY while a firewall
 // blocks its zone transfers.
-func (r *rig) testSecondaryIgnoresNotify(t *testing.T) {
+func (r *fixture) testSecondaryIgnoresNotify(t *testing.T) {
 	const step = "kind: dns, cluster: demo, action: lower-ttl"
 	r.requireSuccess(t, step, "could not be checked")
 
@@ -128,7 +128,7 @@ func (r *rig) testSecondaryIgnoresNotify(t *testing.T) {
 
 // testStandbyIsFrozen suspends the WAL receiver of the standby. Patroni and pg_stat_replication
 // still report the standby as streaming.
-func (r *rig) testStandbyIsFrozen(t *testing.T) {
+func (r *fixture) testStandbyIsFrozen(t *testing.T) {
 	const check, verify = "kind: check, cluster: demo", "kind: verify, cluster: demo, checks: [rejoin]"
 	r.requireSuccess(t, check, "")
 	r.requireSuccess(t, verify, "")
@@ -142,7 +142,7 @@ func (r *rig) testStandbyIsFrozen(t *testing.T) {
 
 // testServersAreReadOnly makes PostgreSQL reject every write, while Patroni still reports a running
 // primary.
-func (r *rig) testServersAreReadOnly(t *testing.T) {
+func (r *fixture) testServersAreReadOnly(t *testing.T) {
 	const setting, wait = "default_transaction_read_only", "kind: wait, cluster: demo, until: writable"
 	setReadOnly := func(m *patroni.Member, value string) {
 		r.runSQL(t, m, "ALTER SYSTEM SET "+setting+" = "+value, "SELECT pg_reload_conf()")
@@ -161,7 +161,7 @@ func (r *rig) testServersAreReadOnly(t *testing.T) {
 }
 
 // testPromotionIsIgnored lets Patroni acquire the leader key while PostgreSQL stays a standby.
-func (r *rig) testPromotionIsIgnored(t *testing.T) {
+func (r *fixture) testPromotionIsIgnored(t *testing.T) {
 	r.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", "demo", "--dry-run")
 	lab.WriteFile(t, r.Lab.DataDir(), ignorePromoteFile, "")
 	r.requireFailure(t, "kind: switchover, cluster: demo, timeout: 20s", "pg2 does not accept writes")

@@ -37,18 +37,18 @@ const (
 	planAfterPowerLoss = "power loss, then a plan"
 )
 
-// rig is the witnesses and a Patroni cluster of two members, each of which has a BMC.
-type rig struct {
+// fixture is the witnesses and a Patroni cluster of two members, each of which has a BMC.
+type fixture struct {
 	*patroni.Witnesses
 	cluster *patroni.Cluster
 	bmcs    map[string]*lab.BMC
 }
 
-// TestPrintedLossIsTheRowsThatAreMissing runs one failover, or 20 in a full run, with varying
+// TestReportedLossMatchesMissingRows runs one failover, or 20 in a full run, with varying
 // scenarios and replication lags.
-func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
+func TestReportedLossMatchesMissingRows(t *testing.T) {
 	l := lab.Open(t)
-	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
+	r := &fixture{Witnesses: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
 	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2})
 	for i, m := range r.cluster.Members {
 		r.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
@@ -83,7 +83,7 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 // and the phases of the recovery. If rejoin is set, the old primary then rejoins for the next run.
 // The result reports whether the printed loss equals the number of missing rows, including those
 // whose commit was never acknowledged.
-func (r *rig) runFailover(t *testing.T, scenario string, lagSeconds int, rejoin bool) (exact bool) {
+func (r *fixture) runFailover(t *testing.T, scenario string, lagSeconds int, rejoin bool) (exact bool) {
 	before := r.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.SurvivesHostFailure() })
 	oldPrimary := r.cluster.Member(t, before.Primary)
 	newPrimary := r.cluster.Replica(oldPrimary)
@@ -176,7 +176,7 @@ func runPsql(ctx context.Context, host *lab.Host, socket, sql string) (string, e
 
 // waitForWrites waits until the member has received the given number of further writes from the
 // synthetic client of each of the three witnesses.
-func (r *rig) waitForWrites(t *testing.T, member *patroni.Member, more int) {
+func (r *fixture) waitForWrites(t *testing.T, member *patroni.Member, more int) {
 	// The first query builds the second one, into which it embeds the current counters.
 	sql := lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 		return runPsql(ctx, member.Host, member.SocketDir(), fmt.Sprintf(
@@ -190,7 +190,7 @@ func (r *rig) waitForWrites(t *testing.T, member *patroni.Member, more int) {
 
 // getLatestExecution returns the newest plan execution, with an error unless that execution started
 // in the given epoch of the cluster. The execution is not nil even if there is an error.
-func (r *rig) getLatestExecution(ctx context.Context, epoch uint64) (*api.Execution, error) {
+func (r *fixture) getLatestExecution(ctx context.Context, epoch uint64) (*api.Execution, error) {
 	var newest struct{ Executions [1]api.Execution }
 	execution := &newest.Executions[0]
 	if err := r.Get(ctx, "/v1/executions?limit=1", &newest); err != nil {
@@ -202,7 +202,7 @@ func (r *rig) getLatestExecution(ctx context.Context, epoch uint64) (*api.Execut
 
 // waitForVerifyStep waits until the step with the given check has ended in the execution that
 // started in epoch. It returns the ID of the execution and the step. A skipped step ends the test.
-func (r *rig) waitForVerifyStep(t *testing.T, epoch uint64, check string) (execution uint64, _ *api.ExecutionStep) {
+func (r *fixture) waitForVerifyStep(t *testing.T, epoch uint64, check string) (execution uint64, _ *api.ExecutionStep) {
 	step := lab.WaitValue(t, lab.DefaultTimeout, "verify "+check,
 		func(ctx context.Context) (*api.ExecutionStep, error) {
 			e, err := r.getLatestExecution(ctx, epoch)
@@ -229,7 +229,7 @@ func dataDir(m *patroni.Member) string { return filepath.Join(m.SocketDir(), "..
 // countDivergedCommits runs the pg_waldump command that outcomeText suggests for listing the
 // diverged WAL, and counts the commits in its output. The exit status is ignored, because
 // pg_waldump always reports the end of the WAL as an error.
-func (r *rig) countDivergedCommits(t *testing.T, oldPrimary *patroni.Member, outcomeText string) int {
+func (r *fixture) countDivergedCommits(t *testing.T, oldPrimary *patroni.Member, outcomeText string) int {
 	argv := strings.Fields(strings.Replace(mustFindSubmatch(t, outcomeText, "`(pg_waldump [^`]+)`"), "DATA",
 		dataDir(oldPrimary), 1))
 	argv[0] = filepath.Join(lab.PostgresBinDir(t), argv[0])
@@ -239,7 +239,7 @@ func (r *rig) countDivergedCommits(t *testing.T, oldPrimary *patroni.Member, out
 
 // findMissingRows returns the ledger rows that the old primary has and the new primary lacks. It
 // reads the old rows from a temporary copy of the data directory, which it starts without TCP.
-func (r *rig) findMissingRows(t *testing.T, oldPrimary, newPrimary *patroni.Member) []string {
+func (r *fixture) findMissingRows(t *testing.T, oldPrimary, newPrimary *patroni.Member) []string {
 	dir := filepath.Join(oldPrimary.SocketDir(), "../copy")
 	pgCtl := lab.PostgresBinDir(t) + "/pg_ctl -w -t 120 -D copy "
 	run := func(script string) {

@@ -17,9 +17,9 @@ import (
 
 var shortTimeout = map[string]string{"timeout": "1s"}
 
-// TestStandbyThatStandsStill checks that the driver rejects a standby whose WAL receiver is frozen
-// or disconnected, and that a failover to it needs an override if it would exceed the RPO.
-func TestStandbyThatStandsStill(t *testing.T) {
+// TestStalledStandbyIsRejected checks that the driver rejects a standby whose WAL receiver is
+// frozen or disconnected, and that a failover to it needs an override if it would exceed the RPO.
+func TestStalledStandbyIsRejected(t *testing.T) {
 	g := newGroup(t, 2, shortTimeout)
 	pg1, pg2 := g.servers[0], g.servers[1]
 	g.expectCheck("pg2", "", "pg2 is receiving WAL", "asynchronous")
@@ -28,7 +28,7 @@ func TestStandbyThatStandsStill(t *testing.T) {
 	receiver := pg2.runSQL("SELECT pid FROM pg_stat_wal_receiver")
 	pg2.runScript("kill -STOP " + receiver)
 	outcome := g.expectCheck("pg2", "standby.receiving", "Although pg1 reports it as streaming")
-	t.Logf("replay_lag says %s, we say %s",
+	t.Logf("replay_lag is %s, and Quorate reports %s",
 		pg1.runSQL("SELECT replay_lag FROM pg_stat_replication"), outcome.TargetLag.Lag)
 	if outcome.TargetLag.LagBytes == 0 || outcome.TargetLag.Lag == 0 {
 		t.Errorf("a frozen standby has no lag: %+v", outcome.TargetLag)
@@ -47,9 +47,9 @@ func TestStandbyThatStandsStill(t *testing.T) {
 	g.expectCheck("pg2", "", "overridden")
 }
 
-// TestWhatMakesAPromotionSlow checks that the driver rejects a standby with a slow WAL archive or
-// with delayed replay.
-func TestWhatMakesAPromotionSlow(t *testing.T) {
+// TestSlowArchiveOrReplayIsRejected checks that the driver rejects a standby with a slow WAL
+// archive or with delayed replay.
+func TestSlowArchiveOrReplayIsRejected(t *testing.T) {
 	g := newGroup(t, 2, shortTimeout)
 	pg2 := g.servers[1]
 	pg2.setParameter("restore_command", "cp /nowhere/%f %p # none")
@@ -62,10 +62,10 @@ func TestWhatMakesAPromotionSlow(t *testing.T) {
 	g.expectVerify("rejoin", "")
 }
 
-// TestCancelledCommitIsNoSuccessButALoss cancels commits that wait for an unreachable synchronous
+// TestCanceledCommitCountsAsLost cancels commits that wait for an unreachable synchronous
 // standby. PostgreSQL then tells the client that they have committed, so the driver must count them
 // as lost after a failover.
-func TestCancelledCommitIsNoSuccessButALoss(t *testing.T) {
+func TestCanceledCommitCountsAsLost(t *testing.T) {
 	g := newGroup(t, 2, map[string]string{"timeout": "1m"})
 	pg1, pg2 := g.servers[0], g.servers[1]
 	pg1.setParameter("synchronous_standby_names", "pg2")
@@ -87,13 +87,14 @@ func TestCancelledCommitIsNoSuccessButALoss(t *testing.T) {
 		"only pg1 has the WAL").Measurement.Loss
 	isCountWrong := loss.Transactions != committed-survived || loss.Transactions < 2 || loss.InDoubt != 1
 	if isCountWrong || loss.Confirmed != committed || loss.Bytes == 0 {
-		t.Errorf("told of %d, %d survived: %+v", committed, survived, loss)
+		t.Errorf("the reported loss does not match %d committed and %d surviving transactions: %+v",
+			committed, survived, loss)
 	}
 }
 
-// TestForks promotes the wrong standby and then also the right one, so that both are on timeline 2.
-// The driver must notice that their histories have diverged.
-func TestForks(t *testing.T) {
+// TestDivergedTimelines promotes the wrong standby and then also the right one, so that both are on
+// timeline 2. The driver must notice that their histories have diverged.
+func TestDivergedTimelines(t *testing.T) {
 	g := newGroup(t, 3, shortTimeout)
 	pg1, pg2, pg3 := g.servers[0], g.servers[1], g.servers[2]
 	pg1.setParameter("synchronous_standby_names", "pg3")
@@ -121,9 +122,10 @@ func TestForks(t *testing.T) {
 	g.expectVerify("rejoin", "", "every replica has the same timeline history as pg2")
 }
 
-// TestTables switches over and back, and checks that each switchover has its own measurement. It
-// also checks that row counts and checksums reveal a write during a drain and a corrupt table.
-func TestTables(t *testing.T) {
+// TestRowCountsAndChecksums switches over and back, and checks that each switchover has its own
+// measurement. It also checks that row counts and checksums reveal a write during a drain and a
+// corrupt table.
+func TestRowCountsAndChecksums(t *testing.T) {
 	g := newGroup(t, 2, map[string]string{"tables": "public.orders"})
 	pg1, pg2 := g.servers[0], g.servers[1]
 	switchOver := func(from, to *server) {
@@ -193,9 +195,9 @@ func TestFailoverSlots(t *testing.T) {
 	g.expectCheck("pg1", "standby.slots", "feed is left over from when this member was primary")
 }
 
-// TestLoginAndRights checks that the driver's database role has no unnecessary privileges, and
+// TestLoginAndPrivileges checks that the driver's database role has no unnecessary privileges, and
 // tries each combination of TLS and authentication settings.
-func TestLoginAndRights(t *testing.T) {
+func TestLoginAndPrivileges(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	pg1 := g.servers[0]
 	pg1.runSQL("CREATE TABLE secret ()")

@@ -33,12 +33,12 @@ func planRunArgs(modeFlag string) []string {
 	}
 }
 
-// TestThereAndBack runs the plan once undisturbed ("calm"), and then once for each step, killing
-// the Raft leader at that step. The short test run picks one step at random. To select a step in a
-// full run, use for example -run TestThereAndBack/move-web.
-func TestThereAndBack(t *testing.T) {
+// TestSwitchoverAndFailback runs the plan once undisturbed ("calm"), and then once for each step,
+// killing the Raft leader at that step. The short test run picks one step at random. To select a
+// step in a full run, use for example -run TestSwitchoverAndFailback/move-web.
+func TestSwitchoverAndFailback(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newFixture(t)
 	var steps []string
 	for _, m := range regexp.MustCompile(`id: ([a-z-]+)`).FindAllStringSubmatch(lab.ReadFile(t, "testdata/site.yaml"),
 		-1) {
@@ -65,7 +65,7 @@ func TestThereAndBack(t *testing.T) {
 // unless step is "calm". No acknowledged row may be lost, no effect may happen twice, and no
 // temporary change may remain. The execution may stop early after the kill, but it must then tell
 // the operator how to recover.
-func (r *rig) runRound(t *testing.T, step string) {
+func (r *fixture) runRound(t *testing.T, step string) {
 	epochs := r.waitUntilSettled(t)
 	starts := len(r.readLines("starts"))
 	acked := map[string]func() []probe.Ack{} // The key is the name of the cluster.
@@ -107,7 +107,7 @@ func (r *rig) runRound(t *testing.T, step string) {
 	select {
 	case id = <-began:
 	case <-time.After(lab.DefaultTimeout):
-		t.Fatal("it has not begun:\n" + <-printed)
+		t.Fatal("the execution did not start in time:\n" + <-printed)
 	}
 	approved := r.approveInBackground(t, id, step, leaderProcess)
 	if step != "calm" {
@@ -116,7 +116,7 @@ func (r *rig) runRound(t *testing.T, step string) {
 			r.admin.WaitLeader(t)
 			r.admin.Start(t, leader)
 		} else {
-			t.Error("the step has not begun")
+			t.Error("the step has not started")
 		}
 	}
 	execution := waitForExecution(t, r.admin, id, "its end", hasEnded)
@@ -156,7 +156,7 @@ func (r *rig) runRound(t *testing.T, step string) {
 // approveInBackground tries to approve the step "gate" of an execution until that step has ended.
 // If the leader is to be killed at that step, the approval waits until leaderProcess has exited.
 // The returned channel is closed when the attempts end.
-func (r *rig) approveInBackground(
+func (r *fixture) approveInBackground(
 	t *testing.T, id uint64, killStep string, leaderProcess *lab.Process,
 ) <-chan struct{} {
 	approved := make(chan struct{})
@@ -177,7 +177,7 @@ func (r *rig) approveInBackground(
 
 // followRecoveryAdvice runs the failback and power-on commands that an incomplete execution
 // suggests, so that the next round can start from the original state.
-func (r *rig) followRecoveryAdvice(t *testing.T, advice string) {
+func (r *fixture) followRecoveryAdvice(t *testing.T, advice string) {
 	commandPattern := regexp.MustCompile("`witnessctl ((?:execution failback|fence on) [^`]+)`")
 	for _, match := range commandPattern.FindAllStringSubmatch(advice, -1) {
 		r.admin.Ctl(t, append(strings.Fields(match[1]), "--reason", "the way out")...)
@@ -221,7 +221,7 @@ func checkRecoveryTimes(t *testing.T, killStep, out string, acked map[string]fun
 
 // waitUntilSettled waits until every cluster is healthy and has its primary at the first site, and
 // a dry run of the plan passes. It returns the epoch (the promotion counter) of each database.
-func (r *rig) waitUntilSettled(t *testing.T) map[string]uint64 {
+func (r *fixture) waitUntilSettled(t *testing.T) map[string]uint64 {
 	r.admin.WaitUpToDate(t)
 	r.waitUntilServedBy(t, "n1")
 	epochs := map[string]uint64{}
@@ -242,7 +242,7 @@ type clusterView struct {
 	Epoch   uint64
 }
 
-func (r *rig) getCluster(ctx context.Context, name string) (clusterView, error) {
+func (r *fixture) getCluster(ctx context.Context, name string) (clusterView, error) {
 	var body struct{ Cluster clusterView }
 	err := r.admin.Get(ctx, "/v1/clusters/"+name+"?consistent=true", &body)
 	return body.Cluster, err
@@ -252,7 +252,9 @@ func (r *rig) getCluster(ctx context.Context, name string) (clusterView, error) 
 // the given step. The channel began receives the ID of the execution. The channel killed receives
 // the state of the step on another witness after the kill. If the execution stops or the stream
 // ends before the step, killed is closed without a value.
-func (r *rig) killLeaderAtStep(t *testing.T, leader *lab.Node, step string) (began chan uint64, killed chan string) {
+func (r *fixture) killLeaderAtStep(
+	t *testing.T, leader *lab.Node, step string,
+) (began chan uint64, killed chan string) {
 	req := must.Get(http.NewRequestWithContext(t.Context(), "GET", leader.URL()+"/v1/events/stream", nil))(t)
 	req.Header.Set("Authorization", "Bearer "+r.admin.Token)
 	stream := must.Get(r.admin.Client.APIClient(0, nil).Client.Do(req))(t)
@@ -271,7 +273,7 @@ func (r *rig) killLeaderAtStep(t *testing.T, leader *lab.Node, step string) (beg
 			case strings.HasPrefix(text, fmt.Sprintf(`%d, step \"%s\" `, id, step)):
 				leader.Kill()
 				var body struct{ Execution api.Execution }
-				state := "begun, which only the leader had applied"
+				state := "started, which only the leader had applied"
 				err := r.admin.Others(leader)[0].Get(t.Context(), fmt.Sprint("/v1/executions/", id), &body)
 				if err == nil && body.Execution.Step(step).State != recovery.Pending {
 					state = body.Execution.Step(step).State
@@ -290,7 +292,9 @@ func (r *rig) killLeaderAtStep(t *testing.T, leader *lab.Node, step string) (beg
 // assertEffectsHappenedOnce checks that each completed step had exactly one external effect, such
 // as a promotion, a service start, a power event or a webhook key. The arguments epochs and starts
 // are the counters from before the execution.
-func (r *rig) assertEffectsHappenedOnce(t *testing.T, execution *api.Execution, epochs map[string]uint64, starts int) {
+func (r *fixture) assertEffectsHappenedOnce(
+	t *testing.T, execution *api.Execution, epochs map[string]uint64, starts int,
+) {
 	expectCount := func(what string, got int, steps ...string) {
 		doneSteps := slices.DeleteFunc(steps, func(id string) bool { return execution.Step(id).State != recovery.Done })
 		if want := len(doneSteps); got != want {

@@ -89,12 +89,12 @@ func newCertificate(name string, uris ...string) *x509.Certificate {
 func TestAuthenticate(t *testing.T) {
 	r := newFixture(t, authn.Options{})
 	if caller, err := r.auth.Authenticate(newRequestFrom("10.0.0.1", "", nil)); err != nil || !caller.AuthDisabled {
-		t.Errorf("nobody is declared: %+v %v", caller, err)
+		t.Errorf("got %+v (%v) without configured principals, want access control to be disabled", caller, err)
 	}
 	secured := newRequestFrom("10.0.0.1", "", nil)
 	secured.TLS = &tls.ConnectionState{}
 	if _, err := r.auth.Authenticate(secured); entry.ErrorCode(err) != "unauthenticated" {
-		t.Errorf("nobody is declared, over TLS: %v", err)
+		t.Errorf("got %v over TLS without configured principals, want unauthenticated", err)
 	}
 	anna := r.addUserWithToken("anna", "admin", 0)
 	late := r.addUserWithToken("late", "viewer", 1)
@@ -134,15 +134,17 @@ func TestAuthenticate(t *testing.T) {
 			"unauthenticated",
 		},
 		"by the user's own CA":     {newRequestFrom("10.0.0.1", "", newCertificate("anna")), "anna"},
-		"nobody we know":           {newRequestFrom("10.0.0.1", "", newCertificate("eve")), "unauthenticated"},
+		"unknown principal":        {newRequestFrom("10.0.0.1", "", newCertificate("eve")), "unauthenticated"},
 		"break-glass by name":      {newRequestFrom("10.0.0.1", "", newCertificate("break-glass")), "unauthenticated"},
 		"unverified":               {unverified, "unauthenticated"},
 		"wrong token, certificate": {newRequestFrom("10.0.0.1", "qt_x_y", newCertificate("anna")), "unauthenticated"},
 	} {
 		caller, err := r.auth.Authenticate(tc.req)
-		if got := caller.Name; got != tc.want && string(entry.ErrorCode(err)) != tc.want ||
-			err != nil && caller.Name != "" {
+		if caller.Name != tc.want && string(entry.ErrorCode(err)) != tc.want {
 			t.Errorf("%s: %+v %v, want %s", name, caller, err, tc.want)
+		}
+		if err != nil && caller.Name != "" {
+			t.Errorf("%s: the caller %+v is returned together with the error %v", name, caller, err)
 		}
 	}
 	r.node.Must(r.t, access.RevokeToken{ID: "idanna", By: "test"})
@@ -174,7 +176,7 @@ func TestGuessing(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if _, err := r.auth.Authenticate(newRequestFrom("10.0.0.1", anna, nil)); err != nil {
-			t.Errorf("the guesser's neighbour is locked out: %v", err)
+			t.Errorf("a valid client at the address of the attacker is locked out: %v", err)
 		}
 		if _, err := r.auth.Authenticate(newRequestFrom("10.0.0.9", "", newCertificate("anna"))); err != nil {
 			t.Errorf("a certificate is locked out: %v", err)
@@ -185,7 +187,7 @@ func TestGuessing(t *testing.T) {
 		}
 		for _, address := range []string{"10.0.0.9", "10.0.0.20"} {
 			if _, err := r.auth.Authenticate(newRequestFrom(address, anna, nil)); err != nil {
-				t.Errorf("whoever has the right token is locked out at %s, by those who guess it: %v", address, err)
+				t.Errorf("failed guesses locked out a client with the valid token at %s: %v", address, err)
 			}
 		}
 		if _, _, _, err := r.auth.UseBreakGlassCode(t.Context(), breakGlassCode, "anna", "locked out",
@@ -204,9 +206,9 @@ func TestGuessing(t *testing.T) {
 			}
 		}
 		if total != 10001 || events > 10 {
-			t.Errorf("%d events tell of %d wrong logins", events, total)
+			t.Errorf("%d events report %d failed logins, want at most 10 events for 10001 logins", events, total)
 		}
-		t.Logf("%d events, %d guesses were not looked at", events, paused)
+		t.Logf("%d events, %d guesses were rejected without a check", events, paused)
 	})
 }
 
@@ -232,7 +234,7 @@ func TestRate(t *testing.T) {
 		for _, node := range []string{"10.0.0.1", "10.0.0.2"} {
 			for i := range 21 {
 				if err := r.auth.CheckRateLimit(anna, node, "fence"); (err == nil) != (i < 20) {
-					t.Errorf("order %d from %s: %v", i, node, err)
+					t.Errorf("request %d from %s: got %v, want only the first 20 to be allowed", i, node, err)
 				}
 			}
 		}
@@ -281,9 +283,10 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 	})
 }
 
-// TestNobodyIsKnownYet checks a witness that starts without a quorum, so that its state is empty.
-// It rejects all callers, and explains the cause only to certificates of its own witness cluster.
-func TestNobodyIsKnownYet(t *testing.T) {
+// TestAllCallersAreRejectedBeforeTheStateIsLoaded checks a witness that starts without a quorum, so
+// that its state is empty. It rejects all callers, and explains the cause only to certificates of
+// its own witness cluster.
+func TestAllCallersAreRejectedBeforeTheStateIsLoaded(t *testing.T) {
 	empty := memlog.New()
 	empty.SetIsolated(true)
 	gate := authn.New(authn.Options{

@@ -69,7 +69,7 @@ func (g *Authenticator) UseBreakGlassCode(
 	case !isOutcomeUnknown(err):
 		return "", time.Time{}, false, err
 	}
-	g.opts.Log.Warn("a break-glass code was used without a quorum. "+
+	g.opts.Log.Warn("someone signed in with a break-glass code while the witnesses had no quorum. "+
 		"The session is read-only and works only on this witness", "by", by, "reason", reason, "from", from)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,8 +147,8 @@ func (g *Authenticator) recordBreakGlassUses(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			g.opts.Log.Warn("a break-glass session was ended. This witness had accepted the code on its own during a "+
-				"loss of quorum. The code was checked again when quorum returned, and was rejected", "err", err)
+			g.opts.Log.Warn("a break-glass session was ended, because the witness cluster rejected its code. "+
+				"The session began during a loss of quorum, when the code could not be fully checked", "err", err)
 		}
 		g.mu.Lock()
 		g.unrecordedCodeUses = slices.DeleteFunc(g.unrecordedCodeUses, func(u access.UseBreakGlassCode) bool {

@@ -170,7 +170,8 @@ func (p *Provider) signingKeys(ctx context.Context, isKeyMissing bool) ([]jose.J
 		p.lastAttemptAt = time.Now()
 	}
 	p.mu.Unlock()
-	err := errors.New("an attempt a few seconds ago failed or is still running. Try again shortly")
+	err := errors.New("the last request to the identity provider failed or is still running. " +
+		"Try again in a few seconds")
 	if shouldFetch {
 		var fresh []jose.JSONWebKey
 		var metadata providerMetadata

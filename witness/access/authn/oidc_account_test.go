@@ -133,8 +133,8 @@ func TestLoginStaysWithItsFirstAccount(t *testing.T) {
 	must.Equal(t, name("1", "renamed@example.org"), "oidc:renamed@example.org")
 }
 
-// TestOneAccountIsOnePerson checks which actors MayBeSameUser treats as the same person.
-func TestOneAccountIsOnePerson(t *testing.T) {
+// TestMayBeSameUser checks which actors MayBeSameUser treats as the same person.
+func TestMayBeSameUser(t *testing.T) {
 	is, r := newFixtureWithProvider(t)
 	root := entry.Actor{Principal: "root"}
 	account := func(subject, email string, verified bool) entry.Actor {

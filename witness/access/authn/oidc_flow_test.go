@@ -25,8 +25,8 @@ func TestProviderFlow(t *testing.T) {
 		// fault is a part of the expected error, or "" for success.
 		fault string
 	}{
-		"right":                  {},
-		"begun by somebody else": {query: url.Values{"state": {"theirs"}}, fault: "started in another browser"},
+		"right":                      {},
+		"started in another browser": {query: url.Values{"state": {"theirs"}}, fault: "started in another browser"},
 		"refused": {
 			query: url.Values{"error": {"access_denied"}},
 			fault: "rejected the sign-in: access_denied",

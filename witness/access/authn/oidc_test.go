@@ -123,7 +123,7 @@ func TestIdentityProvider(t *testing.T) {
 	claims, _, _ := strings.Cut(strings.SplitN(is.newIDToken(nil), ".", 2)[1], ".")
 	for name, tc := range map[string]struct{ token, want string }{
 		"by group": {is.newIDToken(nil), "oidc:anna@example.org"},
-		"declared": {
+		"configured": {
 			is.newIDToken(func(c map[string]any) { c["sub"], c["email"] = "1", "root@example.org" }),
 			"root",
 		},
@@ -132,8 +132,8 @@ func TestIdentityProvider(t *testing.T) {
 			"oidc:4711",
 		},
 		"no group with a role": {is.newIDToken(set("groups", []string{"staff"})), "unauthenticated"},
-		"for somebody else":    {is.newIDToken(set("aud", "another")), "unauthenticated"},
-		"by somebody else":     {is.newIDToken(set("iss", "https://evil.example")), "unauthenticated"},
+		"for another audience": {is.newIDToken(set("aud", "another")), "unauthenticated"},
+		"from another issuer":  {is.newIDToken(set("iss", "https://evil.example")), "unauthenticated"},
 		"too old":              {is.newIDToken(set("exp", time.Now().Add(-time.Hour).Unix())), "unauthenticated"},
 		"not signed":           {"eyJhbGciOiJub25lIn0." + claims + ".", "unauthenticated"},
 		"signed with the public key as a password": {
@@ -156,7 +156,7 @@ func TestIdentityProviderIsDown(t *testing.T) {
 	is.down.Store(true)
 	for range 20 {
 		if _, err := r.auth.Authenticate(newRequestFrom("10.0.0.1", is.newIDToken(nil), nil)); err != nil {
-			t.Fatalf("the provider is down, and nobody gets in: %v", err)
+			t.Fatalf("a valid token was rejected while the provider is down: %v", err)
 		}
 	}
 	if n := is.keyFetches.Load(); n != 1 {
@@ -164,9 +164,9 @@ func TestIdentityProviderIsDown(t *testing.T) {
 	}
 }
 
-// TestWrongTokensBesideAGoodOne checks that a token that was accepted before still works while
-// another client at the same address, such as a script, keeps sending an expired token.
-func TestWrongTokensBesideAGoodOne(t *testing.T) {
+// TestInvalidTokensDoNotLockOutAValidToken checks that a token that was accepted before still works
+// while another client at the same address, such as a script, keeps sending an expired token.
+func TestInvalidTokensDoNotLockOutAValidToken(t *testing.T) {
 	is, r := newFixtureWithProvider(t)
 	good := is.newIDToken(nil)
 	must.Get(r.auth.Authenticate(newRequestFrom("10.0.0.1", good, nil)))(t)

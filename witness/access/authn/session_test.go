@@ -160,9 +160,9 @@ func TestSessionsWithoutQuorum(t *testing.T) {
 	})
 }
 
-// TestSigningOutInALoop checks that a client that signs in and out in a loop fills neither the log
-// nor the state, revives no session, and does not end the sessions of other users.
-func TestSigningOutInALoop(t *testing.T) {
+// TestRepeatedSignOutDoesNotFillTheLog checks that a client that signs in and out in a loop fills
+// neither the log nor the state, revives no session, and does not end the sessions of other users.
+func TestRepeatedSignOutDoesNotFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newWitnessPair(t, authn.Options{})
 		bob, ended := p.signIn(p.addUserWithToken("bob", "viewer", 0)), []*http.Request{}
@@ -222,7 +222,7 @@ func TestCookie(t *testing.T) {
 		}
 		both := p.signIn(p.anna)
 		both.Header.Set("Authorization", "Bearer qt_x_y")
-		must.Equal(t, p.isAllowed(both, access.PermissionRead), false, "a wrong token beside a session")
+		must.Equal(t, p.isAllowed(both, access.PermissionRead), false, "a wrong token together with a session")
 		_, err := p.auth.SignIn(http.Header{}, plain, p.anna+"x")
 		must.Equal(t, entry.ErrorCode(err), entry.CodeUnauthenticated)
 		time.Sleep(time.Minute)

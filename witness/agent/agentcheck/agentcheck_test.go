@@ -13,7 +13,7 @@ func TestNewestResult(t *testing.T) {
 		heard []roleResult
 		want  roleResult
 	}{
-		"nobody answers":                   {withQuorum(7), nil, withQuorum(7)},
+		"no witness answers":               {withQuorum(7), nil, withQuorum(7)},
 		"one is behind":                    {withQuorum(7), []roleResult{withQuorum(9), withQuorum(8)}, withQuorum(9)},
 		"one is behind, and first":         {withQuorum(7), []roleResult{withQuorum(8), withQuorum(9)}, withQuorum(9)},
 		"only one that was cut off before": {withQuorum(7), []roleResult{noQuorum(5)}, withQuorum(7)},

@@ -152,7 +152,8 @@ func (c *Core) checkReady(now time.Duration) error {
 	case !c.sessionKnown:
 		// The session is not on disk yet. If it got the lease, a restarted agent could not release
 		// it.
-		return errors.New("the agent has just started")
+		return errors.New("its witness-agent has just started and is still registering with the witnesses. " +
+			"This normally takes a few seconds")
 	case c.term != nil:
 		return c.checkReadyInTerm(c.term)
 	}

@@ -170,7 +170,7 @@ func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 
 // A primary in failsafe mode must keep waiting for its replica. The witnesses would otherwise
 // promote a standby that lacks acknowledged writes.
-func TestAPrimaryInFailsafeModeDoesNotGoAlone(t *testing.T) {
+func TestAPrimaryInFailsafeModeKeepsWaitingForItsReplica(t *testing.T) {
 	primary, standby, request := failsafePair(t)
 	primary.status.Sync = driver.SyncStalled
 	for now := 8 * time.Second; now < time.Minute; now += 2 * time.Second {

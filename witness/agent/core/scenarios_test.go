@@ -29,7 +29,7 @@ func TestALongPartitionDemotesBeforeSelfFencing(t *testing.T) {
 	})
 }
 
-func TestAloneOnlyOnceTheWitnessesKnow(t *testing.T) {
+func TestAPrimaryGoesAsynchronousOnlyAfterTheWitnessesRecordIt(t *testing.T) {
 	runScenario(t, 1, func(w *world, _, _ *machine) {
 		w.sync = true
 		holder, replica := w.startPair()
@@ -48,8 +48,9 @@ func TestAShutdownHandsOverAtOnce(t *testing.T) {
 	runScenario(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.startPair()
 		holder.core.StartShutdown(w.now)
-		if w.passTime(ttl / 2); holder.core != nil || holder.disk.Session != "" || holder.disk.MayHaveWritten ||
-			holder.role != driver.RoleReplica {
+		w.passTime(ttl / 2)
+		isDiskClean := holder.disk.Session == "" && !holder.disk.MayHaveWritten
+		if holder.core != nil || !isDiskClean || holder.role != driver.RoleReplica {
 			w.Errorf("it has not left: %+v", *holder)
 		}
 		w.requirePrimary(replica, 2)
@@ -92,7 +93,7 @@ func TestAPromotionThatNeverRanBlocksNoMember(t *testing.T) {
 	})
 }
 
-func TestAnUnfitHolderStaysUntilSomebodyCanTakeOver(t *testing.T) {
+func TestAnIneligiblePrimaryStaysUntilAReplicaIsEligible(t *testing.T) {
 	runScenario(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.startPair()
 		holder.ineligibleReason, replica.ineligibleReason = "its disk is full", "its disk is full"
@@ -163,7 +164,7 @@ func TestACallerSeesTheLossBeforeTheLeaseExpires(t *testing.T) {
 	})
 }
 
-func TestAMemoryCopyStepsDownAtItsFirstCall(t *testing.T) {
+func TestAClonedPrimaryStepsDownAtItsFirstCall(t *testing.T) {
 	runScenario(t, 1, func(w *world, _, _ *machine) {
 		holder, _ := w.startPair()
 		holder.address = "192.0.2.99"

@@ -65,7 +65,7 @@ func TestUnfencePeer(t *testing.T) {
 		}
 		h.Resource = ""
 		if got, _ := h.FencePeer(t.Context()); got != ExitRefused || h.UnfencePeer() == nil {
-			t.Error("no resource is taken for one")
+			t.Error("a call without a resource was accepted, want it refused")
 		}
 	})
 }

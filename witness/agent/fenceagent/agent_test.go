@@ -120,7 +120,7 @@ func TestActions(t *testing.T) {
 			errs: `have no node "pg9". The known nodes are: pg1, pg2, db3`,
 		},
 		{
-			name: "a node of nobody's cluster",
+			name: "a node of no cluster",
 			in:   "action=off\nplug=db3\ncluster=demo",
 			code: 1,
 			errs: `have no node "db3" in cluster demo`,
@@ -179,7 +179,7 @@ func TestUnconfirmedPowerOffIsFailure(t *testing.T) {
 		t.Errorf("code %d, errors %q", code, errs)
 	}
 	if n := len(maps.Collect(w.mem.State().Requests())); n != 6 {
-		t.Errorf("%d orders, want 5 that proved nothing and one that did", n)
+		t.Errorf("got %d requests, want 5 unconfirmed and 1 confirmed", n)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestTemporaryRefusalIsRetried(t *testing.T) {
 	}
 	code, out, errs := runWithInput(t, "action=off\nplug=pg2\nurl="+server.URL)
 	if code != exitOK || !strings.HasPrefix(out, "db2: ") || dryRuns != 5 {
-		t.Errorf("code %d after %d looks: %s%s", code, dryRuns, out, errs)
+		t.Errorf("got exit code %d after %d dry runs, want success after 5: %s%s", code, dryRuns, out, errs)
 	}
 	refused := 0
 	for _, r := range w.mem.State().Requests() {
@@ -222,7 +222,7 @@ func TestTemporaryRefusalIsRetried(t *testing.T) {
 		}
 	}
 	if refused != 2 {
-		t.Errorf("%d refused orders are in the history, want that by hand and one of the agent", refused)
+		t.Errorf("got %d refused requests in the history, want one manual request and one from the agent", refused)
 	}
 }
 
@@ -252,7 +252,7 @@ func TestDeniedRequestIsNotRepeated(t *testing.T) {
 			t.Errorf("bert would be asked again: %+v", r)
 		}
 		if a.now = time.Now; a.wasRecentlyDenied(&api.Request{Rule: r.Rule, Time: time.UnixMilli(r.Wall)}) {
-			t.Error("nobody would ever be asked again")
+			t.Error("an old denial still counts as recent, so the request would never be repeated")
 		}
 	}
 }
@@ -270,7 +270,7 @@ func TestKilledAgentIsFollowedByAnother(t *testing.T) {
 	hasRequest := func() bool { return len(maps.Collect(w.mem.State().Requests())) != 0 }
 	for end := time.Now().Add(time.Minute); !hasRequest(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("nothing was ordered")
+			t.Fatal("no request was submitted before the deadline")
 		}
 	}
 	cancel()
@@ -335,7 +335,7 @@ func TestRepeatedRebootReusesResult(t *testing.T) {
 	done.Status = cluster.StatusFailed
 	a.now = func() time.Time { return at }
 	if a.canReuseResult(done, h, "off") {
-		t.Error("a failed order stands for a new one")
+		t.Error("the result of a failed request was reused for a new request")
 	}
 }
 

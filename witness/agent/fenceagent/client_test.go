@@ -88,11 +88,11 @@ func TestEveryWitnessIsTried(t *testing.T) {
 	wrong := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(wrong.Close)
 	for name, first := range map[string]string{
-		"refused":            refusedURL(t),
-		"silent":             silentURL(t),
-		"without a quorum":   alone.URL,
-		"no witness":         wrong.URL,
-		"lets nobody in yet": unauthorizedURL(t, new(atomic.Int64)),
+		"refused":          refusedURL(t),
+		"silent":           silentURL(t),
+		"without a quorum": alone.URL,
+		"no witness":       wrong.URL,
+		"unauthorized":     unauthorizedURL(t, new(atomic.Int64)),
 	} {
 		code, out, errs := runWithInput(t, "action=off\nplug=pg2\nurl="+first+","+w.server.URL)
 		if code != exitOK || !strings.HasPrefix(out, "db2: ") {
@@ -150,8 +150,8 @@ func TestTLS(t *testing.T) {
 		t.Errorf("code %d, %q, %s", code, out, errs)
 	}
 	for name, options := range map[string]string{
-		"nobody vouches for the witness": "\ncert_file=" + cert + "\nkey_file=" + key,
-		"no certificate of ours":         "\nca_file=" + serverCert,
+		"no CA for the witness":  "\ncert_file=" + cert + "\nkey_file=" + key,
+		"no certificate of ours": "\nca_file=" + serverCert,
 	} {
 		if code, _, errs := runWithInput(t, base+options); code != exitFail || !strings.Contains(errs, "certificate") {
 			t.Errorf("%s: code %d: %s", name, code, errs)

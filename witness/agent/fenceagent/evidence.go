@@ -48,8 +48,8 @@ func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) 
 		return a.acceptEvidence(host.Name, evidence)
 	}
 	if selfFences {
-		return fmt.Errorf("%w. The node is not known to be fenced, "+
-			"because a reset by its SBD watchdog is not confirmed yet either: %s", err, host.SelfFencing.Reason)
+		return fmt.Errorf("%w. The node may still be running. Its SBD watchdog is not yet known to have reset it. "+
+			"Details: %s", err, host.SelfFencing.Reason)
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-var manDir = flag.String("man", "", "write the manual page to this folder")
+var manDir = flag.String("man", "", "write the manual page to this directory")
 
 // TestManPage generates the manual page. `make release` uses the -man flag to keep it.
 func TestManPage(t *testing.T) {

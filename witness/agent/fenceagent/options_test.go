@@ -52,7 +52,7 @@ func TestInput(t *testing.T) {
 	}
 	o := defaultOptions()
 	if err := o.parseInput(strings.NewReader("url=" + strings.Repeat("x", maxInput))); err == nil {
-		t.Error("an endless line was taken")
+		t.Error("an overlong line was accepted, want an error")
 	}
 }
 
@@ -65,7 +65,8 @@ func TestArguments(t *testing.T) {
 		if err := o.parseArgs(strings.Fields(line)); err != nil {
 			t.Errorf("%s: %v", line, err)
 		}
-		if o.action != "off" || o.plug != "n2" || len(o.urls) != 1 || o.urls[0] != "http://w1:8080" {
+		hasURL := len(o.urls) == 1 && o.urls[0] == "http://w1:8080"
+		if o.action != "off" || o.plug != "n2" || !hasURL {
 			t.Errorf("%s: %+v", line, o)
 		}
 	}
@@ -93,7 +94,7 @@ func TestValidateReportsAllErrors(t *testing.T) {
 		`unknown action "explode"`, `"http://"`, `"ftp://w1"`, "must be set together", "/nonexistent", `"soon"`,
 	} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%v does not tell %s", err, want)
+			t.Errorf("the error %v does not mention %s", err, want)
 		}
 	}
 	for _, o := range []options{{action: "monitor"}, {action: "off", urls: []string{"http://w1"}}} {

@@ -76,19 +76,19 @@ func TestInspectSBD(t *testing.T) {
 			"proc/10/exe":     "->/usr/sbin/sbd",
 			"proc/10/cmdline": "sbd: watcher: /dev/sda1 - slot: 0",
 		},
-		"reaches the disk":  {"etc/default/sbd": `SBD_DEVICE="/dev/sda1"`},
-		"debug mode":        {"etc/default/sbd": `SBD_OPTS="-v -ZZ"`},
-		"SBD_WATCHDOG_DEV":  {"proc/7/fd/4": "->/dev/null"},
-		"watchdog1 as":      {"proc/7/fd/4": "->/dev/watchdog1"},
-		"watchdog0 as":      {"sys/class/watchdog/watchdog0/state": "inactive"},
-		"softdog":           {"sys/class/watchdog/watchdog0/identity": "Software Watchdog"},
-		"two_node":          {"corosync-cmapctl": armedCmap + "quorum.two_node (u8) = 1\n"},
-		"last_man_standing": {"corosync-cmapctl": armedCmap + "quorum.last_man_standing (u8) = 1\n"},
-		"no quorum device":  {"corosync-cmapctl": ""},
-		"no-quorum-policy":  {"cibadmin": propertyXML("no-quorum-policy", "ignore")},
-		"maintenance-mode":  {"cibadmin": propertyXML("maintenance-mode", "TRUE")},
-		"stonith-enabled":   {"cibadmin": propertyXML("stonith-enabled", "false")},
-		"cannot be read":    {"cibadmin": ""},
+		"can access that disk": {"etc/default/sbd": `SBD_DEVICE="/dev/sda1"`},
+		"debug mode":           {"etc/default/sbd": `SBD_OPTS="-v -ZZ"`},
+		"SBD_WATCHDOG_DEV":     {"proc/7/fd/4": "->/dev/null"},
+		"watchdog1 as":         {"proc/7/fd/4": "->/dev/watchdog1"},
+		"watchdog0 as":         {"sys/class/watchdog/watchdog0/state": "inactive"},
+		"softdog":              {"sys/class/watchdog/watchdog0/identity": "Software Watchdog"},
+		"two_node":             {"corosync-cmapctl": armedCmap + "quorum.two_node (u8) = 1\n"},
+		"last_man_standing":    {"corosync-cmapctl": armedCmap + "quorum.last_man_standing (u8) = 1\n"},
+		"no quorum device":     {"corosync-cmapctl": ""},
+		"no-quorum-policy":     {"cibadmin": propertyXML("no-quorum-policy", "ignore")},
+		"maintenance-mode":     {"cibadmin": propertyXML("maintenance-mode", "TRUE")},
+		"stonith-enabled":      {"cibadmin": propertyXML("stonith-enabled", "false")},
+		"cannot be read":       {"cibadmin": ""},
 	} {
 		must.Contain(t, nodeWith(t, changes).inspectSBD(t.Context()).Problem, problem)
 	}
@@ -116,7 +116,7 @@ func TestSelfFencingReleasesPacemaker(t *testing.T) {
 			p.loseNode1()
 			runOn(t, "n2", nodeWith(t, nil))
 			must.Contain(t, p.startAgent("timeout=0.3\naction=reboot\nplug=n1")(), "exit 1",
-				"a reset by its SBD watchdog is not confirmed yet")
+				"Its SBD watchdog is not yet known to have reset it")
 
 			before := p.mem.State().Index
 			wait := p.startAgent("action=reboot\nplug=n1")

@@ -94,8 +94,8 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 		return "", err
 	}
 	if body.Epoch != epoch {
-		return "", fmt.Errorf("the witness reports epoch %d, but this member was promoted in epoch %d. "+
-			"The primary may have changed in the meantime", body.Epoch, epoch)
+		return "", fmt.Errorf("the primary may have changed since this member was chosen for promotion. "+
+			"The cluster's epoch (a counter of primary changes) is now %d, but was %d", body.Epoch, epoch)
 	}
 	return body.Token, nil
 }

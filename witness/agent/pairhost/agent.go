@@ -145,7 +145,8 @@ func findWatchdog(root hw.Root) (string, error) {
 		nowayout, _ := os.ReadFile(filepath.Join(string(root), "sys/class/watchdog", name, "nowayout"))
 		switch w := known[name]; {
 		case w.Soft:
-			obstacle = fmt.Errorf("/dev/%s is softdog, which does not fire when the kernel hangs", name)
+			obstacle = fmt.Errorf("/dev/%s is a software watchdog (softdog), which cannot reset the host if the "+
+				"kernel hangs", name)
 		case w.Active:
 			obstacle = fmt.Errorf("another program uses /dev/%s. "+
 				"Check whether RuntimeWatchdogSec is set in the systemd configuration", name)

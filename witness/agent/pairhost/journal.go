@@ -92,7 +92,7 @@ func (j *journal) saveFiles(p *plan) error {
 		case errors.Is(err, fs.ErrNotExist):
 			j.Created = append(j.Created, path)
 		case err != nil:
-			return fmt.Errorf("cannot save a copy of a file for the rollback: %w", err)
+			return fmt.Errorf("cannot back up a file before the adoption changes it: %w", err)
 		default:
 			j.Files = append(j.Files, f)
 		}

@@ -118,7 +118,7 @@ func (h *host) run(ctx context.Context, step pairproto.Step) error {
 		if step == pairproto.StepRestore {
 			return nil // The adoption failed before it changed anything here.
 		}
-		return fmt.Errorf("this host has no unfinished adoption of %s", h.request.Cluster)
+		return fmt.Errorf("no adoption of cluster %s is in progress on this host", h.request.Cluster)
 	}
 	h.request = &j.Request
 	return h.runPrepared(ctx, step, j)
@@ -301,7 +301,7 @@ func (h *host) applyPlan(ctx context.Context, e engine, u *unit) error {
 		return err
 	}
 	if current == nil || current.IsPrimary() != h.request.Self.IsPrimary() {
-		return errors.New("the server's role (primary or replica) has changed since the adoption checked it")
+		return errors.New("the server's role (primary or replica) changed while the adoption was running")
 	}
 	p, err := h.buildPlan(ctx, e, u)
 	h.response.Add(p.Findings)

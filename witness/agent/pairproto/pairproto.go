@@ -190,14 +190,14 @@ func FindPrimary(servers [2]*Server) (int, error) {
 	source := replica.Source
 	if source.AddressOf(primary) == "" || source.Port != primary.Port {
 		return 0, fmt.Errorf("the replica does not connect directly to the primary. "+
-			"%s replicates from %s port %d, which is not the server on %s (port %d). "+
+			"%s replicates from %s port %d, but the primary is %s port %d. "+
 			"Point the replica at the primary itself, without a proxy or NAT",
 			replica.Name, source.Host, source.Port, primary.Name, primary.Port)
 	}
 	if source.ID != "" && source.ID != primary.ID {
 		return 0, fmt.Errorf("the two servers are not a replication pair. "+
-			"%s replicates from the server with the ID %s, but %s has the ID %s (server_id in MariaDB, "+
-			"replication ID in Redis)",
+			"%s replicates from the server with the ID %s, but %s has the ID %s. "+
+			"The ID is server_id in MariaDB, and the replication ID in Redis",
 			replica.Name, source.ID, primary.Name, primary.ID)
 	}
 	return index, nil

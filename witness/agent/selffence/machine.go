@@ -86,9 +86,8 @@ func InContainer() bool {
 func checkResetAllowed(c Config) error {
 	switch {
 	case os.Getenv("QUORATE_NEVER_RESET") != "" && (c.Reset != "none" || c.Watchdog != ""):
-		return errors.New("the environment variable QUORATE_NEVER_RESET conflicts with the agent's configuration. " +
-			"The variable forbids resetting this host. " +
-			"Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
+		return errors.New("the environment variable QUORATE_NEVER_RESET forbids resetting this host, but agent.yaml " +
+			"allows it. Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
 	case c.Reset != "none" && InContainer():
 		return errors.New("the default `reset: sysrq` cannot be used in a container, " +
 			"because it would reset the whole host. " +
@@ -105,7 +104,11 @@ func openMachine(c Config) (m *machine, err error) {
 		return nil, err
 	}
 	stopSeconds := int64((c.StopTimeout + time.Second - 1) / time.Second) // Round up.
-	m = &machine{guarantee: Guarantee{Guard: api.SelfFencingSoftware, Within: stopSeconds, Lacks: Harden()}}
+	m = &machine{guarantee: Guarantee{
+		Method:             api.SelfFencingSoftware,
+		TimeoutSeconds:     stopSeconds,
+		MissingProtections: Harden(),
+	}}
 	// A stopped process cannot enforce a deadline, so a kernel timer resumes it with SIGCONT.
 	if m.alarm, err = NewAlarm(syscall.SIGCONT); err != nil {
 		return nil, err
@@ -131,9 +134,9 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	// The guarantee is twice the timeout. The process may be delayed for almost one timeout between
 	// checking the deadlines and feeding the watchdog, which then runs for another timeout.
-	m.guarantee.Within = 2 * int64(m.watchdog.Timeout)
+	m.guarantee.TimeoutSeconds = 2 * int64(m.watchdog.Timeout)
 	if !m.watchdog.Soft {
-		m.guarantee.Guard = api.SelfFencingWatchdog
+		m.guarantee.Method = api.SelfFencingWatchdog
 	}
 	return m, nil
 }

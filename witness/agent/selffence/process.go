@@ -25,10 +25,12 @@ import (
 // Guarantee describes how reliably and how quickly self-fencing stops a service. The agent reports
 // it to the witnesses.
 type Guarantee struct {
-	// Guard is the mechanism that enforces the deadline: software or a hardware watchdog.
-	Guard  api.SelfFencingMethod
-	Within int64    // Within is the longest time, in seconds, that a service may run after its deadline.
-	Lacks  []string // Lacks lists the protections that the kernel denied. See [Harden].
+	// Method is the mechanism that enforces the deadline: software or a hardware watchdog.
+	Method api.SelfFencingMethod
+	// TimeoutSeconds is the longest time that a service may run after its deadline.
+	TimeoutSeconds int64
+	// MissingProtections lists the protections that the kernel denied. See [Harden].
+	MissingProtections []string
 }
 
 // Request is a message from the agent to the self-fencing process about one term of a lease. A term
@@ -38,9 +40,9 @@ type Request struct {
 	// Lease is the name of the lease.
 	Lease string
 	Term  uint64 // Term identifies the promotion. A later promotion has a higher number.
-	// Strike is the deadline at which the service is stopped, on the clock of [Now]. Setting it
+	// Deadline is the time at which the service is stopped, on the clock of [Now]. Setting it
 	// arms the term or extends its deadline.
-	Strike time.Duration `json:",omitempty"`
+	Deadline time.Duration `json:",omitempty"`
 	// Scope is the environment for the commands that stop the service.
 	Scope *hook.Scope `json:",omitempty"`
 	// Group is a process group that must be killed before the service is stopped. A pointer to 0
@@ -57,12 +59,12 @@ type numberedRequest struct {
 	Request
 }
 
-// reply is a message from the self-fencing process to the agent. Err is empty on success. Promise
+// reply is a message from the self-fencing process to the agent. Err is empty on success. Guarantee
 // is set only in the first reply, which reports that the process has started.
 type reply struct {
-	ID      uint64
-	Err     string     `json:",omitempty"`
-	Promise *Guarantee `json:",omitempty"`
+	ID        uint64
+	Err       string     `json:",omitempty"`
+	Guarantee *Guarantee `json:",omitempty"`
 }
 
 // These are the file descriptors that the self-fencing process inherits from the agent.
@@ -120,13 +122,13 @@ func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Process, error) {
 	if err == nil {
 		err = decoder.Decode(&firstReply)
 	}
-	if err != nil || firstReply.Promise == nil {
+	if err != nil || firstReply.Guarantee == nil {
 		_ = requests.Close()
 		_ = replies.Close()
 		_ = cmd.Wait()
 		return nil, errors.New(firstReply.Err)
 	}
-	p.Guarantee = *firstReply.Promise
+	p.Guarantee = *firstReply.Guarantee
 
 	go func() {
 		p.dispatchReplies(decoder)

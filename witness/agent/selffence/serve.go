@@ -49,7 +49,7 @@ func Serve(prepare func(setup []byte) (Config, StopFunc, error), log *slog.Logge
 	requests := make(chan numberedRequest)
 	replies := make(chan reply, 1<<14)
 	// The first reply tells the agent that the process has started, and what it guarantees.
-	replies <- reply{Promise: &host.guarantee}
+	replies <- reply{Guarantee: &host.guarantee}
 	go func() {
 		for r := range replies {
 			_ = encoder.Encode(r)
@@ -84,7 +84,7 @@ type deadlineMonitor struct {
 }
 
 // termState is the state of one term (one promotion) of a lease. The embedded Request holds the
-// term's number, its deadline (Strike) and the scope of its stop commands.
+// term's number, its deadline and the scope of its stop commands.
 type termState struct {
 	Request
 	// group is the process group of a running command, or 0.
@@ -179,7 +179,7 @@ type deadlineStatus struct {
 func (w *deadlineMonitor) enforceDeadlines(k kernel, now time.Duration, agentExited bool) deadlineStatus {
 	var status deadlineStatus
 	for _, term := range w.terms {
-		deadlinePassed := now >= term.Strike
+		deadlinePassed := now >= term.Deadline
 		mustStop := term.mayWrite && (agentExited || deadlinePassed)
 		canAttempt := !term.stopping && now >= term.nextAttempt
 		if mustStop && canAttempt {
@@ -195,10 +195,10 @@ func (w *deadlineMonitor) enforceDeadlines(k kernel, now time.Duration, agentExi
 		if deadlinePassed {
 			status.overdue = true
 		}
-		if status.earliestDeadline == 0 || term.Strike < status.earliestDeadline {
-			status.earliestDeadline = term.Strike
+		if status.earliestDeadline == 0 || term.Deadline < status.earliestDeadline {
+			status.earliestDeadline = term.Deadline
 		}
-		if now >= term.Strike+w.stopTimeout {
+		if now >= term.Deadline+w.stopTimeout {
 			k.resetHost()
 		}
 	}
@@ -256,7 +256,7 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 		// The command that the agent ran for this term has exited. Its process group is cleared
 		// even if the term has ended.
 		term.group = 0
-	case term.ended || term.mayWrite && now >= term.Strike:
+	case term.ended || term.mayWrite && now >= term.Deadline:
 		w.sendReply(request.ID, "the service is not allowed to accept writes. "+
 			"The self-fencing deadline has already passed or the service "+
 			"was demoted, so this member can no longer rely on its lease")
@@ -267,8 +267,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	if request.Scope != nil {
 		term.Scope = request.Scope
 	}
-	if request.Strike > term.Strike {
-		term.Strike = request.Strike
+	if request.Deadline > term.Deadline {
+		term.Deadline = request.Deadline
 		term.mayWrite = true
 	}
 	w.sendReply(request.ID, "")
@@ -291,7 +291,7 @@ func (w *deadlineMonitor) startStop(term *termState, now time.Duration) {
 	term.ended = true
 	term.stopping = true
 	reason := "the agent did not report a lease renewal in time"
-	if now < term.Strike {
+	if now < term.Deadline {
 		reason = "the agent has exited"
 	}
 	go func() {
@@ -312,7 +312,8 @@ func (w *deadlineMonitor) startStop(term *termState, now time.Duration) {
 		err = errors.Join(err, w.stop(ctx, term.Lease))
 		term.lastStopErr = err
 		if err != nil && previousErr == nil {
-			go w.log.Error("self-fencing could not stop the service, and keeps trying", "lease", term.Lease, "err", err)
+			go w.log.Error("self-fencing could not stop the service, which may still accept writes. "+
+				"The agent keeps trying to stop it", "lease", term.Lease, "err", err)
 		}
 		w.stopFinished <- term
 	}()

@@ -68,7 +68,7 @@ func (b *fakeHost) sendRequest(request Request, wantAccepted bool) {
 // host, with a stop timeout of 3 s.
 func TestDeadlineMonitor(t *testing.T) {
 	const s = time.Second
-	arm := func(term uint64, at time.Duration) Request { return Request{Lease: "l", Term: term, Strike: at} }
+	arm := func(term uint64, at time.Duration) Request { return Request{Lease: "l", Term: term, Deadline: at} }
 	for name, c := range map[string]struct {
 		story              func(b *fakeHost) // story runs at 1 s, after the deadline has been set to 5 s.
 		works              time.Duration
@@ -90,7 +90,7 @@ func TestDeadlineMonitor(t *testing.T) {
 			b.sendRequest(arm(2, 30*s), true)
 			b.sendRequest(arm(1, 40*s), false)
 		}, stopped: 5 * s, fed: 20 * s},
-		"disarmed for good": {story: func(b *fakeHost) {
+		"disarmed permanently": {story: func(b *fakeHost) {
 			b.sendRequest(Request{Lease: "l", Term: 1, Disarm: true}, true)
 			b.sendRequest(arm(1, 9*s), false)
 		}, fed: 20 * s},
@@ -108,7 +108,7 @@ func TestDeadlineMonitor(t *testing.T) {
 			dead:    8 * s,
 		},
 		"another lease feeds nothing": {
-			story:   func(b *fakeHost) { b.sendRequest(Request{Lease: "m", Term: 1, Strike: 30 * s}, true) },
+			story:   func(b *fakeHost) { b.sendRequest(Request{Lease: "m", Term: 1, Deadline: 30 * s}, true) },
 			works:   25 * s,
 			stopped: 5 * s,
 			fed:     5*s - pollInterval,

@@ -168,9 +168,9 @@ func (c *Config) runCommand(ctx context.Context, task api.Task) (api.TaskOutcome
 func (c *Config) runRestoreTest(ctx context.Context, task api.Task) (api.TaskOutcome, error) {
 	hostsMember := slices.ContainsFunc(task.Members, func(m api.TaskMember) bool { return m.Host == c.Host })
 	if hostsMember && !pgbackrest.CanSandbox() {
-		return api.TaskOutcome{}, errors.New("the restore test was not run, " +
-			"because it could overwrite live database files on this host. " +
-			"Run the agent as root so that it can isolate the test, or assign the step to another host")
+		return api.TaskOutcome{}, errors.New("the restore test was not run, because it could overwrite live " +
+			"database files on this host. Run the agent as root, which lets it isolate the test from those " +
+			"files. Alternatively, run this recovery plan step on another host")
 	}
 	return c.PgBackRest.Restore(ctx, task)
 }

@@ -197,9 +197,9 @@ func TestStepNeverRunsTwice(t *testing.T) {
 	}
 }
 
-// TestOrphan checks that a new agent kills the command that a killed agent left running, and does
-// not run it again.
-func TestOrphan(t *testing.T) {
+// TestOrphanedCommandIsKilled checks that a new agent kills the command that a killed agent left
+// running, and does not run it again.
+func TestOrphanedCommandIsKilled(t *testing.T) {
 	t.Parallel()
 	m := newTestAgent(t)
 	id := m.startHookExecution("job", time.Hour)

@@ -56,7 +56,7 @@ func TestNightlyBatchIsNormal(t *testing.T) {
 	}
 }
 
-func TestWhatIsLearned(t *testing.T) {
+func TestLearnedPatternsAndAnomalies(t *testing.T) {
 	for name, c := range map[string]struct {
 		factor func(int) float64
 		want   string
@@ -99,7 +99,7 @@ func TestSlowDegradationIsReportedEarly(t *testing.T) {
 		if len(got) == 0 || got[0] < 21 || got[0]-21 > fails/2 {
 			t.Fatalf("%.0f %% a day: alarms on the days %v", percent, got)
 		}
-		t.Logf("%.0f %% a day: told after %.1f days at %.1f times the normal; it would fail after %.1f",
+		t.Logf("%.0f %% a day: alert after %.1f days at %.1f times the baseline, failure after %.1f days",
 			percent, got[0]-21, factor(int(got[0]*day)), fails)
 	}
 }

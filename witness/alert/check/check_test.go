@@ -215,7 +215,7 @@ func (tr *checkerCluster) observeKinds(d time.Duration) string {
 
 // A failure on one witness is blamed on its network path, and a failure on a majority on the
 // service.
-func TestServiceOrPath(t *testing.T) {
+func TestFailureIsAttributedToServiceOrNetworkPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		check := parseCheck("tcp address=db:1")
 		check.Interval = entry.Duration(2 * time.Second)
@@ -256,7 +256,7 @@ func TestNewFailureTriggersOtherWitnesses(t *testing.T) {
 func TestBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newCheckerCluster(t, parseCheck("backup max_age=1h"))
-		must.Equal(t, tr.observeKinds(16*time.Minute), "- cluster-backup-stale", "nobody reports")
+		must.Equal(t, tr.observeKinds(16*time.Minute), "- cluster-backup-stale", "no backup was reported")
 		tr.checkers["w3"].RecordBackupReport("demo", api.BackupReport{Host: "h1", Label: "F1", Age: 40 * 60})
 		must.Equal(t, tr.observeKinds(5*time.Second), "cluster-backup-stale -")
 		tr.stopWitness("w3")

@@ -117,7 +117,7 @@ func TestLagNeedsNoCheck(t *testing.T) {
 			{StepSpec: recovery.StepSpec{ID: "off", Kind: recovery.StepSwitchover, Cluster: "demo"}},
 		},
 	}})
-	must.Equal(t, c.Conditions(log.View())[0].SuppressedBy, "", "nothing has begun")
+	must.Equal(t, c.Conditions(log.View())[0].SuppressedBy, "", "no step has started")
 	log.State().OpenExecutionFor("demo").Steps[0].Dispatched = true
 	must.Contain(t, c.Conditions(log.View())[0].SuppressedBy, "of plan move is running")
 }

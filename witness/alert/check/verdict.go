@@ -90,7 +90,7 @@ func buildConditions(s *witness.State, statuses []alert.CheckStatus, lags []lagF
 		case status.Verdict == verdictFailing && status.Driver == alert.CheckBackup:
 			add(alert.ClusterBackupStale, " is failing: %s", failureText)
 		case status.Verdict == verdictFailing:
-			add(alert.CheckFailing, " is failing from %s. Cause: %s", strings.Join(failingWitnesses, ", "),
+			add(alert.CheckFailing, " is failing when run from %s. Cause: %s", strings.Join(failingWitnesses, ", "),
 				failureText).Severe = true
 			// Unless a witness has seen the certificate, its expiry is unknown: a failure does not
 			// show that it was renewed.
@@ -98,7 +98,7 @@ func buildConditions(s *witness.State, statuses []alert.CheckStatus, lags []lagF
 		case status.Verdict == verdictPath && status.Driver != alert.CheckBackup:
 			// Backup checks are excluded, because all witnesses get the same reports a moment
 			// later.
-			add(alert.CheckPartlyFailing, " is failing only from %s. Cause: %s",
+			add(alert.CheckPartlyFailing, " is failing only when run from %s. Cause: %s",
 				strings.Join(failingWitnesses, ", "), failureText).Witness = failingWitnesses[0]
 		}
 		if expiryText != "" {

@@ -26,14 +26,15 @@ func protectionConditions(
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
 				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind),
-					"failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s",
+					"failover may be blocked if the primary fails and the witnesses cannot power it off. "+
+						"They can no longer rely on %s to prevent split-brain in that case. Cause: %s",
 					cluster.DescribeEvidence(e.Kind), e.Reason)
 				out = append(out, withSteps(lost, e.NextSteps...))
 			}
 		}
 	}
-	if text := s.SyncPlacementWarning(c); text != "" {
-		placement := alert.NewCondition(alert.SyncAtOneSite, c.Name, "%s", text)
+	if err := s.CheckSyncPlacement(c); err != nil {
+		placement := alert.NewCondition(alert.SyncAtOneSite, c.Name, "%s", err.Error())
 		elsewhere := func(m cluster.MemberSpec) bool { return s.SiteOf(m.Host) != s.SiteOf(c.PrimaryHost) }
 		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
 			placement.Severity = alert.Info

@@ -13,7 +13,7 @@ import (
 
 const synchronousMode = `{"ttl":30,"synchronous_mode":true}`
 
-func TestPartialProtectionNotifiesNobody(t *testing.T) {
+func TestPartialProtectionSendsNoNotification(t *testing.T) {
 	w := newFixture(t, 1)
 	must.Equal(t, w.View().Health("c0").Status, health.Partial)
 	must.Equal(t, w.notificationsAfter(5*time.Minute), "")

@@ -114,8 +114,8 @@ func (c *Notifier) executeRequest(
 	ctx context.Context, s sender, recv *receiver, request deliveryRequest, all []*alert.Alert,
 ) (delivered []alert.Delivered, err error) {
 	if recv.err != nil {
-		return nil, fmt.Errorf("witness %s cannot use the receiver's settings (%w). "+
-			"Correct them with `witnessctl apply`", s.witness, recv.err)
+		return nil, fmt.Errorf("witness %s cannot use the receiver's settings. "+
+			"Correct the settings, and run `witnessctl apply`. Cause: %w", s.witness, recv.err)
 	}
 	limit := attemptTimeout
 	if recv.Driver == alert.DriverEmail {

@@ -21,7 +21,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-var update = flag.Bool("update", false, "write testdata/messages.txt anew")
+var update = flag.Bool("update", false, "rewrite testdata/messages.txt")
 
 var w1 = sender{witnessCluster: "prod", witness: "w1", apiURL: "https://w1:7443", policy: &alert.Policy{}}
 
@@ -90,7 +90,7 @@ func formatForAllDrivers(t *testing.T, m *message) map[string][]byte {
 	return out
 }
 
-func TestWording(t *testing.T) {
+func TestMessageText(t *testing.T) {
 	site := alert.NewCondition(alert.SiteDown, "north", "site north is lost: nothing there answers")
 	site.Site, site.Affects = "north", []string{"mail", "shop"}
 	site.NextSteps = []api.Remedy{
@@ -138,7 +138,8 @@ func TestWording(t *testing.T) {
 	if *update {
 		must.WriteFile(t, "testdata/messages.txt", got.Bytes())
 	}
-	must.Equal(t, got.String(), string(must.ReadFile(t, "testdata/messages.txt")), "-update writes it anew")
+	must.Equal(t, got.String(), string(must.ReadFile(t, "testdata/messages.txt")),
+		"run with -update to rewrite the file")
 }
 
 // hostileMessage returns a message of maximum length, whose names attempt to inject markup and
@@ -234,7 +235,7 @@ func TestAllSettingErrorsAreReported(t *testing.T) {
 	must.Equal(t, len(drivers), len(alert.Drivers))
 }
 
-func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
+func TestSentStageIsKeptIfItsDeliveryIsRecordedLate(t *testing.T) {
 	var b alert.State
 	v := alert.Assessment{
 		RootCause:  "cluster/shop",
@@ -257,7 +258,7 @@ func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
 }
 
 // A successful failover needs no action, but the host that it left powered off does.
-func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
+func TestNextStepsComeFromTheWorstConditionWithSteps(t *testing.T) {
 	left := alert.NewCondition(alert.Unprotected, "shop", "db1 is off")
 	left.NextSteps = []api.Remedy{{Command: "witnessctl fence on db1"}}
 	a := raisedAlert(alert.NewCondition(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) {
@@ -268,7 +269,7 @@ func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
 	must.Equal(t, strings.Contains(w1.buildMessage(a, alert.Delivery{}).body, "Action:"), false)
 }
 
-func TestTheTitleOfADrillHasNoNumberToMistakeForThatOfTheAlert(t *testing.T) {
+func TestDrillAlertTitleOmitsTheDrillNumber(t *testing.T) {
 	m := w1.buildMessage(raisedAlert(alert.NewCondition(alert.AlertDrill, "230", "nothing is wrong")), alert.Delivery{})
 	must.Equal(t, m.title, "[TEST, critical] test alert from a drill, nothing is wrong (prod)")
 }

@@ -166,7 +166,7 @@ func TestAlertmanagerPagesOnceWithoutAQuorum(t *testing.T) {
 }
 
 // In this test and the next, the muting lasts longer than the normal repetition of a resolution.
-func TestAlertmanagerGetsTheEndAfterASilence(t *testing.T) {
+func TestAlertmanagerGetsTheResolutionAfterASilence(t *testing.T) {
 	requireFullRun(t)
 	m := newTestAlertmanager(t)
 	m.setConditions(0, slowCondition("shop"))
@@ -180,7 +180,7 @@ func TestAlertmanagerGetsTheEndAfterASilence(t *testing.T) {
 	m.expectPages("resolved QuorateSlow")
 }
 
-func TestAlertmanagerGetsTheEndAfterAnInhibition(t *testing.T) {
+func TestAlertmanagerGetsTheResolutionAfterAnInhibition(t *testing.T) {
 	requireFullRun(t)
 	m := newTestAlertmanager(t)
 	m.setConditions(0, slowCondition("shop"))

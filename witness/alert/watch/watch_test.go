@@ -17,7 +17,7 @@ import (
 
 // The newest local alert must come last even if the clock is set back, because an Alertmanager gets
 // only the last one.
-func TestTheNewestIsLastThoughTheClockIsSetBack(t *testing.T) {
+func TestLocalAlertsStayInOrderIfTheClockIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, lost := &Watcher{started: time.Now()}, []alert.Condition{alert.NewCondition(alert.NoQuorum, "", "1 of 3")}
 		for i, conditions := range [][]alert.Condition{lost, nil, lost} {

@@ -130,7 +130,8 @@ func (a *Archive) reopenNewestSegment() (bool, error) {
 	}
 	if lostLines > 1 { // A crash damages at most one line, so keep a copy for investigation.
 		a.opts.Log.Error("a file of the audit archive is damaged. "+
-			"The witness saves a copy of the damaged file, and then rewrites the file from the point of the damage",
+			"The witness discards the lines from the damage onward, and continues writing there. "+
+			"It keeps a copy of the damaged file for investigation",
 			"file", path, "discarded_lines", lostLines, "kept", path+".damaged")
 		if err := copyFile(path, path+".damaged"); err != nil {
 			return false, errors.Join(err, f.Close())

@@ -297,8 +297,8 @@ func TestTampering(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			lines := c.do(slices.Clone(good))
 			r := mustVerify(t, bytes.Join(lines, nil), SigningKeys(h.state))
-			if r.IsComplete() || r.FirstError == nil || r.FirstError.Seq != c.seq ||
-				!strings.Contains(r.FirstError.Reason, c.why) {
+			hasErrorAtSeq := r.FirstError != nil && r.FirstError.Seq == c.seq
+			if r.IsComplete() || !hasErrorAtSeq || !strings.Contains(r.FirstError.Reason, c.why) {
 				t.Errorf("%+v, bad %+v; want the fault after event %d: %s", r, r.FirstError, c.seq, c.why)
 			}
 		})
@@ -307,7 +307,7 @@ func TestTampering(t *testing.T) {
 	var b bytes.Buffer
 	must.NoError(t, a.Export(&b, TimeRange{}, SigningKeys(h.state), trailerSigner("mallory")))
 	if r := mustVerify(t, b.Bytes(), SigningKeys(h.state)); r.IsComplete() || r.Sealed || r.VerifiedThrough != 33 {
-		t.Errorf("signed by a stranger: %+v", r)
+		t.Errorf("got %+v with an unknown signing key, want verification to stop at event 33", r)
 	}
 }
 
@@ -379,7 +379,8 @@ func TestGap(t *testing.T) {
 	}
 	mustAppend(t, a, h.state)
 	r := mustVerify(t, mustExport(t, a, h.state, TimeRange{}), SigningKeys(h.state)[:0])
-	if r.FirstError != nil || len(r.Gaps) != 1 || r.IsComplete() || r.LastSeq != h.state.LastEventSeq() {
+	reportsOneGap := len(r.Gaps) == 1 && !r.IsComplete()
+	if r.FirstError != nil || !reportsOneGap || r.LastSeq != h.state.LastEventSeq() {
 		t.Errorf("%+v, bad %+v", r, r.FirstError)
 	}
 }
@@ -394,10 +395,10 @@ func TestFullDisk(t *testing.T) {
 	a.out = full
 	h.emitEvents(10)
 	if _, err := a.Append(h.state); err == nil {
-		t.Fatal("a full disk takes events")
+		t.Fatal("appending events to a full disk succeeded, want an error")
 	}
 	if seq, _, _ := a.Position(); seq != 12 {
-		t.Errorf("the archive says that it has event %d", seq)
+		t.Errorf("the archive is at event %d, want 12", seq)
 	}
 	a.out = disk
 	_ = full.Close()
@@ -449,7 +450,7 @@ func FuzzVerify(f *testing.F) {
 		r := must.Get(Verify(bytes.NewReader(raw), keys))(t)
 		// The trailer is not compared, because it contains the signing time.
 		if r.IsComplete() && !bytes.HasPrefix(raw, good[:bytes.LastIndex(good, []byte(`{"end"`))]) {
-			t.Errorf("another file is proven: %q", raw)
+			t.Errorf("a modified file passed verification: %q", raw)
 		}
 	})
 }
@@ -467,9 +468,11 @@ func FuzzReplay(f *testing.F) {
 			t.Fatal(n, err)
 		}
 		seq := b.chain.seq
-		if again, lost, err := b.replaySegment(bytes.NewReader(raw[:n])); again != n || lost != 0 || err != nil ||
-			b.chain.seq != seq {
+		if again, lost, err := b.replaySegment(bytes.NewReader(raw[:n])); again != n || lost != 0 || err != nil {
 			t.Errorf("%d good bytes, then %d, %d lost lines: %v", n, again, lost, err)
+		}
+		if b.chain.seq != seq {
+			t.Errorf("the second replay changed the sequence number from %d to %d", seq, b.chain.seq)
 		}
 	})
 }

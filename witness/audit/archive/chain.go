@@ -41,15 +41,15 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 		c.seq = line.Header.FirstSeq - 1
 		c.head = line.Header.PrevHash
 	case c.header == nil:
-		return nil, fmt.Errorf("the start record is missing. " +
-			"It is the header line of the file, so the beginning of the file may have been cut off")
+		return nil, fmt.Errorf("the start record is missing from the top of the file. The file may have been cut off")
 	case line.Event != nil:
 		return c.advanceEvent(line)
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
-			return nil, fmt.Errorf("the file has an invalid note about missing events (%d to %d). "+
-				"The range must start at event %d and must not be empty", gap.From, gap.To, c.seq+1)
+			return nil, fmt.Errorf("the file was edited or is damaged. "+
+				"It lists events %d to %d as missing, which is not a valid range starting at the next event, %d",
+				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To
 		c.head = gap.PrevHash

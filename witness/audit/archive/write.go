@@ -18,7 +18,8 @@ import (
 
 // errHistoryMismatch means that the archive and the replicated state have different hash chains, as
 // after a restore.
-var errHistoryMismatch = errors.New("the audit archive does not match the history of the witness cluster")
+var errHistoryMismatch = errors.New("the audit archive does not match the witnesses' current audit log, as happens " +
+	"after a restore")
 
 // maxBatchEvents limits the number of events in one write.
 const maxBatchEvents = 1000
@@ -79,8 +80,8 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 			before, ok := state.HashBefore(seq)
 			if !ok {
 				return nil, false, errors.New(
-					"this witness no longer has the previous hash of the audit log. " +
-						"A new archive needs it to continue the hash chain",
+					"cannot start a new audit archive. The archive must begin with the hash of the preceding audit " +
+						"event, which this witness no longer has",
 				)
 			}
 			next.header = &Header{

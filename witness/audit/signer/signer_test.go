@@ -60,7 +60,7 @@ func TestCheckpoints(t *testing.T) {
 		}
 		first := signedSeq("w1")
 		if first == 0 || signedSeq("w2") == 0 {
-			t.Fatal("nobody signs")
+			t.Fatal("a witness has not signed, want signatures from both")
 		}
 		c.emitEvents(100)
 		time.Sleep(time.Hour)

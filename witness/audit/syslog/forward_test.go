@@ -241,7 +241,7 @@ func TestNotForwarded(t *testing.T) {
 		return l.State().CollectorProgress("siem").Stage == audit.ForwardStalled
 	})
 	if c.messageCount() > 0 {
-		t.Error("events go to whoever answers")
+		t.Error("an unverified collector received events, want none")
 	}
 }
 
@@ -276,7 +276,7 @@ func TestLostEventsAreReported(t *testing.T) {
 	lab.WaitFor(t, time.Minute, "the loss is an event", func() bool {
 		for _, ev := range l.State().Events(0) {
 			if ev.Kind == audit.NoteForward &&
-				strings.Contains(ev.Text(), "has missed events: events 2 to 499 were deleted") {
+				strings.Contains(ev.Text(), "has missed events. Cause: events 2 to 499 were deleted") {
 				return true
 			}
 		}

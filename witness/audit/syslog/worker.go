@@ -78,7 +78,7 @@ func (w *worker) recordProgress(ctx context.Context, progress audit.RecordForwar
 	_, err := w.Node.Propose(ctx, progress)
 	if err != nil && ctx.Err() == nil {
 		w.Log.Info("cannot record which events were sent to an audit collector. "+
-			"If sending continues, some events may be sent twice",
+			"The collector may receive some events twice",
 			"collector", w.spec.Name, "err", err)
 	}
 	return err == nil

@@ -115,7 +115,7 @@ clusters:
 		t.Error("a placeholder is left")
 	}
 	if !strings.Contains(string(script), "2) witnesses='10.0.2.11 10.0.1.11' ;;") {
-		t.Error("both nodes begin with the same witness")
+		t.Error("both nodes connect to the same witness first, want different witnesses")
 	}
 	check := exec.CommandContext(t.Context(), "sh", "-n")
 	check.Stdin = strings.NewReader(string(script))
@@ -152,7 +152,7 @@ func TestCorosyncErrors(t *testing.T) {
 	}
 	for _, text := range []string{"}", "totem {", "totem", "a {\n}\n}"} {
 		if _, err := ReadCorosync(Source{"c", []byte(text)}, fakeLookup); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("%q was accepted, want an error", text)
 		}
 	}
 }

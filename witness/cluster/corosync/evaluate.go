@@ -79,7 +79,7 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 	switch quorum.Phase {
 	case PhaseIdle:
 		eval.Conclude("vote.connected",
-			"no node of %s is connected to the quorum device, so the vote cannot be assigned%s",
+			"no node of %s is connected to the quorum device, so no node gets the device's vote%s",
 			c.Name, describeLastVote(c))
 	case PhaseWaiting:
 		why := "the connected nodes do not agree on their membership yet"
@@ -354,7 +354,7 @@ func checkBlastRadius(state *cluster.Registry, c *cluster.Cluster, host, replace
 
 // CheckFence returns an error if an automatic power-off is unsafe: the node does not need fencing,
 // or too many nodes would be off. An action that replaces the same pending action skips the first
-// check, because the executing witness repeats it with ObsoleteReason.
+// check, because the executing witness repeats it with CheckFenceNeeded.
 func (k Kind) CheckFence(
 	state *cluster.Registry, c *cluster.Cluster, _ *cluster.Decision, item *cluster.PlannedAction,
 ) *entry.Error {
@@ -364,8 +364,8 @@ func (k Kind) CheckFence(
 	old := state.Action(item.Replaces)
 	replacesPending := old != nil && old.Outcome == cluster.OutcomePending
 	isReplanned := replacesPending && old.Kind == item.Kind && old.Host == item.Host
-	if why := k.ObsoleteReason(c, item.Host); why != "" && !isReplanned {
-		return entry.Unsafef("%s", why)
+	if err := k.CheckFenceNeeded(c, item.Host); err != nil && !isReplanned {
+		return entry.Unsafef("%s", err)
 	}
 	if ok, f := checkBlastRadius(state, c, item.Host, item.Replaces); !ok {
 		return entry.Unsafef("%s", f.Text)
@@ -373,18 +373,18 @@ func (k Kind) CheckFence(
 	return nil
 }
 
-// ObsoleteReason returns why the host must not be powered off automatically, or "" if proactive
-// fencing still applies to it.
-func (Kind) ObsoleteReason(c *cluster.Cluster, host string) string {
+// CheckFenceNeeded returns an error if the host must not be powered off automatically, because
+// proactive fencing does not apply to it.
+func (Kind) CheckFenceNeeded(c *cluster.Cluster, host string) error {
 	switch {
 	case fencingPolicy(c.Spec) != cluster.FencingProactive:
-		return fmt.Sprintf("there is no request to power off %s, and %s has `fencing: %s`",
+		return fmt.Errorf("the witnesses power off %s only on request, because cluster %s has `fencing: %s`",
 			host, c.Name, fencingPolicy(c.Spec))
 	case !slices.ContainsFunc(nodesToFence(c), func(n *QuorumNode) bool { return NodeHost(c.Spec, n.ID) == host }):
-		return fmt.Sprintf("%s does not need to be fenced. "+
-			"It did not lose the quorum device's vote in cluster %s, or has regained that vote", host, c.Name)
+		return fmt.Errorf("%s does not need to be fenced. In cluster %s, the witnesses automatically fence only "+
+			"nodes that have lost the quorum device's vote", host, c.Name)
 	}
-	return ""
+	return nil
 }
 
 // EvaluatePowerOff reports whether a requested power-off may proceed. It checks the fencing policy

@@ -151,9 +151,8 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("the witnesses cannot assume that SBD has reset %[2]s. "+
-			"The remaining partition (%[1]s) is not quorate even with the quorum device's vote, "+
-			"so %[2]s might still be quorate and keep running",
+		return 0, fmt.Errorf("%[2]s might still have quorum, in which case SBD does not reset it. "+
+			"The remaining partition (%[1]s) is not quorate, even with the quorum device's vote",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
@@ -171,7 +170,8 @@ func checkWatchdogReset(c *cluster.Cluster, n *QuorumNode) error {
 	// therefore not been through a reset.
 	survived := n.Session.Since < c.PrimarySince.Add(milliseconds(n.SBD.Status.WatchdogMS)/2)
 	if survived || n.Quorate {
-		return fmt.Errorf("SBD has not reset %s, whose corosync-qdevice is still connected", NodeName(c.Spec, n.ID))
+		return fmt.Errorf("SBD has not reset %s. That node is still connected to the quorum device",
+			NodeName(c.Spec, n.ID))
 	}
 	return nil
 }

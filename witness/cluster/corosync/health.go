@@ -1,6 +1,7 @@
 package corosync
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,11 +47,12 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return unconfiguredHealth(c, unconfigured)
 	case !toleratesNodeLoss(c):
 		return health.New(c.Name, health.CauseNoVote, "",
-			"%[2]s would lose quorum if one more node failed. The quorum device votes for %[1]s", c.Primary, c.Name)
+			"%[2]s would lose quorum if one more node failed. Current state: the quorum device votes for %[1]s",
+			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
 			"no node of %[2]s could take over, because the qdevice heuristics fail on %[3]s. "+
-				"The quorum device votes for %[1]s",
+				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name, nodeNames(c.Spec, failing))
 		h.NextSteps = []api.Remedy{{
 			Text: "in Pacemaker, take the node out of standby or maintenance mode, and clear any ban. " +
@@ -60,18 +62,21 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return h
 	case needsOperatorToMoveVote(v, c):
 		h := health.New(c.Name, health.CauseVoteNotTransferable, "",
-			"a node failure in %[2]s would need a manual failover. The failed node would keep "+
-				"the quorum device's vote until an operator fences the node. The quorum device now votes for %[1]s",
+			"%[2]s would need a manual failover if a node failed. "+
+				"The remaining nodes would have no quorum until an operator fenced the failed node. "+
+				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 		h.NextSteps = []api.Remedy{
-			{Text: "set `fencing: proactive` and test the fence devices, or use the ffsplit algorithm. " +
-				"If corosync.conf uses the lms algorithm and turns wait_for_all off, " +
-				"it is enough to set `wait_for_all: no` in Quorate"},
+			{Text: "to make failover automatic, set `fencing: proactive` in Quorate and test the fence devices"},
+			{Text: "or set `algorithm: ffsplit` for the quorum device in corosync.conf"},
+			{Text: "or, if corosync.conf has `algorithm: lms` and `wait_for_all: 0`, " +
+				"set `wait_for_all: no` in Quorate"},
 		}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.New(c.Name, health.CauseUnfenced, "",
-			"the witnesses never power a node of %[2]s off (`fencing: off`). The quorum device votes for %[1]s",
+			"the witnesses will not fence a failed node, because %[2]s has `fencing: off`. "+
+				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 	}
 	h := v.NextFailureHealth(c)
@@ -136,9 +141,9 @@ func voteMovingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	return health.New(c.Name, health.CauseVoteMoving, "", "%s", v.Evaluate(c.Name).Summary)
 }
 
-// NoVoteReason describes why the quorum device does not vote for all nodes of a cluster. It returns
-// "" if all nodes are connected and a partition has the vote.
-func NoVoteReason(c *cluster.Cluster) string {
+// CheckVoting returns an error if the quorum device does not vote for all nodes of a cluster. It
+// returns nil if all nodes are connected and a partition has the vote.
+func CheckVoting(c *cluster.Cluster) error {
 	q := QuorumOf(c)
 	var disconnected []string
 	for _, m := range c.Spec.Members {
@@ -148,13 +153,13 @@ func NoVoteReason(c *cluster.Cluster) string {
 	}
 	switch {
 	case len(disconnected) == len(c.Spec.Members):
-		return "no node is connected"
+		return errors.New("no node is connected")
 	case len(disconnected) > 0:
-		return fmt.Sprintf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
+		return fmt.Errorf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
 	case c.Primary == "":
-		return "no partition has the vote"
+		return errors.New("no partition has the vote")
 	}
-	return ""
+	return nil
 }
 
 // isRunningOutsideCluster reports whether a node has left the membership of the partition with the
@@ -188,10 +193,10 @@ func isRunningOutsideCluster(state *cluster.Registry, c *cluster.Cluster, member
 	return reporters > 0
 }
 
-// DescribeNoVote returns the text of [NoVoteReason], followed by a warning for each node that may
-// still run resources outside the cluster. It returns "" if there is no problem.
+// DescribeNoVote returns the text of the error from [CheckVoting], followed by a warning for each
+// node that may still run resources outside the cluster. It returns "" if there is no problem.
 func DescribeNoVote(s *cluster.Registry, c *cluster.Cluster) string {
-	why := NoVoteReason(c)
+	why := textutil.ErrorText(CheckVoting(c))
 	for i := range c.Spec.Members {
 		if m := &c.Spec.Members[i]; isRunningOutsideCluster(s, c, m) {
 			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. "+

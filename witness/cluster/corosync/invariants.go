@@ -10,7 +10,7 @@ import (
 
 // Violations returns the invariants of the vote that the cluster violates after a complete log
 // entry. The argument old is the previous state, and may be nil. One entry can contain many steps,
-// and StepViolation has already checked each of them.
+// and CheckStep has already checked each of them.
 func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	var out []string
 	if old != nil && c.Epoch < old.Epoch {
@@ -47,12 +47,11 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	return out
 }
 
-// StepViolation describes how the change from old to next violates the safety of the vote, or
-// returns "".
+// CheckStep returns an error if the change from old to next violates the safety of the vote.
 //
 // Invariant: no ACK (a granted vote) is sent while a node of another partition may still count an
 // earlier ACK, or has not answered its NACK. Otherwise two partitions could be quorate at once.
-func (Kind) StepViolation(old, next *cluster.Cluster) string {
+func (Kind) CheckStep(old, next *cluster.Cluster) error {
 	for i := range QuorumOf(next).Nodes {
 		node := &QuorumOf(next).Nodes[i]
 		if node.Session == nil || node.Session.Vote != vote.ACK {
@@ -68,14 +67,14 @@ func (Kind) StepViolation(old, next *cluster.Cluster) string {
 		for j := range QuorumOf(next).Nodes {
 			other := &QuorumOf(next).Nodes[j]
 			if other.MayCountACK && (other.Session == nil || other.Session.Vote != vote.ACK) {
-				return fmt.Sprintf("node %d of %s is sent an ACK while node %d may still use an earlier ACK", node.ID,
+				return fmt.Errorf("node %d of %s is sent an ACK while node %d may still use an earlier ACK", node.ID,
 					next.Name, other.ID)
 			}
 			if other.awaitsNACKAnswer() {
-				return fmt.Sprintf("node %d of %s is sent an ACK before node %d has answered its NACK",
+				return fmt.Errorf("node %d of %s is sent an ACK before node %d has answered its NACK",
 					node.ID, next.Name, other.ID)
 			}
 		}
 	}
-	return ""
+	return nil
 }

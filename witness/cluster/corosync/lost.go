@@ -48,8 +48,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 		if err == nil {
 			return health.New(c.Name, health.CauseSelfFencing, "",
 				"%s has lost quorum. Its watchdog (SBD) will reset it within %s. "+
-					"Pacemaker waits that long before it recovers the node's resources, "+
-					"unless the node is confirmed to be powered off sooner",
+					"Pacemaker then recovers the node's resources. "+
+					"Recovery starts sooner if the node is confirmed to be powered off",
 				member.Name, textutil.FormatAge(max(left, 0))), true
 		}
 		noSBD = err.Error()
@@ -57,8 +57,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 	switch {
 	case failed:
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "",
-			"failover of %s is blocked. Node %s could not be fenced, "+
-				"and the witnesses cannot assume that its watchdog (SBD) has reset it. Details: %s",
+			"failover of %s is blocked. Node %s could not be fenced and may still be running. "+
+				"Its watchdog (SBD) is not known to have reset it. Details: %s",
 			c.Name, member.Name, noSBD), true
 	case awaited:
 		return health.New(c.Name, health.CauseFencing, "",

@@ -381,7 +381,8 @@ func (sim *simulation) deliverVotes(client *modelClient) {
 // passes before the client has given up or has lost power.
 func (sim *simulation) expireSession(client *modelClient) {
 	ref := scenario.SessionRef(sim.State(), "lab", client.id)
-	if ref.Index == 0 || client.conn != nil && client.conn.initialized || client.killed {
+	isConnected := client.conn != nil && client.conn.initialized
+	if ref.Index == 0 || isConnected || client.killed {
 		return // The client has not noticed anything yet, or still counts its vote.
 	}
 	term := sim.Term()
@@ -442,9 +443,9 @@ func (sim *simulation) checkConvergence() {
 	}
 }
 
-// TestNodeIDsOfThePast checks that node IDs that are no longer used do not keep configured nodes
-// from connecting.
-func TestNodeIDsOfThePast(t *testing.T) {
+// TestUnusedNodeIDsDoNotBlockConfiguredNodes checks that node IDs that are no longer used do not
+// keep configured nodes from connecting.
+func TestUnusedNodeIDsDoNotBlockConfiguredNodes(t *testing.T) {
 	l := scenario.Play(t, "corosync cs=n1,n2 devices=no")
 	cfg := l.Config()
 	cfg.Clusters[0].Members = []cluster.MemberSpec{cfg.Clusters[0].Members[0], {Name: "n2", Host: "h-n2", NodeID: 900}}
@@ -461,7 +462,7 @@ func TestNodeIDsOfThePast(t *testing.T) {
 		send(node, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndClosed})
 	}
 	if r := send(900, hello); r.SessionGone {
-		t.Errorf("a declared node is refused: %s", r.Reason)
+		t.Errorf("a configured node was refused: %s", r.Reason)
 	}
 	if n := len(corosync.QuorumOf(l.State().Cluster("cs")).Nodes); n > corosync.MaxQuorumNodes {
 		t.Errorf("the state has %d nodes", n)

@@ -176,8 +176,8 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 	node, name := QuorumOf(c).Node(id), NodeName(c.Spec, id)
 	switch {
 	case !c.Spec.AcceptsEvidence(host.EvidenceSelfFenced):
-		return fmt.Errorf("%s does not accept self-fencing as evidence that a failed node has stopped. "+
-			"To allow it, add `%s` to `accepted_evidence`",
+		return fmt.Errorf("cluster %s is not configured to count a reset by SBD as fencing. "+
+			"To change that, add `%s` to `accepted_evidence`",
 			c.Name, host.EvidenceSelfFenced)
 	case node != nil && node.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
@@ -187,8 +187,9 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 	case node.SBD.Problem != message.None:
 		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, node.SBD.Problem)
 	case node.SBD.ageAt(state, at) > SBDReportLifetime:
-		return fmt.Errorf("the last SBD status from %s is older than %s. The monitor operation of the fence_witness "+
-			"resource sends that status. Check that it runs on that node, and that the node is not in maintenance mode",
+		return fmt.Errorf("the last SBD status from %s is older than %s. "+
+			"The monitor operation of the fence_witness resource sends that status. "+
+			"Check that the monitor operation runs on that node, and that the node is not in maintenance mode",
 			name, textutil.FormatAge(SBDReportLifetime))
 	case ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm):
 		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+

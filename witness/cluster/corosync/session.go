@@ -312,7 +312,8 @@ func clearACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 func applyExpiry(tx cluster.Tx, cmd QnetdExpire) {
 	if cmd.Term != tx.Entry.Term { // Another leader may have heard from the witnesses in the meantime.
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the expiry of a qdevice session was discarded. The Raft leader has changed (term %d, now %d)",
+			"a timed-out qdevice session was not closed. The Raft leader has changed (term %d, now %d). "+
+				"No action is needed",
 			cmd.Term, tx.Entry.Term)
 		return
 	}

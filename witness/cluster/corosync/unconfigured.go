@@ -38,7 +38,8 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 		names = append(names, name)
 	}
 	h := health.New(c.Name, health.CauseUnconfiguredNode, "",
-		"the witnesses cannot fence some corosync nodes of %s. These nodes vote but are not configured: %s",
+		"the witnesses cannot fence some corosync nodes of %s. "+
+			"Quorate does not know their hosts. These nodes vote but are not configured: %s",
 		c.Name, textutil.JoinFirst(names, 5))
 	h.NextSteps = []api.Remedy{{
 		Text: fmt.Sprintf(

@@ -38,9 +38,9 @@ func (backendWithInfo) NodeInfo() httpapi.NodeInfo {
 	return httpapi.NodeInfo{Name: "w1", Leader: "w1", HasQuorum: true}
 }
 
-// TestAnotherKind runs a failover for a kind that no other package knows, with the real leader
-// loop, HTTP API and DNS view.
-func TestAnotherKind(t *testing.T) {
+// TestFailoverOfACustomClusterKind runs a failover for a kind that no other package knows, with the
+// real leader loop, HTTP API and DNS view.
+func TestFailoverOfACustomClusterKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, off := memlog.New(), make(fakeBMC)
 		fence := []host.FenceStep{{Level: 1, Device: "bmc"}}
@@ -86,7 +86,7 @@ func TestAnotherKind(t *testing.T) {
 		n.ExpireLease(t, 1)
 		expectState("", `"status":"failover"`, "h1 is being fenced")
 		if _, err := n.Apply(memlog.PutDemoKey("leader", "b", 2)); err == nil {
-			t.Error("b is granted before a is proven off")
+			t.Error("b acquired the leader key before a was fenced")
 		}
 		close(off)
 		expectState("", "demo has no primary", `"grade":"observed-off"`)

@@ -77,8 +77,8 @@ func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.StandbyLag)
 		scenarios = append(scenarios, f.toScenario(id, t, standbys))
 	}
 	first.Scenarios = scenarios
-	if warning := v.State.SyncPlacementWarning(c); warning != "" {
-		first.Warnings = []string{warning}
+	if err := v.State.CheckSyncPlacement(c); err != nil {
+		first.Warnings = []string{err.Error()}
 	}
 	return first
 }
@@ -217,8 +217,8 @@ func (t *trial) describeIneligibleMembers() string {
 	c := t.currentCluster()
 	for i := range c.Members {
 		m := &c.Members[i]
-		if reason := t.State.IneligibleReason(c, m); reason != "" && !t.losesMember(m.Name) {
-			reasons = append(reasons, cluster.FormatIneligible(m.Name, reason))
+		if err := t.State.CheckEligible(c, m); err != nil && !t.losesMember(m.Name) {
+			reasons = append(reasons, cluster.FormatIneligible(m.Name, err.Error()))
 		}
 	}
 	if len(reasons) == 0 {

@@ -116,7 +116,8 @@ func TestSummaries(t *testing.T) {
 		"no automatic failover. Reason: no replica of demo can take over from pg1": newDemo(t, nil,
 			putReplica(2, 3000, `"nofailover":true`)),
 		"no automatic failover. Reason: no member could be promoted. " +
-			"Not eligible: pg2 (it is tagged nofailover), pg3 (it is tagged nofailover).": newDemo(t, unfenced,
+			"pg2 is not eligible: it is tagged nofailover. " +
+			"pg3 is not eligible: it is tagged nofailover.": newDemo(t, unfenced,
 			putReplica(2, 3000, `"nofailover":true`)),
 		"no automatic failover. Reason: the cluster is in maintenance mode.": newDemo(t, nil,
 			config(`{"pause":true}`)),
@@ -181,7 +182,7 @@ func TestANodeWithoutASession(t *testing.T) {
 		sc.Run(input)
 	}
 	v := sc.View()
-	must.Contain(t, v.Health("lab").Reason, "The quorum device votes for n1,n2,n3,n4", "n4 is not connected")
+	must.Contain(t, v.Health("lab").Reason, "the quorum device votes for n1,n2,n3,n4", "n4 is not connected")
 	must.Contain(t, forecast.Compute(v, v.State.Cluster("lab"), nil).Summary, "would have the quorum device's vote")
 }
 
@@ -220,7 +221,7 @@ func hashMemory(h *maphash.Hash, v reflect.Value, seen map[[2]any]bool) {
 
 // For every state of every transcript, the forecast must leave the state unchanged, and must agree
 // with the health status in the cases that the health status covers.
-func TestInEveryState(t *testing.T) {
+func TestForecastIsConsistentInEveryState(t *testing.T) {
 	inputs := regexp.MustCompile(`(?m)^[a-z].*\n(\|.*\n)*`)
 	further := regexp.MustCompile(`has no lease|still on timeline`)
 	var hash maphash.Hash
@@ -253,7 +254,7 @@ func TestInEveryState(t *testing.T) {
 	}
 }
 
-func BenchmarkOf(b *testing.B) {
+func BenchmarkForecast(b *testing.B) {
 	l := newDemo(b, enableFastFailover, deviceTested)
 	for b.Loop() {
 		forecastSummary(l)

@@ -177,7 +177,7 @@ func compareWithHealth(h health.Health, f forecast.Forecast) error {
 		unlabelled := s.Assumption && outcome != health.OutcomeAssumed
 		overstated := h.Status == health.Protected && (s.Assumption || s.Untested)
 		if s.Outcome != want || unlabelled || overstated {
-			return fmt.Errorf("%s is %s in the health status (%s: %s), but the trial says %+v",
+			return fmt.Errorf("%s is %s in the health status (%s: %s), but the trial returned %+v",
 				s.ID, outcome, h.Status, h.Reason, s)
 		}
 	}

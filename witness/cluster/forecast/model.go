@@ -89,7 +89,7 @@ func (defaultModel) findSuccessors(t *trial) (out []string) {
 		isUnreachable, _, _ := host.CheckUnreachable(hosts, m.Host, 0)
 		hasLostSessions, _ := host.CheckSessionsLost(hosts, m.Host)
 		isDown := t.losesMember(m.Name) || isUnreachable && hasLostSessions
-		if isDown || t.State.IneligibleReason(c, m) != "" {
+		if isDown || t.State.CheckEligible(c, m) != nil {
 			continue
 		}
 		// If the leader key is not protected, the witnesses act as a plain etcd and let any member

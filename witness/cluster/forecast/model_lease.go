@@ -78,7 +78,7 @@ func (t *trial) isActiveCandidate(c *cluster.Cluster, replica *lease.Replica) bo
 	if !reportedRecently || len(replica.HighWaterMark) == 0 {
 		return false
 	}
-	return t.before.State.IneligibleReason(c, c.MemberNamed(replica.Member)) == ""
+	return t.before.State.CheckEligible(c, c.MemberNamed(replica.Member)) == nil
 }
 
 // highestPositionSince returns, for each replication history, the highest position reached by any

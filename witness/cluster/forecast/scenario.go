@@ -149,7 +149,7 @@ func (t *trial) improvementSteps(a *cluster.Assessment, faster []api.Remedy) []a
 func (t *trial) eligibleSurvivors() (names []string) {
 	for i := range t.original.Members {
 		m := &t.original.Members[i]
-		if !t.losesMember(m.Name) && t.before.State.IneligibleReason(t.original, m) == "" {
+		if !t.losesMember(m.Name) && t.before.State.CheckEligible(t.original, m) == nil {
 			names = append(names, m.Name)
 		}
 	}

@@ -119,7 +119,7 @@ func (m *MemberUpdate) CheckSession(c *cluster.Cluster) *entry.Error {
 		return m.SessionEndedError()
 	case hasOtherSession, otherSessionHoldsLease:
 		return entry.Refusedf(api.RuleLeaseTaken,
-			"%s has another session in cluster %s that is still active or not released yet. "+
+			"%s already has another session in cluster %s. That session is still active or not released yet. "+
 				"Make sure that only one agent runs as this member, and try again",
 			m.Member, c.Name)
 	}

@@ -80,7 +80,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		evaluatePowerOff(eval)
 	case s.HasEvidence(c):
 		eval.Conclude("lease.self-fencing",
-			"%s will fail over when self-fencing on %s has had time to stop the service",
+			"%s will fail over after a delay. The delay gives %s time to stop its own service (self-fencing)",
 			c.Name, c.Primary)
 	case checkPromisesCanEnd(c) != nil:
 		// The primary may be running in failsafe mode, and the witnesses cannot learn when its
@@ -244,7 +244,7 @@ func findCandidates(s *cluster.Registry, c *cluster.Cluster) (eligible, others [
 		// while.
 		_, isOverdue := s.RemainingTTL(StateOf(c).Replica(m.Name).Session)
 		if err == nil && isOverdue && c.PendingFence != nil {
-			err = errors.New("its lease renewal is overdue too")
+			err = errors.New("it may also be down or cut off, because it has not renewed its lease on time")
 		}
 		switch {
 		case m.Name == c.Primary:

@@ -219,7 +219,8 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case len(f.Required) == 0:
 		return fmt.Errorf("the witnesses cannot rely on %[1]s to stop. In failsafe mode, "+
 			"a primary keeps accepting writes while it can reach its replicas. "+
-			"The replicas were all replaced, so the witnesses cannot ask the old ones whether %[1]s still reaches them",
+			"The replicas were all replaced, but %[1]s may still reach the old replicas. "+
+			"The witnesses cannot check that",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, "+

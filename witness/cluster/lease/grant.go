@@ -76,13 +76,9 @@ func checkPromotionAt(s *cluster.Registry, c *cluster.Cluster, member string, no
 	return nil
 }
 
-// IneligibleReason returns why a member could not take over if the primary failed, or "" if it
-// could.
-func (Kind) IneligibleReason(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
-	if err := checkEligible(s, c, m.Name); err != nil {
-		return err.Error()
-	}
-	return ""
+// CheckEligible returns an error if a member could not take over after a failure of the primary.
+func (Kind) CheckEligible(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) error {
+	return checkEligible(s, c, m.Name)
 }
 
 // checkEligible returns an error if a member is not ready or lacks data. Unlike checkPromotionAt,
@@ -264,7 +260,7 @@ func (r *State) isBelowHighWaterMark(candidate, other *Replica) bool {
 // forgets the writes that it had received but not applied, and those may have been acknowledged.
 func (r *State) checkNoDataLost(candidate *Replica) error {
 	if r.isBelowHighWaterMark(candidate, candidate) {
-		return fmt.Errorf("it may have lost data, because its replication position went back to %s from %s",
+		return fmt.Errorf("it may have lost data. Its replication position went back to %s from %s",
 			candidate.Report.Position, candidate.HighWaterMark)
 	}
 	return nil
@@ -300,7 +296,7 @@ func checkHasReceivedWrites(c *cluster.Cluster, candidate, other *Replica) error
 		return nil
 	}
 	if state.isBelowHighWaterMark(candidate, other) && !state.hasSentAllOf(candidate, other) {
-		return fmt.Errorf("its replication position is %s, but %s had reached %s",
+		return fmt.Errorf("it may be missing writes. Its replication position is %s, but %s had reached %s",
 			candidate.Report.Position, other.Member, other.HighWaterMark)
 	}
 	return nil
@@ -388,7 +384,7 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	isWithinTTL := vacantFor(s, c, now) < TTL(c.Spec)
 	if !candidate.Report.Position.Covers(latest.FinalPosition) {
 		if isWithinTTL || checkEligible(s, c, latest.Member) == nil {
-			return fmt.Errorf("its replication position is %s, but %s wrote up to %s",
+			return fmt.Errorf("it is missing writes. Its replication position is %s, but %s wrote up to %s",
 				candidate.Report.Position, latest.Member, latest.FinalPosition)
 		}
 	}
@@ -611,7 +607,8 @@ func checkHeadStart(s *cluster.Registry, c *cluster.Cluster, member string, now 
 		isExpected := state.Latest.Member == "" && !s.Host(other.Host).Fenced
 		isReadyTarget := isSwitchover && checkReady(s, c, other.Name) == nil
 		if isExpected || isReadyTarget || checkEligibleForGroup(s, c, other.Host) == nil {
-			return fmt.Errorf("%s is preferred, and has up to %s to acquire the lease first", other.Name, TTL(c.Spec))
+			return fmt.Errorf("%s is preferred as the primary, so the other members wait up to %s for it to take over",
+				other.Name, TTL(c.Spec))
 		}
 	}
 	return nil

@@ -75,7 +75,7 @@ func TestNoPowerOffWithoutACandidate(t *testing.T) {
 		Remaining: []cluster.RemainingTTL{{ID: b, Epoch: l.Epoch, RemainingMS: 2000}},
 	})
 	env.expireAndFence("job/a")
-	env.expectPrimary("job", "a", "its lease renewal is overdue too")
+	env.expectPrimary("job", "a", "it may also be down or cut off, because it has not renewed its lease on time")
 	env.expireSessions("job/b")
 	env.expectAcquire("job/b", ready, "not confirmed to have stopped yet")
 	env.runDecisions(cluster.OutcomeConfirmed)
@@ -157,7 +157,7 @@ func TestOnlyTheMostAdvancedReplicaIsPromoted(t *testing.T) {
 	env.expectAcquire("db/b", replicaReport(11, 0, 0), "read before the last primary (epoch 1) lost its role")
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "c has not reported its final replication position")
 	env.expectRenewal("db/c", replicaReport(12, 0, 1), api.LeaseActionAcquire)
-	env.expectAcquire("db/b", replicaReport(11, 0, 1), "its replication position is h:11, but c had reached h:12")
+	env.expectAcquire("db/b", replicaReport(11, 0, 1), "Its replication position is h:11, but c had reached h:12")
 	env.expireSessions("db/c") // The server of c restarts, and forgets what it had not applied.
 	env.expectAcquire("db/c", replicaReport(11, 0, 1), "from h:12")
 	env.advanceTime(time.Hour)
@@ -229,7 +229,7 @@ func TestModeAloneNeedsAnApprovedOverride(t *testing.T) {
 
 // A replica may have acknowledged a write before it reported that it replicates. TestSchedules
 // found this case.
-func TestAReplicaThatNeverSaidThatItFollows(t *testing.T) {
+func TestAReplicaThatNeverReportedReplication(t *testing.T) {
 	env := newTestEnv(t, leaseSpec("db", "abc"))
 	env.expectAcquire("db/b", replicaReport(0, 0, 0), "")
 	env.expectAcquire("db/c", replicaReport(0, 0, 0), "")
@@ -322,7 +322,7 @@ func TestAStandbyThatFlaps(t *testing.T) {
 	env.expectRenewal("job/a", ready, api.LeaseActionServe)
 }
 
-func TestKeysAreNotForEtcd(t *testing.T) {
+func TestLeaseKeysAreReadOnlyForEtcdClients(t *testing.T) {
 	env := newJobCluster(t)
 	env.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "leader-key.read-only",
 		memlog.PutTxn("/service/job/members/b", "", 0))

@@ -109,7 +109,7 @@ func checkMaintenance(s *cluster.Registry, c *cluster.Cluster, member string, no
 	if target, _ := switchoverTarget(s, c); !keepsPrimary(c, now) || target == c.Spec.Member(member).Host {
 		return nil
 	}
-	return fmt.Errorf("maintenance mode reserves the lease for %s", last)
+	return fmt.Errorf("in maintenance mode, only the last primary %s may become the primary", last)
 }
 
 // describeMaintenance returns the status text for a cluster, which must be in maintenance mode.

@@ -28,7 +28,8 @@ func ValidateReport(r *MemberReport) *entry.Error {
 	for history := range r.Position {
 		if len(history) > maxHistory {
 			return entry.Errorf(entry.CodeInvalid,
-				"a key in the reported `position` has %d bytes, but the limit is %d", len(history), maxHistory)
+				"the agent's status report was rejected. "+
+					"A key in its replication `position` has %d bytes, but the limit is %d", len(history), maxHistory)
 		}
 	}
 	return nil

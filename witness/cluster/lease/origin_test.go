@@ -175,7 +175,7 @@ func TestAPrimaryOnAnotherHostBlocksThePowerOff(t *testing.T) {
 	cfg := env.Config()
 	cfg.Hosts[2].Addresses = []string{unknown}
 	env.MustApply(witness.Configure{Config: cfg}, env.acquireFrom("job/a", originAt(unknown), serving))
-	env.expectPrimary("job", "a", "so fencing a would not stop it")
+	env.expectPrimary("job", "a", "Fencing a would not stop the primary")
 	env.expireHolder()
 	env.wantPowerOff(false)
 	env.submitRequest(cluster.Request{Kind: cluster.RequestFenceOff, Host: "a"})

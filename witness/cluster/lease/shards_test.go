@@ -97,7 +97,7 @@ func TestNoSessionStartsDuringAPowerOff(t *testing.T) {
 	env.expectAcquire("one/b", ready, "holds")
 }
 
-func TestGroupedWhileTheyRun(t *testing.T) {
+func TestColocationGroupIsAddedToRunningLeases(t *testing.T) {
 	env := newShards(t)
 	env.MustApply(env.newRelease("two/a", ready))
 	env.expectAcquire("two/b", ready, "holds")

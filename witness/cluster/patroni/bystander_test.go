@@ -35,7 +35,7 @@ func TestBystander(t *testing.T) {
 		unknownClientDelayed := patroni.IsSwitchoverBystander(&s.Registry, s.Cluster("pg"),
 			netip.MustParseAddr("192.0.2.1"))
 		if delayed != step[1] || unknownClientDelayed {
-			t.Errorf("after %q the watch of %q waits, want %q; a stranger's: %v",
+			t.Errorf("after %q, the watch of %q is delayed, want %q; an unknown client is delayed: %v",
 				step[0], delayed, step[1], unknownClientDelayed)
 		}
 	}

@@ -127,13 +127,14 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 	hostDown, sessionsLost := evaluateFailureSignals(eval)
 	if !hostDown {
 		eval.AddFinding("fast.agree", health.No, "",
-			"fast failover requires two independent signals. "+
-				"First, a majority of the witnesses must be unable to reach "+
-				"the host. Second, its lease renewal must be overdue. If no witness can reach the host, "+
-				"lost connections also count as the second signal")
+			"fast failover requires two independent signals that the primary is down. "+
+				"The first is that a majority of the witnesses cannot reach its host. "+
+				"The second is that the primary is late in renewing its lease. "+
+				"When no witness can reach the host, "+
+				"the loss of Patroni's connections to the witnesses also counts as the second signal")
 		eval.Conclude("fast.agree",
-			"no failover is needed. Primary %s of %s has a valid lease, "+
-				"and fewer than two independent signals indicate a failure",
+			"no failover is needed. Primary %s of %s has a valid lease. "+
+				"A failover before the lease expires would require two independent signals that the primary is down",
 			c.Primary, c.Name)
 		return
 	}

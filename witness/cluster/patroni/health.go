@@ -49,8 +49,7 @@ func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 			strings.Join(eligible, " and "))
 	}
 	return health.New(c.Name, health.CauseElecting, "",
-		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s. "+
-			"It no longer has that role (%[2]s)",
+		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s (%[2]s)",
 		textutil.OrDefault(c.LastPrimary, "unknown"), cause, strings.Join(eligible, " or "), c.Name)
 }
 
@@ -171,7 +170,7 @@ func assessNextFailure(view cluster.View, c *cluster.Cluster) health.Health {
 	return view.NextFailureHealth(c)
 }
 
-// describeIneligibleMembers returns a sentence that lists each configured member, other than the
+// describeIneligibleMembers returns a sentence for each configured member, other than the
 // primary, that could not take over, together with the reason.
 func describeIneligibleMembers(view cluster.View, c *cluster.Cluster) string {
 	var out []string

@@ -76,7 +76,7 @@ func TestUnconfiguredCluster(t *testing.T) {
 	l.MustApply(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
 	caller := access.Caller{Name: "patroni", Kind: access.KindServiceAccount}
 	if got, all := l.State().WritableKeyPrefixes(caller); all || !slices.Equal(got, []string{"/service/demo/"}) {
-		t.Errorf("the role of a cluster that is not declared opens %v, %v", got, all)
+		t.Errorf("the role for an unconfigured cluster may write to %v (all: %v), want only /service/demo/", got, all)
 	}
 	l.MustApply(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.MustApply(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
@@ -101,7 +101,8 @@ func TestUnconfiguredCluster(t *testing.T) {
 	})
 	l.MustApply(witness.Configure{Config: cfg})
 	if c := l.State().Cluster("demo"); c.Primary != "pg1" || c.Epoch != 1 {
-		t.Errorf("%s holds demo with epoch %d; pg1 led before it was declared", c.Primary, c.Epoch)
+		t.Errorf("%s is the primary of demo with epoch %d, want the existing leader pg1 with epoch 1",
+			c.Primary, c.Epoch)
 	}
 	if got := l.State().UnconfiguredClusters(); len(got) != 0 {
 		t.Errorf("still undeclared: %+v", got)
@@ -130,7 +131,7 @@ func TestReplicaArrivesFirst(t *testing.T) {
 			cmds{memlog.CreateTxn("/service/crm/leader", "pg-n1", 1)},
 			"pg-n1",
 		},
-		"without a word of what it is": {refused: []cmds{{}}},
+		"without a type": {refused: []cmds{{}}},
 		// Patroni 3.0.2 starts like this with an empty data directory.
 		"a new database": {
 			nil,

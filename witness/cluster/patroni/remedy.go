@@ -151,7 +151,7 @@ func addEligibilitySteps(
 		builder.AddStep("remove "+tag+" from the tags in the patroni.yml of "+spec.Name+", and reload Patroni:",
 			spec.Host,
 			"systemctl reload patroni")
-	case race.keys.DivergenceReason(reported) != "":
+	case race.keys.CheckNotDiverged(reported) != nil:
 		builder.AddIneligible(spec, "has diverged from the primary")
 		when := "Then"
 		if race.keys.LeaderDown {

@@ -50,18 +50,18 @@ func newLeaderRace(s *cluster.Registry, c *cluster.Cluster) *leaderRace {
 
 // checkCandidate returns an error if a member could not take over after a failure of the primary.
 func (r *leaderRace) checkCandidate(m *cluster.Member) error {
-	return r.checkMember(m, r.keys.IneligibleReason)
+	return r.checkMember(m, r.keys.CheckEligible)
 }
 
 // checkSwitchoverTarget returns an error if the primary could not switch over gracefully to a
 // member.
 func (r *leaderRace) checkSwitchoverTarget(m *cluster.Member) error {
-	return r.checkMember(m, r.keys.SwitchoverIneligibleReason)
+	return r.checkMember(m, r.keys.CheckSwitchoverEligible)
 }
 
 // checkMember returns an error if a member cannot be promoted. It first checks the facts that only
-// the witnesses know, and then patroniRule, which returns a reason or "" for an eligible member.
-func (r *leaderRace) checkMember(m *cluster.Member, patroniRule func(*eligibility.Member) string) error {
+// the witnesses know, and then patroniRule.
+func (r *leaderRace) checkMember(m *cluster.Member, patroniRule func(*eligibility.Member) error) error {
 	reported := r.keys.Member(m.Name)
 	switch {
 	case m.Host == "":
@@ -71,18 +71,7 @@ func (r *leaderRace) checkMember(m *cluster.Member, patroniRule func(*eligibilit
 	case reported == nil: // The name in the member key is not valid UTF-8.
 		return errors.New("its state cannot be read")
 	}
-	if reason := patroniRule(reported); reason != "" {
-		return errors.New(reason)
-	}
-	return nil
-}
-
-// reasonText returns the text of err, or "" if err is nil.
-func reasonText(err error) string {
-	if err == nil {
-		return ""
-	}
-	return err.Error()
+	return patroniRule(reported)
 }
 
 // awaitsRaceWinner reports whether a cluster has lost its primary and its members are expected to
@@ -133,10 +122,10 @@ func (Kind) IsStandbyCluster(s *cluster.Registry, c *cluster.Cluster) bool {
 	return newLeaderRace(s, c).keys.Settings.Standby
 }
 
-// IneligibleReason returns why a member could not take over from the primary, or "" if it could. It
-// applies the rules of the Patroni version that the member runs.
-func (Kind) IneligibleReason(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
-	return reasonText(newLeaderRace(s, c).checkCandidate(m))
+// CheckEligible returns an error if a member could not take over from the primary. It applies the
+// rules of the Patroni version that the member runs.
+func (Kind) CheckEligible(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) error {
+	return newLeaderRace(s, c).checkCandidate(m)
 }
 
 // HealthCheckFilter returns a function that reports whether Patroni on a member would answer a load

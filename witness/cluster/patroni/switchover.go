@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/message"
@@ -117,7 +118,7 @@ func checkAnySwitchoverCandidate(registry *cluster.Registry, c *cluster.Cluster)
 	var ineligible []string
 	for i := range c.Members {
 		if m := &c.Members[i]; m.Name != c.Primary {
-			reason := reasonText(race.checkSwitchoverTarget(m))
+			reason := textutil.ErrorText(race.checkSwitchoverTarget(m))
 			ineligible = append(ineligible, cluster.FormatIneligible(m.Name, reason))
 		}
 	}

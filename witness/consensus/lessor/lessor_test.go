@@ -119,9 +119,9 @@ func TestSecondsDoNotOverflow(t *testing.T) {
 	}
 }
 
-// TestLessorMarks checks when checkpoints are written, how the next leader uses them, and that a
-// renewal resets them before it is acknowledged.
-func TestLessorMarks(t *testing.T) {
+// TestLessorCheckpoints checks when checkpoints are written, how the next leader uses them, and
+// that a renewal resets them before it is acknowledged.
+func TestLessorCheckpoints(t *testing.T) {
 	t0 := time.Now()
 	at := func(sec float64) time.Time { return t0.Add(time.Duration(sec * float64(time.Second))) }
 	s := stateWithLeases(t, 1, 2)
@@ -161,7 +161,7 @@ func TestLessorMarks(t *testing.T) {
 		t.Errorf("the next leader gives %s to a lease without a mark", left)
 	}
 	if got := other.Renew(at(6), s, 1); got.CheckpointReset == nil || got.TTL != 0 {
-		t.Errorf("the next leader answers a renewal before it takes the mark back: %+v", got)
+		t.Errorf("the next leader answered a renewal before it reset the checkpoint: %+v", got)
 	}
 
 	// A renewal at the first leader must reset the checkpoint too. That reset does not cover a
@@ -178,7 +178,7 @@ func TestLessorMarks(t *testing.T) {
 	}
 	l.FinishCheckpointResets([]CheckpointReset{*got.CheckpointReset})
 	if got = l.Renew(at(9.9), s, 1); got.TTL != 10 {
-		t.Errorf("renewal after the mark was taken back: %+v", got)
+		t.Errorf("got %+v for a renewal after the checkpoint was reset, want a TTL of 10", got)
 	}
 	// After a pause, a lease gets its full TTL even if it has a checkpoint.
 	other.Resume(at(50), s)
@@ -187,9 +187,9 @@ func TestLessorMarks(t *testing.T) {
 	}
 }
 
-// TestLeasesAreLookedAtWhenTheyAreDue checks that a lease is not scheduled for a check before its
+// TestLeasesAreCheckedOnlyWhenDue checks that a lease is not scheduled for a check before its
 // first checkpoint is due.
-func TestLeasesAreLookedAtWhenTheyAreDue(t *testing.T) {
+func TestLeasesAreCheckedOnlyWhenDue(t *testing.T) {
 	s, l, now := witness.New(), New(time.Second), time.Now()
 	for id := range int64(1000) {
 		s, _, _ = s.Apply(entry.Entry{
@@ -202,6 +202,6 @@ func TestLeasesAreLookedAtWhenTheyAreDue(t *testing.T) {
 	early := l.schedule.PopDue(now.Add(10 * time.Second))
 	late := l.schedule.PopDue(now.Add(30 * time.Second))
 	if len(early) != 0 || len(late) != 1 {
-		t.Errorf("%d leases would be looked at within 10 s, %d within 30", len(early), len(late))
+		t.Errorf("%d leases would be checked within 10 s and %d within 30 s, want 0 and 1", len(early), len(late))
 	}
 }

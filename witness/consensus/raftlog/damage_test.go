@@ -98,9 +98,10 @@ func TestNoDamageGoesUnnoticed(t *testing.T) {
 	t.Logf("%d refused, %d unharmed", refused, kept)
 }
 
-// TestHoleBehindACrash checks that a hole in the middle of the log is detected after a crash. The
-// stored floor (the last known index) is outdated then, so only the later records reveal the hole.
-func TestHoleBehindACrash(t *testing.T) {
+// TestHoleInTheLogIsDetectedAfterACrash checks that a hole in the middle of the log is detected
+// after a crash. The stored floor (the last known index) is outdated then, so only the later
+// records reveal the hole.
+func TestHoleInTheLogIsDetectedAfterACrash(t *testing.T) {
 	c := makeEntries(1, 1000)
 	s, dir := openFilledLog(t, 300, c, 10)
 	defer s.Close()
@@ -111,9 +112,9 @@ func TestHoleBehindACrash(t *testing.T) {
 	}
 }
 
-// TestTornWriteIsForgotten checks that a write that a crash has torn is discarded without an error,
+// TestTornWriteIsDiscarded checks that a write that a crash has torn is discarded without an error,
 // because it was never acknowledged.
-func TestTornWriteIsForgotten(t *testing.T) {
+func TestTornWriteIsDiscarded(t *testing.T) {
 	c := makeEntries(1, 1000)
 	s, dir := openFilledLog(t, 300, c, 10)
 	defer s.Close()
@@ -139,9 +140,9 @@ func TestTornWriteIsForgotten(t *testing.T) {
 	}
 }
 
-// TestRefusedTwice checks that a damaged log is still rejected when a supervisor restarts the
-// witness.
-func TestRefusedTwice(t *testing.T) {
+// TestDamagedLogIsStillRejectedAfterARestart checks that a damaged log is still rejected when a
+// supervisor restarts the witness.
+func TestDamagedLogIsStillRejectedAfterARestart(t *testing.T) {
 	c := makeEntries(1, 2000)
 	s, dir := openFilledLog(t, 100, c, 10)
 	mustClose(t, s)

@@ -128,7 +128,7 @@ func startWriter(t *testing.T, kind, dir string, seed uint64) *writer {
 		}
 	}()
 	if line := <-w.lines; line != "open" {
-		t.Fatalf("the writer began with %q", line)
+		t.Fatalf("the first line from the writer is %q, want open", line)
 	}
 	return w
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestPromised checks that findHighestSyncedIndex finds a record at any offset, including across
-// the blocks that it reads, and ignores damaged records.
-func TestPromised(t *testing.T) {
+// TestFindHighestSyncedIndex checks that findHighestSyncedIndex finds a record at any offset,
+// including across the blocks that it reads, and ignores damaged records.
+func TestFindHighestSyncedIndex(t *testing.T) {
 	l := must.Get(encodeRecord(&raft.Log{Index: 9, Data: bytes.Repeat([]byte("x"), 500)}, 7))(t)
 	const size = 200 << 10
 	for _, at := range []int{

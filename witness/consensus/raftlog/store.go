@@ -152,7 +152,8 @@ func (s *Store) verifyLog() error {
 	}
 	// A log that was truncated at an entry boundary looks valid. Only the floor reveals the loss.
 	if last < floor {
-		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, floor)
+		return fmt.Errorf("entries are missing. The log ends at entry %d, but entries up to %d were written",
+			last, floor)
 	}
 	s.floor = floor
 	// Each new record states that the log was on disk up to s.synced, so that the next start can

@@ -228,7 +228,7 @@ func TestSnapshotInstall(t *testing.T) {
 	c := makeEntries(1, 1000)
 	s := mustOpen(t, dir)
 	if !s.IsMonotonic() {
-		t.Fatal("Raft is not told that there must be no gap")
+		t.Fatal("IsMonotonic returned false, so Raft may leave gaps in the log")
 	}
 	appendEntries(t, s, 1, 100, c, 10)
 	mustClose(t, s)

@@ -56,7 +56,8 @@ func checkAndRepairTail(dir string) (err error) {
 	if syncedIndex, err := findHighestSyncedIndexInFile(path); err != nil {
 		return err
 	} else if syncedIndex > last {
-		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, syncedIndex)
+		return fmt.Errorf("entries are missing. The log ends at entry %d, but entries up to %d were written",
+			last, syncedIndex)
 	}
 	sealed, _, err := tailWriter.Sealed()
 	if err != nil || !sealed {
@@ -67,7 +68,7 @@ func checkAndRepairTail(dir string) (err error) {
 	}
 	writer, ok := tailWriter.(*segment.Writer)
 	if !ok {
-		return fmt.Errorf("unexpected segment writer type %T", tailWriter)
+		return fmt.Errorf("internal error: unexpected segment writer type %T. Report this as a bug", tailWriter)
 	}
 	if tail.IndexStart, err = writeIndex(path, *tail, writer); err != nil {
 		return err

@@ -245,7 +245,7 @@ func TestWitnessThatReachesTheDeviceExecutes(t *testing.T) {
 		c.ExpireLease(t, 1)
 		time.Sleep(3 * time.Second)
 		if c.DemoCluster().Primary != "" || machine.receivedCommands() != "off" {
-			t.Fatalf("after %s: holder %q, orders %q",
+			t.Fatalf("after %s: got primary %q and commands %q, want no primary and one power-off",
 				time.Since(began), c.DemoCluster().Primary, machine.receivedCommands())
 		}
 		for _, a := range n1.State().Actions() {
@@ -288,7 +288,7 @@ func TestManualDeviceIsNotAFencePath(t *testing.T) {
 		b.set(func(b *bmc) { b.fault = "no route to host" })
 		time.Sleep(20 * time.Minute)
 		if !c.State().NoWitnessCanFence("h1") {
-			t.Error("a host that only a person can power off counts as fenceable")
+			t.Error("a host that only an operator can power off counts as fenceable")
 		}
 	})
 }
@@ -299,7 +299,7 @@ func TestWarningsAreKeptLocally(t *testing.T) {
 		b := &bmc{state: fencing.PowerOn, warning: "its certificate expires in 9 days"}
 		checker := &Checker{Node: c, Fencer: newFencer(b), Log: slog.New(slog.DiscardHandler)}
 		if got := checker.Warnings("h1"); len(got) != 0 {
-			t.Errorf("before it has looked: %v", got)
+			t.Errorf("got the warnings %v before the first check, want none", got)
 		}
 		memlog.Go(t, checker.Run)
 		time.Sleep(10 * time.Minute)
@@ -309,14 +309,14 @@ func TestWarningsAreKeptLocally(t *testing.T) {
 		b.set(func(b *bmc) { b.warning = "" })
 		time.Sleep(10 * time.Minute)
 		if got := checker.Warnings("h1"); len(got) != 0 {
-			t.Errorf("after it is mended: %v", got)
+			t.Errorf("got the warnings %v after the fix, want none", got)
 		}
 	})
 }
 
-// TestEachOfManyHostsHasItsTurn checks that no host is starved if there are more hosts than can be
+// TestCheckerStarvesNoHost checks that no host is starved if there are more hosts than can be
 // checked in one interval.
-func TestEachOfManyHostsHasItsTurn(t *testing.T) {
+func TestCheckerStarvesNoHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := witness.Config{Devices: []host.Device{{Name: "d", Driver: "x"}}}
 		for i := range 4000 {
@@ -338,7 +338,8 @@ func TestEachOfManyHostsHasItsTurn(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if n := testing.AllocsPerRun(5, func() { c.takeDueHosts(s) }); len(seen) != 4000 || n > 10 {
-			t.Errorf("%d hosts were looked at, and a second takes %v allocations", len(seen), n)
+			t.Errorf("checked %d hosts with %v allocations per second, want 4000 hosts and at most 10 allocations",
+				len(seen), n)
 		}
 	})
 }

@@ -35,7 +35,7 @@ func (f *Fencer) openDevice(cfg *witness.Config, name string) fencing.Device {
 	driver := f.Drivers[spec.Driver]
 	if driver == nil {
 		return fencing.NewUnusableDevice(name,
-			fmt.Errorf("this witness has no driver %q for device %s", spec.Driver, name))
+			fmt.Errorf("the fence driver %q of device %s is not available on this witness", spec.Driver, name))
 	}
 	settings := spec.Settings
 	if f.DecryptSettings != nil {

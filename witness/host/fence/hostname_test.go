@@ -8,10 +8,10 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// TestAnotherHostsBMCGetsNoOrder checks that a BMC that reports the name of another host receives
+// TestAnotherHostsBMCGetsNoCommand checks that a BMC that reports the name of another host receives
 // no command until the cabling is corrected.
-func TestAnotherHostsBMCGetsNoOrder(t *testing.T) {
-	s := &miswiredRig{T: t, c: newCluster(), rack: newBMCRack(t, bmcLayout{at: [3]int{1, 0, 2}, named: true})}
+func TestAnotherHostsBMCGetsNoCommand(t *testing.T) {
+	s := &miswiredFixture{T: t, c: newCluster(), rack: newBMCRack(t, bmcLayout{at: [3]int{1, 0, 2}, named: true})}
 	s.detectMiswiring()
 	do := func(kind string) cluster.ActionResult {
 		return s.checker.Fencer.Execute(t.Context(), s.c.State(), &cluster.Action{Kind: kind, Host: "h1"}, nil)

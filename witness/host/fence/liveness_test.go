@@ -50,9 +50,9 @@ func powerOff(t *testing.T, f *Fencer, s *witness.State) cluster.ActionResult {
 	return f.Execute(t.Context(), s, &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h1"}, nil)
 }
 
-// TestWrongDeviceIsFoundAndProvesNothing checks that a device that reports Off for a live host is
-// recorded before it is needed, and confirms no power-off until it is repaired.
-func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
+// TestWrongDeviceIsDetectedAndConfirmsNoPowerOff checks that a device that reports Off for a live
+// host is recorded before it is needed, and confirms no power-off until it is repaired.
+func TestWrongDeviceIsDetectedAndConfirmsNoPowerOff(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		// The device is an unused outlet.
 		b, h := &bmc{state: fencing.PowerOff}, &fakeHost{alive: func() bool { return true }}
@@ -77,7 +77,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		b.set(func(b *bmc) { b.state = fencing.PowerOn })
 		time.Sleep(time.Minute)
 		if got := c.State().WrongDevices("h1"); len(got) != 0 || len(c.State().ReadyWitnesses("h1")) != 1 {
-			t.Fatalf("after it said on: %+v", got)
+			t.Fatalf("want a ready witness and no wrong devices after the device reported on, got %+v", got)
 		}
 		stop()
 		got := powerOff(t, f, c.State())
@@ -88,9 +88,9 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 	})
 }
 
-// TestSignsOfLifeCostLittle checks that listening for signs of life adds at most 150 ms to a normal
-// power-off.
-func TestSignsOfLifeCostLittle(t *testing.T) {
+// TestLivenessCheckAddsLittleDelay checks that listening for signs of life adds at most 150 ms to a
+// normal power-off.
+func TestLivenessCheckAddsLittleDelay(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		took := func(life LivenessChecker) time.Duration {
 			b := &bmc{state: fencing.PowerOn}
@@ -138,9 +138,9 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 	}
 }
 
-// TestOneFeedFollows covers a host with one of two feeds already off. Only the other feed is marked
-// as tested, and only if the host stops responding.
-func TestOneFeedFollows(t *testing.T) {
+// TestOnlyTheSwitchedFeedIsMarkedAsTested covers a host with one of two feeds already off. Only the
+// other feed is marked as tested, and only if the host stops responding.
+func TestOnlyTheSwitchedFeedIsMarkedAsTested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
 		h := host.Host{Name: "h1", Addresses: []string{"10.0.0.1"}}
@@ -181,9 +181,10 @@ func TestOneFeedFollows(t *testing.T) {
 	})
 }
 
-// TestOffAfterSilenceProvesNoDevice checks that a device is not marked as tested if the host was
-// already unreachable. The host may only be disconnected, and the device may power another machine.
-func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
+// TestPowerOffOfAnUnreachableHostLeavesTheDeviceUntested checks that a device is not marked as
+// tested if the host was already unreachable. The host may only be disconnected, and the device may
+// power another machine.
+func TestPowerOffOfAnUnreachableHostLeavesTheDeviceUntested(t *testing.T) {
 	for _, requested := range []bool{false, true} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 			b, h := &bmc{state: fencing.PowerOn}, &fakeHost{alive: func() bool { return true }}
@@ -206,15 +207,15 @@ func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 			}
 			time.Sleep(20 * time.Minute)
 			if got := c.State().IsFencingTested("h3"); got || b.isHostRunning() {
-				t.Errorf("ordered: %t, proven: %t, on: %t", requested, got, b.isHostRunning())
+				t.Errorf("requested=%t: got tested=%t and on=%t, want both false", requested, got, b.isHostRunning())
 			}
 		})
 	}
 }
 
-// TestWhoCannotLookProvesNothing checks that a witness without file descriptors does not take the
-// host's silence as confirmation of a power-off.
-func TestWhoCannotLookProvesNothing(t *testing.T) {
+// TestWitnessWithoutFileDescriptorsConfirmsNoPowerOff checks that a witness without file
+// descriptors does not take the host's silence as confirmation of a power-off.
+func TestWitnessWithoutFileDescriptorsConfirmsNoPowerOff(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		f := newFencer(&bmc{state: fencing.PowerOn})
 		f.Liveness, f.ShortageSince = &fakeHost{alive: func() bool {

@@ -22,14 +22,14 @@ import (
 )
 
 var (
-	caseCount = flag.Uint64("slips", 12, "how many slips TestSlips makes; make soak makes 200")
-	firstSeed = flag.Uint64("first-seed", 1, "the first slip of TestSlips")
+	caseCount = flag.Uint64("slips", 12, "the number of misconfigurations to test (make soak tests 200)")
+	firstSeed = flag.Uint64("first-seed", 1, "the first seed of TestMisconfiguredFenceDevices")
 )
 
-// TestSlips misconfigures the fence device of the primary, with the real drivers. The mistake must
-// be visible before any failure. Even if it is never corrected, the leader key must not be released
-// while the primary can write.
-func TestSlips(t *testing.T) {
+// TestMisconfiguredFenceDevices misconfigures the fence device of the primary, with the real
+// drivers. The mistake must be visible before any failure. Even if it is never corrected, the
+// leader key must not be released while the primary can write.
+func TestMisconfiguredFenceDevices(t *testing.T) {
 	var mu sync.Mutex
 	tally := map[string]int{}
 	t.Cleanup(func() {
@@ -42,7 +42,7 @@ func TestSlips(t *testing.T) {
 			t.Parallel() // The subtests spend most of their time waiting.
 			rng := rand.New(rand.NewPCG(seed, 14))
 			mistake := []string{"outlet", "unit", "BMC", "cables"}[seed%4]
-			s := &miswiredRig{T: t, c: newCluster()}
+			s := &miswiredFixture{T: t, c: newCluster()}
 			if mistake == "BMC" || mistake == "cables" && rng.IntN(2) == 0 {
 				c := bmcLayout{
 					named:  rng.IntN(2) == 0,
@@ -57,12 +57,12 @@ func TestSlips(t *testing.T) {
 			} else {
 				s.rack = newOutletRack(t, rng, mistake)
 			}
-			found, end := s.detectMiswiring(), "never declared"
+			found, end := s.detectMiswiring(), "never configured"
 			if s.checker != nil {
 				end = s.failPrimary(rng.IntN(2) == 0)
 			}
 			if found == "refused by the check" && !s.isOn(1) {
-				t.Error("the neighbour is powered off by a device that was refused")
+				t.Error("a device that the check refused powered off another host")
 			}
 			t.Logf("%s: %s; %s", mistake, found, end)
 			mu.Lock()
@@ -73,9 +73,9 @@ func TestSlips(t *testing.T) {
 	}
 }
 
-// miswiredRig is a witness with a misconfigured rack. The test drives it step by step, so that CPU
-// load does not change the result.
-type miswiredRig struct {
+// miswiredFixture is a witness with a misconfigured rack. The test drives it step by step, so that
+// CPU load does not change the result.
+type miswiredFixture struct {
 	*testing.T
 	rack
 	c       *memlog.Node
@@ -84,11 +84,11 @@ type miswiredRig struct {
 }
 
 // isReachable reports whether the witnesses can reach a host, indexed from 0.
-func (s *miswiredRig) isReachable(host int) bool {
+func (s *miswiredFixture) isReachable(host int) bool {
 	return s.isOn(host) && (host != 0 || !s.cutOff.Load())
 }
 
-func (s *miswiredRig) SignOfLifeSince(_ context.Context, host string, _ time.Time, _ time.Duration) string {
+func (s *miswiredFixture) SignOfLifeSince(_ context.Context, host string, _ time.Time, _ time.Duration) string {
 	if s.isReachable(int(host[1] - '1')) {
 		return host + " still answers"
 	}
@@ -97,7 +97,7 @@ func (s *miswiredRig) SignOfLifeSince(_ context.Context, host string, _ time.Tim
 
 // detectMiswiring applies the configuration of the rack, and returns how the mistake shows before
 // any failure.
-func (s *miswiredRig) detectMiswiring() string {
+func (s *miswiredFixture) detectMiswiring() string {
 	s.c.SetUpPatroni(s.T, cluster.FastFailoverOn)
 	if _, err := s.c.Apply(s.configureCommand(*s.c.State().Config)); err != nil {
 		if !strings.Contains(err.Error(), "are both fenced through") {
@@ -127,15 +127,15 @@ func (s *miswiredRig) detectMiswiring() string {
 	case state.NoWitnessCanFence("h1"):
 		return "refused by the check"
 	case s.configuredTargetOff || !slices.Contains(untested, "h1"):
-		s.Errorf("the slip is not found: %+v", state.Host("h1"))
+		s.Errorf("the miswiring was not detected: %+v", state.Host("h1"))
 	}
-	return "not proven"
+	return "untested"
 }
 
 // failPrimary makes the primary stop renewing its lease, and returns a summary of the result. With
 // cutOff, the primary is disconnected and writes until its lease expires. Otherwise its Patroni
 // hangs, and it writes forever.
-func (s *miswiredRig) failPrimary(cutOff bool) string {
+func (s *miswiredFixture) failPrimary(cutOff bool) string {
 	s.cutOff.Store(cutOff)
 	if cutOff {
 		s.c.Must(s.T, host.Observe{
@@ -160,15 +160,16 @@ func (s *miswiredRig) failPrimary(cutOff bool) string {
 	s.c.ExpireLease(s.T, 1)
 	s.runRound(!cutOff)
 	if tried := len(maps.Collect(s.c.State().Actions())); tried == 0 || s.c.State().IsFencingTested("h1") {
-		s.Errorf("want the wrong device tried, and not proven: %d power-offs, %+v",
+		s.Errorf("want the wrong device tried and still untested, got %d power-offs, %+v",
 			tried, s.c.State().DeviceTrust("h1", "d1"))
 	}
-	return fmt.Sprintf("cut off %t, released %t, neighbour off %t", cutOff, s.c.DemoCluster().Primary == "", !s.isOn(1))
+	return fmt.Sprintf("cut off %t, released %t, other host off %t",
+		cutOff, s.c.DemoCluster().Primary == "", !s.isOn(1))
 }
 
 // runRound runs one round of the witness: it probes, decides, executes and checks. It fails the
 // test if the primary is released while it still writes.
-func (s *miswiredRig) runRound(primaryWrites bool) {
+func (s *miswiredFixture) runRound(primaryWrites bool) {
 	for _, w := range []string{"w1", "w2", "w3"} {
 		for i := range s.devices {
 			s.c.Must(s.T, host.Observe{

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// TestARefusedLoginIsToldAtOnce checks that the first witness reports a rejected login at once, and
-// that the others then check the device ahead of schedule.
-func TestARefusedLoginIsToldAtOnce(t *testing.T) {
+// TestARefusedLoginIsReportedImmediately checks that the first witness reports a rejected login at
+// once, and that the others then check the device ahead of schedule.
+func TestARefusedLoginIsReportedImmediately(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
@@ -31,13 +31,14 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 			100 * time.Millisecond,
 		) {
 			if time.Since(began) > 10*time.Minute {
-				t.Fatalf("nobody tells: %+v", c.State().Host("h1").FencePaths)
+				t.Fatalf("the unreachable device was not reported within 10 minutes: %+v",
+					c.State().Host("h1").FencePaths)
 			}
 			if first == 0 && len(c.State().ReadyWitnesses("h1")) < 3 {
 				first = time.Since(began)
 			}
 			if first != 0 && time.Since(began) > first+5*time.Second {
-				t.Fatalf("one witness told after %s, the others have not looked %s later",
+				t.Fatalf("one witness reported the failure after %s, but the others had not checked %s later",
 					first, time.Since(began)-first)
 			}
 		}
@@ -49,9 +50,9 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 	})
 }
 
-// TestARefusedOrderOutweighsAGoodCheck checks that a device that rejected a power command stays
-// unready, even though later routine checks succeed.
-func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
+// TestARefusedPowerCommandKeepsTheDeviceUnready checks that a device that rejected a power command
+// stays unready, even though later routine checks succeed.
+func TestARefusedPowerCommandKeepsTheDeviceUnready(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn, refusesCommands: true}
@@ -83,9 +84,9 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 	})
 }
 
-// TestASilentDeviceInATestIsLookedAtAgainSoon checks that a failed operator test counts as the
+// TestADeviceThatFailsATestIsRecheckedSoon checks that a failed operator test counts as the
 // first of two failures, so that the status changes within seconds.
-func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
+func TestADeviceThatFailsATestIsRecheckedSoon(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
@@ -100,7 +101,7 @@ func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 		b.set(func(b *bmc) { b.fault = "no answer" })
 		time.Sleep(time.Minute)
 		if len(c.State().ReadyWitnesses("h1")) != 1 {
-			t.Fatal("known before anybody looked")
+			t.Fatal("the fencing path changed before its next check was due")
 		}
 		res := must.Get(newFencer(b).Check(t.Context(), c.State(), "h1"))(t)
 		checker.ReportTest(t.Context(), &res)

@@ -14,9 +14,9 @@ import (
 
 // AwaitRenewal reports no renewal for the fake hosts of the other tests, because they hold no
 // lease.
-func (*fakeHost) AwaitRenewal(context.Context, string, time.Time) string    { return "" }
-func (*miswiredRig) AwaitRenewal(context.Context, string, time.Time) string { return "" }
-func (distantHost) AwaitRenewal(context.Context, string, time.Time) string  { return "" }
+func (*fakeHost) AwaitRenewal(context.Context, string, time.Time) string        { return "" }
+func (*miswiredFixture) AwaitRenewal(context.Context, string, time.Time) string { return "" }
+func (distantHost) AwaitRenewal(context.Context, string, time.Time) string      { return "" }
 
 // renewingHost is a host whose only sign of life is a lease renewal every few seconds.
 type renewingHost struct{ runs func() bool }

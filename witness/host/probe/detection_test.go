@@ -299,9 +299,9 @@ func TestBadWANForAnHour(t *testing.T) {
 	})
 }
 
-// TestFencedRebootIsNoGap checks that the silence of a fenced host does not lengthen the timeout of
-// its link.
-func TestFencedRebootIsNoGap(t *testing.T) {
+// TestFencedRebootDoesNotExtendTheLinkTimeout checks that the silence of a fenced host does not
+// lengthen the timeout of its link.
+func TestFencedRebootDoesNotExtendTheLinkTimeout(t *testing.T) {
 	overWAN(t, func(t *testing.T, w *wan) {
 		reboot := func(whileOff func()) time.Duration {
 			w.killHosts(standbyIP)

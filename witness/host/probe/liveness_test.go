@@ -49,7 +49,7 @@ func TestOnlyTheHostItselfIsAlive(t *testing.T) {
 	own := listenAt(t, "127.0.0.7:"+port) // The listener never accepts, like a hung program.
 	sign := w1.SignOfLifeSince(t.Context(), "h1", time.Now(), 10*time.Second)
 	if !strings.Contains(sign, own.Addr().String()) {
-		t.Fatalf("a host whose kernel takes connections for a hung program: %q", sign)
+		t.Fatalf("got %q for a hung program whose kernel accepts connections, want its address as a sign of life", sign)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestActiveConnectionIsASignOfLife(t *testing.T) {
 	defer server.Close()
 	time.Sleep(50 * time.Millisecond) // This makes the last packet older than the request.
 	if sign := w1.SignOfLifeSince(t.Context(), "h1", time.Now(), livenessWindow); sign != "" {
-		t.Fatalf("a silent connection is a sign of life: %s", sign)
+		t.Fatalf("an idle connection counts as a sign of life: %s", sign)
 	}
 	asked := time.Now()
 	must.Get(client.Write([]byte("renew")))(t)
@@ -92,6 +92,6 @@ func TestHandleLivenessWithInvalidRequest(t *testing.T) {
 	}
 	raw, err := w1.HandleLiveness(t.Context(), LivenessMethod, []byte(`{"host":"nosuch","look":1}`))
 	if err != nil || !json.Valid(raw) || string(raw) != `""` {
-		t.Errorf("a host that is not declared: %s, %v", raw, err)
+		t.Errorf("got %s (%v) for an unconfigured host, want an empty string", raw, err)
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// TestSilenceWithAnotherCause checks which signals a witness reports if it rejects clients or runs
-// out of file descriptors.
-func TestSilenceWithAnotherCause(t *testing.T) {
+// TestSignalsOfAnOverloadedWitness checks which signals a witness reports if it rejects clients or
+// runs out of file descriptors.
+func TestSignalsOfAnOverloadedWitness(t *testing.T) {
 	principal := func(name, kind, role string) entry.Command {
 		return access.SetPrincipal{
 			By:        "anna",
@@ -29,12 +29,15 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 		dial     error
 		want     string // want lists the signals that are down.
 	}{
-		"the host":                    {from: "10.0.0.1:9", want: "[rejected]"},
-		"its principal behind NAT":    {from: "192.0.2.1:9", as: "own", want: "[rejected]"},
-		"a stranger":                  {from: "192.0.2.1:9", want: "[session]"},
-		"a neighbour at its address":  {from: "10.0.0.1:9", as: "wild", want: "[session]"},
-		"the address of a dead host":  {from: "10.0.0.1:9", dial: syscall.EHOSTUNREACH, want: "[reach session]"},
-		"no descriptor for the probe": {dial: os.NewSyscallError("socket", syscall.EMFILE), want: "[overloaded]"},
+		"the host":                           {from: "10.0.0.1:9", want: "[rejected]"},
+		"its principal behind NAT":           {from: "192.0.2.1:9", as: "own", want: "[rejected]"},
+		"an unknown client":                  {from: "192.0.2.1:9", want: "[session]"},
+		"another tenant at the same address": {from: "10.0.0.1:9", as: "wild", want: "[session]"},
+		"the address of a dead host":         {from: "10.0.0.1:9", dial: syscall.EHOSTUNREACH, want: "[reach session]"},
+		"no descriptor for the probe": {
+			dial: os.NewSyscallError("socket", syscall.EMFILE),
+			want: "[overloaded]",
+		},
 	} {
 		withReporter(t, func(l *signalLog, w *fakeNetwork) {
 			l.Must(t, principal("anna", access.KindUser, "admin"),
@@ -65,8 +68,9 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 	}
 }
 
-// TestKeyDoesNotSteerProbes checks that the addresses in a member's key cannot redirect the probes.
-func TestKeyDoesNotSteerProbes(t *testing.T) {
+// TestMemberKeyCannotRedirectProbes checks that the addresses in a member's key cannot redirect the
+// probes.
+func TestMemberKeyCannotRedirectProbes(t *testing.T) {
 	withReporter(t, func(l *signalLog, w *fakeNetwork) {
 		l.Must(t, memlog.PutDemoKey("members/pg1",
 			`{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`, 0))
@@ -82,6 +86,6 @@ func TestKeyDoesNotSteerProbes(t *testing.T) {
 			t.Errorf("Patroni is asked at %s", configuredMemberURL(s, m, m.APIURL, 1))
 		}
 		w.withLock(func() { w.open = map[string]bool{"192.0.2.7:1": true} })
-		l.expectSignalAfter(2*time.Second, host.SignalReach, true, "a dead host is reachable where its key says")
+		l.expectSignalAfter(2*time.Second, host.SignalReach, true, "a dead host is reachable at the address in its key")
 	})
 }

@@ -125,7 +125,7 @@ func TestHealthyHostCostsOneEntry(t *testing.T) {
 	})
 }
 
-func TestReachNeedsAllServicesSilent(t *testing.T) {
+func TestHostIsUnreachableOnlyIfNoServiceResponds(t *testing.T) {
 	withReporter(t, func(l *signalLog, w *fakeNetwork) {
 		w.withLock(func() { w.open[sql] = false })
 		l.expectSignalAfter(time.Minute, host.SignalReach, false, "a host whose Patroni answers is called unreachable")
@@ -153,7 +153,7 @@ func TestFencedHostThatAnswersIsRunning(t *testing.T) {
 		l.Must(t, cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 		time.Sleep(time.Minute)
 		if !l.State().Host("h1").IsOff() {
-			t.Fatal("a silent host does not count as off")
+			t.Fatal("an unreachable host does not count as off")
 		}
 		w.withLock(func() { w.open[restAPI] = true })
 		time.Sleep(time.Minute)

@@ -60,7 +60,7 @@ func TestProbesOfAThousand(t *testing.T) {
 		}
 		for host, want := range map[string]int{"c500a": 0, "c500b": 1} {
 			if said := old.appendHostObservations(nil, l.State(), host, finding{}, time.Now()); len(said) != want {
-				t.Errorf("of an old probe it says %v", said)
+				t.Errorf("an old probe produced the observations %v, which is not the expected number", said)
 			}
 		}
 	})

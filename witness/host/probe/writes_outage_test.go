@@ -23,8 +23,8 @@ import (
 
 const primaryStatus = `{"state":"running","role":"primary","xlog":{"location":7},"replication":[%s]}`
 
-// outageRig is three witnesses that watch the cluster demo in virtual time. pg1 is its primary.
-type outageRig struct {
+// outageFixture is three witnesses that watch the cluster demo in virtual time. pg1 is its primary.
+type outageFixture struct {
 	t    *testing.T
 	node *memlog.Node
 
@@ -35,26 +35,27 @@ type outageRig struct {
 	isolated    string // isolated is the witness that has no contact with a quorum.
 }
 
-// rigWitness is a witness that knows when it is isolated.
-type rigWitness struct {
+// fixtureWitness is a witness that knows when it is isolated.
+type fixtureWitness struct {
 	*memlog.Node
-	rig *outageRig
+	fixture *outageFixture
 }
 
-func (w rigWitness) View() witness.View {
+func (w fixtureWitness) View() witness.View {
 	v := w.Node.View()
-	w.rig.withLock(func() {
-		if w.rig.isolated == w.Name() {
+	w.fixture.withLock(func() {
+		if w.fixture.isolated == w.Name() {
 			v.NoQuorumFor = time.Second
 		}
 	})
 	return v
 }
 
-// withOutageRig runs a test after the three witnesses have watched a healthy primary for a minute.
-func withOutageRig(t *testing.T, test func(*outageRig)) {
+// withOutageFixture runs a test after the three witnesses have watched a healthy primary for a
+// minute.
+func withOutageFixture(t *testing.T, test func(*outageFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &outageRig{t: t, node: memlog.New("w1", "w2", "w3"), drops: dropsNothing}
+		r := &outageFixture{t: t, node: memlog.New("w1", "w2", "w3"), drops: dropsNothing}
 		r.node.SetUpPatroni(t, cluster.FastFailoverOff)
 		for i := 1; i <= 3; i++ {
 			key := fmt.Sprintf(`{"role":"replica","state":"running","api_url":"http://10.0.0.%d:8008/patroni",`+
@@ -62,7 +63,7 @@ func withOutageRig(t *testing.T, test func(*outageRig)) {
 			r.node.Must(t, memlog.PutDemoKey(fmt.Sprint("members/pg", i), key, int64(i)))
 		}
 		for _, name := range []string{"w1", "w2", "w3"} {
-			node := rigWitness{Node: r.node.Witness(name), rig: r}
+			node := fixtureWitness{Node: r.node.Witness(name), fixture: r}
 			must.Run(t, (&WriteProber{Node: node, Dial: r.dialerFor(name), Log: slog.New(slog.DiscardHandler)}).Run)
 		}
 		time.Sleep(time.Minute)
@@ -74,7 +75,7 @@ func dropsNothing(_, _ string) bool    { return false }
 func dropsPrimary(_, addr string) bool { return strings.HasPrefix(addr, "10.0.0.1:") }
 
 // withLock calls edit while holding the lock, and returns the current cluster time.
-func (r *outageRig) withLock(edit func()) entry.Time {
+func (r *outageFixture) withLock(edit func()) entry.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	edit()
@@ -82,13 +83,13 @@ func (r *outageRig) withLock(edit func()) entry.Time {
 }
 
 // dropPackets replaces the packet filter, and returns the current cluster time.
-func (r *outageRig) dropPackets(drops func(witness, addr string) bool) entry.Time {
+func (r *outageFixture) dropPackets(drops func(witness, addr string) bool) entry.Time {
 	return r.withLock(func() { r.drops = drops })
 }
 
 // dialerFor returns the dial function of a witness. It connects to a fake Patroni or PostgreSQL
 // unless the packets are dropped.
-func (r *outageRig) dialerFor(name string) func(context.Context, string, string) (net.Conn, error) {
+func (r *outageFixture) dialerFor(name string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
 		r.mu.Lock()
 		dropped, text := r.drops(name, addr), fmt.Sprintf(primaryStatus, r.replication)
@@ -114,7 +115,7 @@ func (r *outageRig) dialerFor(name string) func(context.Context, string, string)
 }
 
 // failOver confirms the power-off of h1, whose lease has ended, and promotes pg2.
-func (r *outageRig) failOver() entry.Time {
+func (r *outageFixture) failOver() entry.Time {
 	r.node.Must(r.t, cluster.DecisionCmd{Decision: *witness.Decide(r.node.View())})
 	off := r.node.State().PendingActions()[0]
 	r.node.Must(r.t, cluster.ActionResult{
@@ -129,7 +130,7 @@ func (r *outageRig) failOver() entry.Time {
 
 // wantOutage compares the outage of the last transition with the true outage. The history must
 // never show a shorter one.
-func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
+func (r *outageFixture) wantOutage(from, to entry.Time, tolerance time.Duration) {
 	r.t.Helper()
 	time.Sleep(10 * time.Second)
 	runs := r.node.DemoCluster().Transitions
@@ -148,7 +149,7 @@ const outageResolution = (500*time.Millisecond+2)/3 + fastPollInterval
 
 func TestOutageOfASilentHost(t *testing.T) {
 	for delay := 10 * time.Millisecond; delay < 2*time.Second; delay += 230 * time.Millisecond {
-		withOutageRig(t, func(r *outageRig) {
+		withOutageFixture(t, func(r *outageFixture) {
 			time.Sleep(delay)
 			from := r.dropPackets(dropsPrimary)
 			time.Sleep(6*time.Second + delay)
@@ -166,7 +167,7 @@ func TestOutageContinuesWhenAPrimaryWithoutLeaseAnswersAgain(t *testing.T) {
 	} {
 		for _, localWitness := range []string{"", "w3"} {
 			t.Run(name+" "+localWitness, func(t *testing.T) {
-				withOutageRig(t, func(r *outageRig) {
+				withOutageFixture(t, func(r *outageFixture) {
 					from := r.dropPackets(func(witness, addr string) bool {
 						return witness != localWitness && dropsPrimary(witness, addr)
 					})
@@ -186,7 +187,7 @@ func TestOutageContinuesWhenAPrimaryWithoutLeaseAnswersAgain(t *testing.T) {
 // In TestWitnessBehindTheCutDoesNotShortenTheOutage, the witness at the primary's site sees writes
 // until Patroni steps down, and reports that later.
 func TestWitnessBehindTheCutDoesNotShortenTheOutage(t *testing.T) {
-	withOutageRig(t, func(r *outageRig) {
+	withOutageFixture(t, func(r *outageFixture) {
 		local := r.node.Witness("w3")
 		local.SetIsolated(true)
 		r.withLock(func() { r.isolated = "w3" })
@@ -202,7 +203,7 @@ func TestWitnessBehindTheCutDoesNotShortenTheOutage(t *testing.T) {
 }
 
 func TestOldPrimaryThatKeepsRunning(t *testing.T) {
-	withOutageRig(t, func(r *outageRig) {
+	withOutageFixture(t, func(r *outageFixture) {
 		r.node.ExpireLease(t, 1)
 		released := r.node.View().Now
 		r.wantOutage(released, r.failOver(), outageResolution)
@@ -210,7 +211,7 @@ func TestOldPrimaryThatKeepsRunning(t *testing.T) {
 }
 
 func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
-	withOutageRig(t, func(r *outageRig) {
+	withOutageFixture(t, func(r *outageFixture) {
 		r.withLock(func() { r.replication = `{"application_name":"pg2","sync_state":"sync"}` })
 		time.Sleep(time.Second)
 		from := r.node.View().Now
@@ -226,7 +227,7 @@ func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
 }
 
 func TestStrictlySynchronousSuccessorWaitsForAStandby(t *testing.T) {
-	withOutageRig(t, func(r *outageRig) {
+	withOutageFixture(t, func(r *outageFixture) {
 		from := r.dropPackets(dropsPrimary)
 		r.node.Must(t, memlog.PutDemoKey("config", `{"synchronous_mode":true,"synchronous_mode_strict":true}`, 0))
 		r.node.Must(t, memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))

@@ -19,10 +19,10 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// TestWritesEndAndBegin checks that the end and the restart of writes are located between two
-// responses of Patroni, or of PostgreSQL if Patroni is gone. Both are queried at the configured
-// address, whatever the member key contains.
-func TestWritesEndAndBegin(t *testing.T) {
+// TestWriteOutageStartAndEndAreMeasured checks that the end and the restart of writes are located
+// between two responses of Patroni, or of PostgreSQL if Patroni is gone. Both are queried at the
+// configured address, whatever the member key contains.
+func TestWriteOutageStartAndEndAreMeasured(t *testing.T) {
 	const writable, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
 	synctest.Test(t, func(t *testing.T) {
 		s, seen := memlog.New(), make(chan cluster.WriteObservation, 9)
@@ -69,18 +69,18 @@ func TestWritesEndAndBegin(t *testing.T) {
 			t.Helper()
 			time.Sleep(time.Minute)
 			if len(seen) > 0 {
-				t.Fatalf("%s: before anything changed it says %+v", what, <-seen)
+				t.Fatalf("%s: got the report %+v before anything changed, want none", what, <-seen)
 			}
 			at := s.View().Now
 			change()
 			time.Sleep(10 * time.Second)
 			if len(seen) != 1 {
-				t.Fatalf("%s: it says %d things, want one", what, len(seen))
+				t.Fatalf("%s: got %d reports, want one", what, len(seen))
 			}
 			w := <-seen
 			containsChange := w.After <= at && at <= w.Before
 			if w.Started != began || !containsChange || w.Before.Sub(w.After) > 600*time.Millisecond {
-				t.Errorf("%s at %s: it says %+v", what, at, w)
+				t.Errorf("%s at %s: the report %+v does not match the change", what, at, w)
 			}
 		}
 		expect("PostgreSQL stops", false, func() { patroni.Store(stopped) })

@@ -84,12 +84,13 @@ func (u Updater) WriteChunk(offset int64, chunk []byte) error {
 	}
 	if info.Size() != offset {
 		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. "+
-			"The witness has received %d bytes, and this chunk starts at byte %d. Start the upgrade again",
+			"The witness has %d bytes so far, but the client resumed at byte %d. Start the upgrade again",
 			info.Size(), offset)
 	}
 	if free, _, ok := hw.DiskSpace(filepath.Dir(u.file)); ok && free < reservedDiskBytes+uint64(len(chunk)) {
 		return errors.Join(entry.Errorf(entry.CodeConflict,
-			"cannot accept the update, because the disk has only %d MB free. That space is reserved for the Raft log",
+			"cannot accept the update, because the disk has only %d MB free. "+
+				"The witness needs that space for its own data",
 			free>>20),
 			os.Remove(u.file))
 	}

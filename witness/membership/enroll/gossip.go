@@ -39,7 +39,8 @@ func (k *CertManager) RotateGossipKey(
 			continue // The key is unchanged, or this witness has not received the data key yet.
 		}
 		if err := k.changeGossipKey(ctx, keyring, next); err != nil {
-			k.Log.Warn("cannot replace the gossip encryption key, so a removed witness may still use the gossip port",
+			k.Log.Warn("cannot replace the key that encrypts the gossip traffic between witnesses. "+
+				"A removed witness may still be able to read and send that traffic",
 				"err", err)
 		}
 		current = next

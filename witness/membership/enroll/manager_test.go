@@ -149,7 +149,7 @@ func TestJoin(t *testing.T) {
 	k, n := newFirstWitness(t, pki.WitnessCertLifetime, 0)
 	if _, err := k.Invite(t.Context(), "", "", time.Hour, membership.Inviter{By: "ann"}); entry.ErrorCode(err) !=
 		entry.CodeNotFound {
-		t.Errorf("an invitation without an authority: %v", err)
+		t.Errorf("got %v for a join token without a CA, want not found", err)
 	}
 	must.NoError(t, k.importCA(t.Context()))
 	secret, request := newInvitation(t, k)
@@ -187,9 +187,9 @@ func TestJoin(t *testing.T) {
 	}
 }
 
-// TestJoinAsAnother checks that an invited witness cannot get a certificate for the name or the
-// address of another witness.
-func TestJoinAsAnother(t *testing.T) {
+// TestJoinCannotImpersonateAnotherWitness checks that an invited witness cannot get a certificate
+// for the name or the address of another witness.
+func TestJoinCannotImpersonateAnotherWitness(t *testing.T) {
 	k, n := newFirstWitness(t, pki.WitnessCertLifetime, 0)
 	must.NoError(t, k.importCA(t.Context()))
 	secret, request := newInvitation(t, k)
@@ -231,7 +231,7 @@ func TestReplaceCA(t *testing.T) {
 	must.NoError(t, k.importCA(t.Context()))
 	must.NoError(t, k.importCA(t.Context()))
 	if got := n.State().CA().Cert; got != string(next.PEM()) {
-		t.Error("the old authority is in use")
+		t.Error("the old CA is still in use")
 	}
 	if _, err := os.Stat(k.identityPath(pki.CAKeyFile)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("its key is still on the disk: %v", err)

@@ -40,7 +40,8 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 	// could impersonate that one.
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
 		return fmt.Errorf("this witness's peer address %s is also the name of another witness. "+
-			"Such an address cannot be added to the certificate. Change this witness's peer address to an IP address",
+			"A certificate for that address could be used to impersonate that witness. "+
+			"Change this witness's peer address to an IP address",
 			host)
 	}
 	addresses := slices.Clone(leaf.DNSNames)

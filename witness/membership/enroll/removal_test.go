@@ -59,7 +59,7 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 	must.NoError(t, k.storeCA(t.Context(), membership.CA{Cert: string(next.PEM()), Replace: true}, "key", ""))
 	must.NoError(t, pki.CheckRecorded(must.Get(next.SignPrincipal("ann", public, time.Hour, now))(t), n.State()))
 	if pki.CheckRecorded(must.Get(ca.SignPrincipal("ann", public, time.Hour, now))(t), n.State()) == nil {
-		t.Error("the old authority is no longer exposed")
+		t.Error("a certificate from the replaced CA was accepted, want an error")
 	}
 }
 

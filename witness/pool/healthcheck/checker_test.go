@@ -96,7 +96,8 @@ func TestCheckerReportsOnlyChanges(t *testing.T) {
 		l.Must(t, witness.Configure{Config: witness.Config{}, ConfirmedLosses: []string{"web"}})
 		time.Sleep(10 * time.Second)
 		if l.countReports() != 4 || len(c.watches) != 0 {
-			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.countReports(), len(c.watches))
+			t.Errorf("got %d entries and %d checks after the pool was removed, want 4 and 0",
+				l.countReports(), len(c.watches))
 		}
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/test/must"
 )
 
 // Next and End return the expected boundaries, also around daylight saving changes.
@@ -53,8 +55,8 @@ func TestParseReturnsAllErrors(t *testing.T) {
 func TestUnknownZoneFailsClosed(t *testing.T) {
 	const text = "2001-01-01 Europe/Atlantis"
 	w, err := Parse(text)
-	if now := time.Unix(18e8, 0); err != nil || CheckZone(text) == nil || !w.Contains(now) ||
-		w.End(now) != now.Add(Horizon) {
-		t.Error(w, err)
+	must.NoError(t, err)
+	if now := time.Unix(18e8, 0); CheckZone(text) == nil || !w.Contains(now) || w.End(now) != now.Add(Horizon) {
+		t.Errorf("an unknown time zone does not fail closed: %v", w)
 	}
 }

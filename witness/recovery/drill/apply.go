@@ -87,7 +87,8 @@ func (tx Tx) applySchedule(c Schedule) {
 		return
 	}
 	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Outcome) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s",
+		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: a drill that did not start cannot have "+
+			"the result %s. Report this bug",
 			textutil.TruncateName(c.Outcome))
 		return
 	}

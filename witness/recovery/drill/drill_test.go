@@ -64,9 +64,9 @@ func TestEachKindPasses(t *testing.T) {
 	must.Equal(t, w.state.Drills.Results("check")[0].Repeats, 1)
 }
 
-// TestSpareComesBack checks that the fenced replica is powered on again after an abort or a
-// timeout.
-func TestSpareComesBack(t *testing.T) {
+// TestFencedReplicaIsPoweredOnAgain checks that the fenced replica is powered on again after an
+// abort or a timeout.
+func TestFencedReplicaIsPoweredOnAgain(t *testing.T) {
 	w := newWorldWithDrill(t, "spare")
 	w.runUntil(w.isStepRunning("stay-off"))
 	w.mustApply(recovery.Abort{Execution: w.state.Drills.Running.Execution, By: "bob", Reason: "no"})
@@ -116,7 +116,7 @@ func TestFenceTestNeverPowersOffPrimary(t *testing.T) {
 	}
 	w, begin := newPendingPowerOff()
 	w.switchOver("s")
-	must.Equal(t, w.apply(begin) != nil, true, "a device is told to power the new holder off")
+	must.Equal(t, w.apply(begin) != nil, true, "the power-off of the new primary must be rejected")
 	must.Equal(t, w.state.Request(w.state.Action(begin.Action).Request).Rule, cluster.RuleSpare)
 	w.expectOutcome(drill.Failed)
 

@@ -121,8 +121,9 @@ func (w *world) mustApply(cmds ...entry.Command) {
 // buildViews returns the leader's current views for failover decisions and for drills.
 func (w *world) buildViews() (witness.View, drill.View) {
 	alive := slices.DeleteFunc(slices.Clone(voters), func(name string) bool {
-		return name == w.down ||
-			w.state.Drills.Running != nil && name == w.state.Drills.Running.Subject && w.now.Before(w.offlineUntil)
+		running := w.state.Drills.Running
+		isOfflineForDrill := running != nil && name == running.Subject && w.now.Before(w.offlineUntil)
+		return name == w.down || isOfflineForDrill
 	})
 	v := witness.View{State: w.state, Presence: host.Presence{Now: w.clusterTime, Voters: voters, Alive: alive}}
 	return v, v.Drills(v.Recovery(w.leaderWallTime()))
@@ -227,7 +228,8 @@ func (w *world) reportRole(member, role string) {
 func (w *world) simulatePatroni() {
 	for _, m := range []string{"n", "s"} {
 		c := w.state.Cluster("db")
-		if w.leases[m] == 0 && w.down != m && !w.state.Host(m).Fenced && c.Primary != m {
+		canRun := w.down != m && !w.state.Host(m).Fenced
+		if w.leases[m] == 0 && canRun && c.Primary != m {
 			w.leases[m] = int64(w.state.Index)
 			w.mustApply(cluster.LeaseGrant{ID: w.leases[m], TTL: 30})
 			w.reportRole(m, "replica")

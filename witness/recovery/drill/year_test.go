@@ -108,7 +108,7 @@ func (j *yearChecker) checkEntry(cmd entry.Command, events []entry.Event) {
 		leadTime := spec.AnnounceLeadTime()
 		lacksNotice := leadTime > 0 && (warned.IsZero() || j.now.Sub(warned) < leadTime)
 		if !fitsWindows(spec, j.leaderWallTime(), 0) || j.down != "" || lacksNotice {
-			j.t.Fatalf("%s begins at %s, with %q down, announced at %s",
+			j.t.Fatalf("%s started when it was not allowed: at %s, with %q down, announced at %s",
 				spec.Name, j.leaderWallTime().In(dublin), j.down, warned)
 		}
 	}
@@ -148,9 +148,9 @@ func (j *yearChecker) checkEntry(cmd entry.Command, events []entry.Event) {
 	}
 }
 
-// TestAYear simulates a year with random faults. No drill may overlap a blocked period, start
-// during a fault, start unannounced, or be missed without an event.
-func TestAYear(t *testing.T) {
+// TestSimulatedYearOfDrills simulates a year with random faults. No drill may overlap a blocked
+// period, start during a fault, start unannounced, or be missed without an event.
+func TestSimulatedYearOfDrills(t *testing.T) {
 	count := map[string]int{}
 	memlog.RunSeeds(t, *seed, *years, func(seed uint64) {
 		w, random := newWorld(t, yearConfig), rand.New(rand.NewPCG(seed, 22))
@@ -184,7 +184,7 @@ func TestAYear(t *testing.T) {
 				if w.now.After(deadline) && w.state.Drills.Running == nil {
 					w.runRound(time.Second)
 					if w.now.After(checker.eventDeadlines[name]) && w.state.Drills.Running == nil {
-						t.Fatalf("%s: no word of %s, which was wanted by %s: %+v",
+						t.Fatalf("%s: no event for %s, which was due by %s: %+v",
 							w.now, name, deadline, w.state.Drills.NextOccurrence(name))
 					}
 				}

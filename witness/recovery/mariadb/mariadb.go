@@ -102,8 +102,8 @@ func (s *session) checkGrants(ctx context.Context) error {
 		}
 		// Only the privilege is quoted, because the grant also contains the password hash.
 		if match := ignoresReadOnly.FindStringSubmatch(grant); match != nil {
-			return fmt.Errorf("%w. Revoke the privilege %s from Quorate's account, "+
-				"because the account could write to a replica despite read_only",
+			return fmt.Errorf("%w. Revoke the privilege %s from Quorate's account. "+
+				"With that privilege, Quorate could write to a replica despite read_only",
 				synthetic.ErrSetup, match[1])
 		}
 	}

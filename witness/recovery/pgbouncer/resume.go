@@ -337,7 +337,8 @@ func (j *job) waitForPrimary(ctx context.Context, name string) error {
 // errWrongServer marks errors in which PgBouncer connects to a server other than the primary. Its
 // text is the advice at the end of those errors.
 var errWrongServer = errors.New(
-	"check the database's host in pgbouncer.ini, SHOW DNS_HOSTS, and any load balancer behind PgBouncer",
+	"check the database's host in pgbouncer.ini and the output of SHOW DNS_HOSTS. " +
+		"Also check any load balancer behind PgBouncer",
 )
 
 // checkServers returns an error if a process uses another server than the primary, or has clients

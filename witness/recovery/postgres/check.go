@@ -71,7 +71,8 @@ func (j *job) runCheck(ctx context.Context) {
 		return
 	case !members.primaryAlive:
 		j.addFinding(rulePrimary, failVerdict, "%s is not responding as primary. "+
-			"It was last seen %[3]s ago, and any later writes are unknown. Cause: %[2]v", members.primary.Member,
+			"It was last seen %[3]s ago. Quorate cannot tell whether it has committed writes since then. "+
+			"Cause: %[2]v", members.primary.Member,
 			cmp.Or(members.primaryErr, errNoPrimary), synthetic.FormatSeconds(members.at-members.primary.At))
 	}
 

@@ -53,8 +53,8 @@ func TestFork(t *testing.T) {
 	}
 }
 
-// TestContinues checks which histories descend from timeline 2, and at which position.
-func TestContinues(t *testing.T) {
+// TestTimelineAncestry checks which histories descend from timeline 2, and at which position.
+func TestTimelineAncestry(t *testing.T) {
 	old := &server{Timeline: 2, History: timeline2History}
 	for text, want := range map[string]uint64{
 		timeline3History:                 1 << 32,

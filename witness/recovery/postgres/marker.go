@@ -104,7 +104,7 @@ func (m *markerWriter) Write(
 		}
 		return nil
 	}
-	return errors.New("two test clients are writing to the same row of quorate.marker. " +
+	return errors.New("the test writes of Quorate are overwriting each other in the same row of quorate.marker. " +
 		"Check that each entry under `endpoints` has its own database")
 }
 

@@ -23,7 +23,7 @@ func TestSettings(t *testing.T) {
 		{map[string]string{"tls": "prefer"}, "`require` or `off`"},
 		{map[string]string{"user": "probe"}, "`password` is required"},
 		{map[string]string{"database": "shop"}, "not a database number"},
-		{map[string]string{"server_name": "db"}, "without ca"},
+		{map[string]string{"server_name": "db"}, "`server_name` requires `ca`"},
 	} {
 		_, err := Open(synthetic.Env{}, &recovery.EndpointSpec{}, c.settings)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

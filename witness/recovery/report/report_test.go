@@ -207,7 +207,7 @@ func TestWitnessSignsOnlyMatchingReport(t *testing.T) {
 	_, err := r.signers[0].Issue(t.Context(), report.Options{Execution: r.executionID})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
 	must.Contain(t, err.Error(),
-		"w2: it generated a different report from the same data")
+		"w2: that witness generated a different report from the same data")
 }
 
 func TestNotTested(t *testing.T) {
@@ -228,7 +228,7 @@ func TestUnknownAndRetiredKeys(t *testing.T) {
 	r.trusted[third] = report.TrustedKey{Witness: "w3", RetiredIndex: r.executionID}
 	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).IsValid(), false, "a retired key")
 	delete(r.trusted, third)
-	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).IsValid(), false, "a stranger")
+	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).IsValid(), false, "an untrusted key")
 	signed.Signatures[2].Witness = "The board has approved"
 	must.Contain(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Error, "not a valid witness name")
 }

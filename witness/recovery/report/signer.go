@@ -62,7 +62,8 @@ func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]b
 	}
 	if digest != request.SHA256 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"it generated a different report from the same data. Check that all witnesses run the same Quorate version")
+			"that witness generated a different report from the same data. "+
+				"Check that all witnesses run the same Quorate version")
 	}
 	// The report shows the current state, so its audit log head must be current too. Otherwise the
 	// requester could backdate the report.
@@ -125,7 +126,7 @@ func (n *ReportSigner) collectSignatures(
 				signature.Witness, signature.PublicKey = name, activeKey.PublicKey
 			}
 			if err == nil && !signature.isValidFor(report) {
-				err = errors.New("its signature does not match its published audit key")
+				err = errors.New("the signature does not match the public key that is registered for that witness")
 			}
 			if err == nil {
 				signatures[i] = signature

@@ -80,7 +80,7 @@ func startBlockedPlan(t *testing.T, n *memlog.Node) (id uint64, runners map[stri
 	}
 }
 
-func TestANewLeaderCarriesOn(t *testing.T) {
+func TestANewLeaderResumesTheExecution(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		id, _, calls := startBlockedPlan(t, n)
 		calls()

@@ -50,7 +50,7 @@ const (
 
 // [Measure] returns these errors if the attempts allow no measurement.
 var (
-	ErrNotSteady    = errors.New("too few test writes in a row have succeeded")
+	ErrNotSteady    = errors.New("test writes have not succeeded consistently since the primary changed")
 	ErrNoPriorWrite = errors.New("this witness had no successful test write before the primary changed")
 )
 

@@ -119,6 +119,9 @@ func SleepFastInterval(ctx context.Context) bool {
 	}
 }
 
+// errNotReady is the cause that [Client.WaitReady] reports if the client has no error to show.
+var errNotReady = errors.New("the check timed out before two test writes in a row had succeeded")
+
 // WaitReady waits until two consecutive attempts that began after the call are confirmed. The
 // client is then running at the fast interval, so a primary change that follows is measured at that
 // resolution. A dry run also accepts earlier attempts. WaitReady returns a negative finding after
@@ -142,7 +145,7 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 				Verdict: health.No,
 				Text: fmt.Sprintf("RTO and RPO cannot be measured, "+
 					"because Quorate's synthetic client on %s cannot use %s. Cause: %v",
-					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, ErrNotSteady)),
+					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, errNotReady)),
 			}
 		}
 	}
@@ -197,7 +200,7 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 		case errors.Is(err, ErrNoPriorWrite):
 			return outage, fmt.Errorf("cannot measure how long the outage lasted. "+
 				"This does not mean that the service is still down. "+
-				"The outage is timed from the last test write that succeeded before it, but %w. "+
+				"The measurement needs successful test writes from before the outage, but %w. "+
 				"Run `witnessctl cluster history %s` to see the times that the witnesses recorded", err, c.Cluster)
 		case !SleepFastInterval(ctx):
 			cause := lastErr

@@ -86,8 +86,8 @@ func TestResponses(t *testing.T) {
 		}
 		settings["cert_sha256"] = fmt.Sprintf("%x", sha256.Sum256(server.Certificate().Raw))
 		got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).RunStep(ctx, hookInput)
-		if got.OK != c.ok || !strings.Contains(got.Text, c.says) || strings.Contains(got.Text, "hush") ||
-			int(calls.Load()) != len(c.answers) {
+		hasExpectedText := strings.Contains(got.Text, c.says) && !strings.Contains(got.Text, "hush")
+		if got.OK != c.ok || !hasExpectedText || int(calls.Load()) != len(c.answers) {
 			t.Errorf("%v: %+v after %d calls", c.answers, got, calls.Load())
 		}
 		cancel()

@@ -53,7 +53,8 @@ func ImportDataKeys(
 // size.
 func keyOfVersion(keys map[uint64][]byte, version uint64) (*key, error) {
 	if len(keys[version]) != keySize {
-		return nil, fmt.Errorf("the backup does not contain the key that is needed for decryption (data key %d)",
+		return nil, fmt.Errorf("cannot decrypt the secrets in the backup, because it lacks their encryption "+
+			"key (data key %d)",
 			version)
 	}
 	dataKey := key(keys[version])

@@ -106,7 +106,8 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 		return membership.NodeKey{Node: k.node.Name(), PublicKey: k.keyPair.encodedPublicKey()}, nil
 	case published != k.keyPair.encodedPublicKey():
 		return nil, fmt.Errorf("witness %s cannot decrypt secrets. "+
-			"Its file secret.key does not match its published key. "+
+			"The file secret.key in its data directory is not the one that it registered with the other "+
+			"witnesses. "+
 			"Restore the file, or join the witness under a new name with an empty data directory", k.node.Name())
 	}
 	version := s.DataKeyVersion()
@@ -132,7 +133,8 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 			}
 			text, err := wrapDataKey(dataKey, public)
 			if err != nil {
-				return nil, fmt.Errorf("cannot encrypt the data key for witness %s: %w", name, err)
+				return nil, fmt.Errorf("cannot share the key that decrypts stored secrets with witness %s: "+
+					"%w", name, err)
 			}
 			return secret.AddWrappedKey{Version: sealed.Version, Node: name, PublicKey: public, Key: text}, nil
 		}
@@ -172,7 +174,8 @@ func (k *KeyManager) newDataKeyCommand(s *witness.State, by string) (entry.Comma
 		}
 		text, err := wrapDataKey(&dataKey, public)
 		if err != nil {
-			return nil, fmt.Errorf("cannot encrypt the data key for witness %s: %w", name, err)
+			return nil, fmt.Errorf("cannot share the key that decrypts stored secrets with witness %s: "+
+				"%w", name, err)
 		}
 		out.Wrapped = append(out.Wrapped, secret.WrappedKey{Node: name, Key: text})
 	}

@@ -78,7 +78,9 @@ func canRead(k *KeyManager, device, setting, want string) bool {
 	cfg := k.node.State().Config
 	got, err := k.DecryptSettings(device, cfg.Device(device).Settings)
 	dns, derr := k.DecryptSettings(cfg.Providers[0].SecretScope(), cfg.Providers[0].Settings)
-	return err == nil && got[setting] == want && derr == nil && dns["token"] == plainText+"-dns"
+	canReadDevice := err == nil && got[setting] == want
+	canReadProvider := derr == nil && dns["token"] == plainText+"-dns"
+	return canReadDevice && canReadProvider
 }
 
 // applyTestConfig seals the test configuration with k, and commits it.
@@ -114,7 +116,7 @@ func TestSecretsAreNeverStoredAsPlaintext(t *testing.T) {
 		index := ks[0].node.State().Index
 		again, err := ks[1].Seal(t.Context(), newTestConfig())
 		if err != nil || again.Devices[0].Settings["password"] != dev.Settings["password"] {
-			t.Errorf("sealed anew without need: %v", err)
+			t.Errorf("an already sealed secret was sealed again: %v", err)
 		}
 		time.Sleep(time.Hour)
 		if ks[0].node.State().Index != index {
@@ -165,7 +167,7 @@ func TestReplacementAndRotation(t *testing.T) {
 			}
 		}
 		if canRead(w3, "bmc1", "password", plainText) {
-			t.Error("a witness that was taken out reads secrets that were sealed later")
+			t.Error("a removed witness can read secrets that were sealed later")
 		}
 		if keys := w1.node.State().DataKeys(); len(keys) != 1 || keys[0].Version != 2 {
 			t.Errorf("data keys %+v", keys)
@@ -178,7 +180,7 @@ func TestReplacementAndRotation(t *testing.T) {
 
 // A new witness also receives an older data key that a secret still needs. Otherwise it could
 // neither use that secret nor reseal it as the leader.
-func TestOlderKeyIsGivenToo(t *testing.T) {
+func TestNewWitnessReceivesOlderDataKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1")
 		w1 := c.startKeyManager(t, "w1")
@@ -199,7 +201,7 @@ func TestOlderKeyIsGivenToo(t *testing.T) {
 }
 
 // A secret that cannot be decrypted is logged once, and not with every log entry.
-func TestUnreadableSecretIsToldOnce(t *testing.T) {
+func TestUnreadableSecretIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1")
 		var logged bytes.Buffer
@@ -219,7 +221,7 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 		// has been sealed.
 		n := strings.Count(logged.String(), "cannot decrypt a stored secret")
 		if n < 1 || n > 4 || !canRead(k, "pdu", "community", plainText+"-too") {
-			t.Errorf("told %d times:\n%s", n, logged.String())
+			t.Errorf("want a readable secret and 1 to 4 logged errors, got %d errors:\n%s", n, logged.String())
 		}
 	})
 }
@@ -234,7 +236,7 @@ func TestOldPlaintextSecretsAreSealed(t *testing.T) {
 		for _, d := range w1.node.State().Config.Devices {
 			for name, v := range d.Settings {
 				if entry.IsSecretSetting(name) && !entry.IsSealed(v) {
-					t.Errorf("%s of %s is still in clear", name, d.Name)
+					t.Errorf("%s of %s is still unencrypted", name, d.Name)
 				}
 			}
 		}
@@ -243,7 +245,7 @@ func TestOldPlaintextSecretsAreSealed(t *testing.T) {
 		}
 		raw, err := w1.node.State().Marshal()
 		if err != nil || bytes.Contains(raw, []byte(plainText)) {
-			t.Errorf("the snapshot has a secret in clear (%v)", err)
+			t.Errorf("the snapshot contains an unencrypted secret (%v)", err)
 		}
 	})
 }
@@ -262,7 +264,7 @@ func TestKeyFile(t *testing.T) {
 	for name, text := range map[string]string{"empty": "", "short": "AAAA", "no base64": "?"} {
 		must.WriteFile(t, filepath.Join(dir, keyFile), text)
 		if _, err := loadKeyPair(dir); err == nil {
-			t.Errorf("%s: a broken key file was taken", name)
+			t.Errorf("%s: a corrupt key file was accepted", name)
 		}
 	}
 	// A replaced key file is reported as an error, and does not become a new identity.
@@ -270,7 +272,7 @@ func TestKeyFile(t *testing.T) {
 	k := c.newKeyManager(t, "w1")
 	c.Must(t, membership.NodeKey{Node: "w1", PublicKey: first.encodedPublicKey()})
 	if _, err := k.nextCommand(c.State()); err == nil ||
-		!strings.Contains(err.Error(), "does not match its published key") {
+		!strings.Contains(err.Error(), "is not the one that it registered") {
 		t.Errorf("a replaced key: %v", err)
 	}
 }
@@ -290,7 +292,7 @@ func TestManySecretsAreSealedInSeveralEntries(t *testing.T) {
 		time.Sleep(time.Minute)
 		if n := strings.Count(c.storedData(t), `"k":"reseal"`); n != 3 ||
 			!entry.IsSealed(k.node.State().Config.Providers[0].Settings["token"]) {
-			t.Errorf("%d entries, or the last secret is in clear", n)
+			t.Errorf("got an unexpected number of entries (%d), or the last secret is unencrypted", n)
 		}
 	})
 }

@@ -46,7 +46,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 	z.Advance(100 * time.Hour)
 	expectCDS("one server has a DS record", "0")
 	if !strings.Contains(z.logOutput.String(), "the server still has DS records for these key tags: "+first.ID) {
-		t.Errorf("nobody is told why: %s", z.logOutput.String())
+		t.Errorf("the log does not give the reason: %s", z.logOutput.String())
 	}
 	z.pollParents(none, none)
 	z.Advance(47 * time.Hour) // The last DS record may be cached for two days.

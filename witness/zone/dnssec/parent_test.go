@@ -25,7 +25,7 @@ func startParentServer(t *testing.T, ttl int, ds ...string) string {
 
 // A key becomes active only when all name servers of the parent zone have its DS record. The old
 // key is removed when its DS record has expired from caches.
-func TestParentIsAsked(t *testing.T) {
+func TestKeyRolloverWaitsForParentDSRecords(t *testing.T) {
 	z := newZone(t)
 	expectStages := func(want string) {
 		t.Helper()
@@ -43,7 +43,7 @@ func TestParentIsAsked(t *testing.T) {
 	z.pollParents(none, one)
 	expectStages("ready")
 	if !strings.Contains(z.logOutput.String(), "the server has no DS record") {
-		t.Errorf("nobody is told why: %s", z.logOutput.String())
+		t.Errorf("the log does not give the reason: %s", z.logOutput.String())
 	}
 	z.pollParents(one, "127.0.0.1:1")
 	expectStages("ready")

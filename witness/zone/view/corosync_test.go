@@ -69,7 +69,7 @@ func TestNamesFollowTheVote(t *testing.T) {
 		Nodes:  []uint32{1},
 		Ring:   vote.Ring{Node: 1, Seq: 13},
 	})
-	expectPrimaries("the loser has been told")
+	expectPrimaries("the loser has been notified")
 	send(2, corosync.QnetdOp{
 		Kind:    corosync.QnetdAnswered,
 		Number:  4,
@@ -77,6 +77,6 @@ func TestNamesFollowTheVote(t *testing.T) {
 	})
 	expectPrimaries("decided", "10.0.1.1")
 	if zone := zoneText(t, new(Builder), st.State(), "db.test."); !strings.Contains(zone, `"epoch=2 primary=pg1"`) {
-		t.Errorf("the zone does not tell the holder:\n%s", zone)
+		t.Errorf("the zone does not name the primary:\n%s", zone)
 	}
 }

@@ -66,7 +66,7 @@ func (l *patroniFixture) describeRoles() string {
 
 // The names point to the members that Patroni's own health checks would offer to a load balancer,
 // and each change gets a new serial.
-func TestNamesAnswerAsPatroni(t *testing.T) {
+func TestNamesMatchPatroniHealthChecks(t *testing.T) {
 	l := newPatroniFixture(t, cluster.FencingRequired)
 	step := func(what, want string, do func()) {
 		t.Helper()
@@ -84,7 +84,7 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 	})
 	step("one is taken out of load balancing", "pg1; pg3", func() { l.putMember(2, "replica", `"noloadbalance":true`) })
 	step("and back", "pg1; pg2 pg3", func() { l.putMember(2, "replica", "") })
-	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() {
+	step("no member of a standby cluster accepts writes", "-; pg2 pg3", func() {
 		l.MustApply(memlog.PutDemoKey("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0))
 	})
 	step("it is one of its own again", "pg1; pg2 pg3", func() { l.MustApply(memlog.PutDemoKey("config", `{}`, 0)) })
@@ -93,7 +93,7 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 
 // In Patroni's maintenance mode, the primary keeps running without a lease and no other member can
 // take its key, so DNS keeps naming it.
-func TestPauseKeepsTheName(t *testing.T) {
+func TestMaintenanceModeKeepsThePrimaryRecord(t *testing.T) {
 	for _, fencing := range []string{cluster.FencingRequired, cluster.FencingNone} {
 		l := newPatroniFixture(t, fencing)
 		l.MustApply(memlog.PutDemoKey("config", `{"pause":true}`, 0))

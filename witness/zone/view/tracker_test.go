@@ -32,7 +32,8 @@ func TestEveryDNSChangeIsReported(t *testing.T) {
 			}
 			if was, is := clusterView(prev, prev.Cluster(name)), clusterView(next, c); !reflect.DeepEqual(was, is) {
 				if changes++; !slices.Contains(reported, name) || prev.DNSIndex == next.DNSIndex {
-					t.Errorf("entry %d tells of %v, and changes\n%+v to\n%+v", next.Index, reported, was, is)
+					t.Errorf("entry %d reports changes to %v, which does not cover the change from\n%+v to\n%+v",
+						next.Index, reported, was, is)
 				}
 			}
 		}
@@ -179,7 +180,7 @@ func TestIncrementalViewEqualsFullBuild(t *testing.T) {
 
 // The work for a failover, measured in allocations, is about the same among 300 clusters as among
 // 10, although all clusters have renewed their keys.
-func TestViewCostsWhatChanged(t *testing.T) {
+func TestViewUpdateCostIsIndependentOfClusterCount(t *testing.T) {
 	cost := func(n int) float64 {
 		f, b := newFleet(t, n), new(Builder)
 		before := *f

@@ -40,7 +40,7 @@ func writeRecords(t *testing.T, l *memlog.Node, texts ...string) error {
 
 // If a new configuration conflicts with a dynamic record, only that record is dropped. The others
 // are still served, and updates still work.
-func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
+func TestOnlyConflictingDynamicRecordsAreDropped(t *testing.T) {
 	for _, configured := range []string{
 		"h CNAME www", "h NS ns.other.test.", "@ A 10.0.0.9\nh DNAME other.test.", "a.b.h CNAME www", "pool h",
 		"cluster h",
@@ -73,9 +73,9 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 		}
 		l.Must(t, witness.Configure{Config: cfg})
 		if err := writeRecords(t, l, "k.db.test. 60 A 10.0.0.8"); err != nil {
-			t.Errorf("%q: a program cannot write any more: %v", configured, err)
+			t.Errorf("%q: a client can no longer write: %v", configured, err)
 		}
-		t.Logf("beside %q", configured)
+		t.Logf("checking the zone with the configured record %q", configured)
 		wantAll(t, zoneText(t, new(Builder), l.State(), "db.test"), "g.db.test.\t60\tIN\tA\t10.0.0.7",
 			"k.db.test.\t60\tIN\tA\t10.0.0.8")
 	}
@@ -96,7 +96,7 @@ func TestCatalogZoneRefusesUpdates(t *testing.T) {
 
 // A trace shows that a record comes from a dynamic update, because the operator would not find it
 // in the configuration.
-func TestTraceTellsWhoWroteARecord(t *testing.T) {
+func TestTraceShowsTheSourceOfADynamicRecord(t *testing.T) {
 	l := newFixture(t, configWithRecords("mail A 10.0.0.1\nftp A 10.0.0.2")).Node
 	must.NoError(t, writeRecords(t, l, "mail.db.test. 60 A 10.0.0.9", "_acme-challenge.db.test. 60 A 10.0.0.8",
 		"mail.db.test. 60 A 10.0.0.1", "ftp.db.test. 60 A 10.0.0.2")) // The configured records stay.
@@ -149,7 +149,7 @@ func TestEachKeyHasItsOwnQuota(t *testing.T) {
 		t.Errorf("another key: %v", err)
 	}
 	if err := errors.Join(write("acme", "h0", dns.ClassANY), write("dhcp", "new", dns.ClassINET)); err != nil {
-		t.Errorf("what another key takes away makes room: %v", err)
+		t.Errorf("a write failed after another key had freed quota: %v", err)
 	}
 	text := l.State().DynamicRecordsText("db.test")
 	hasBothKeysRecords := strings.Contains(text, "h1 ") && strings.Contains(text, "_acme-challenge ")

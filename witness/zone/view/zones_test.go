@@ -111,7 +111,7 @@ func TestDataOfMembers(t *testing.T) {
 	}
 	trace, err := newFixture(t, cfg).view().Trace("_http._tcp.primary.demo.db.test", "SRV", 0, netip.Addr{})
 	if err != nil || trace.Rcode != "NOERROR" || trace.Steps[0].Cluster != "demo" {
-		t.Errorf("there is no holder, and the name does not exist: %+v, %v", trace, err)
+		t.Errorf("got %+v (%v) for a cluster without a primary, want NOERROR", trace, err)
 	}
 	cfg.Clusters[0].Members[0].DNSRecords = map[string]string{"MX": "mail", "A": "192.0.2.1"}
 	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{

@@ -208,7 +208,9 @@ func (s *server) forgetPromotion() {
 func (s *server) unblockClients(st serverState) error {
 	if err := s.clientFirewall().removeRules(parseListener(st.vars)); err != nil {
 		return fmt.Errorf(
-			"the agent could not remove its nftables rules, which block client connections to a replica: %w", err,
+			"clients may be unable to connect, because the agent could not remove its nftables rules. "+
+				"The rules block client connections while the server is a replica. "+
+				"Cause: %w", err,
 		)
 	}
 	// An agent that may not change the mode has not restricted it either.
@@ -258,8 +260,8 @@ func setSocketMode(path string, mode fs.FileMode) error {
 		return err
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("%s must be a socket, not a symbolic link or another kind of file. "+
-			"The agent refuses to change its mode (%w)", path, fs.ErrPermission)
+		return fmt.Errorf("the agent refuses to change the permissions of %s. "+
+			"The path must be a socket, not a symbolic link or another kind of file (%w)", path, fs.ErrPermission)
 	}
 	return os.Chmod(fmt.Sprint("/proc/self/fd/", f.Fd()), mode)
 }

@@ -31,7 +31,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 		return "", err
 	}
 	if st.isPrimary() {
-		return "", errors.New("the local server still accepts writes. The agent must demote it before it can replicate")
+		return "", errors.New("the local server still accepts writes. " +
+			"Replication cannot start until the agent has demoted the server")
 	}
 	s.forgetPromotion()
 	s.blockClientsUnlessPrimary(ctx)

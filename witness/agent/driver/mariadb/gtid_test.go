@@ -14,7 +14,7 @@ func TestFormatExtraGTIDs(t *testing.T) {
 		{"two terms", "0-1-12,0-2-20", "0-1-11", "0-1-12, 0-2-13 to 0-2-20", "0-1-11"},
 		{"two domains", "0-1-5,\n7-1-3", "0-1-5,7-1-2,0-2-6", "7-1-3", "0-1-5,7-1-2"},
 		{"older than their backup", "0-1-12,0-2-20", "0-2-30", "", "0-2-20"},
-		{"strangers", "0-1-2", "0-2-30", "0-1-1 to 0-1-2", ""},
+		{"unrelated histories", "0-1-2", "0-2-30", "0-1-1 to 0-1-2", ""},
 		{"empty", "", "0-1-3", "", ""},
 	} {
 		mine, theirs := parsePosition(c.mine), parsePosition(c.theirs)

@@ -324,8 +324,8 @@ func (s *server) hasDifferentMarkers(ctx context.Context, source *sql.DB) (bool,
 		// either, and blocks failover.
 		return false, nil
 	} else if err != nil {
-		return false, fmt.Errorf("reading mysql.event on the primary failed (%s). "+
-			"The agent needs that table to check whether the primary's binary log was reset",
+		return false, fmt.Errorf("the agent cannot check whether the primary's binary log was reset. "+
+			"Reading mysql.event on the primary failed: %s",
 			stableErrorText(err))
 	}
 	mine, err := readMarkers(ctx, s.db)
@@ -352,8 +352,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot query the replica %s. The agent needs to check whether it was restored "+
-				"from a new backup after the gap in the primary's binary log: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. "+
+				"Every replica must be rebuilt from a new backup, because the primary's binary log has a gap. "+
+				"The query failed: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

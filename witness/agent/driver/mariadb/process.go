@@ -120,8 +120,7 @@ func (s *server) checkSocketUnused(ctx context.Context) error {
 	}
 	if listens {
 		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. "+
-			"The agent looks for the process that has locked the file aria_log_control in %s. "+
-			"The server holds no lock there, so that is probably the wrong directory. "+
+			"The data directory %s is probably wrong, because no process has locked aria_log_control there. "+
 			"Set `datadir` in agent.yaml to the server's data directory. "+
 			"In MariaDB's own configuration, leave `aria_log_dir_path` at its default",
 			s.Socket, s.DataDir)
@@ -195,7 +194,8 @@ func (s *server) Start(ctx context.Context) error {
 		return pingErr == nil || isRefusal(pingErr), nil
 	})
 	if err != nil {
-		return fmt.Errorf("the server did not start (%w). Check its error log. Last error: %w", err, pingErr)
+		return fmt.Errorf("the server did not start: %w. Check the server's error log. "+
+			"The last connection attempt returned: %w", err, pingErr)
 	}
 	s.blockClientsUnlessPrimary(ctx)
 	return nil

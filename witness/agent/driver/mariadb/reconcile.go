@@ -171,8 +171,9 @@ func (s *server) copyEventStates(ctx context.Context, st serverState, source *sq
 	}
 	theirs, err := queryRows(ctx, source, allEventsQuery)
 	if err != nil {
-		return fmt.Errorf("cannot read the primary's scheduled events (%w). "+
-			"Until this works, promoting this member may enable events that are disabled on the primary", err)
+		return fmt.Errorf("cannot read the primary's scheduled events. "+
+			"If this member is promoted now, it may run events that are disabled on the primary. "+
+			"Cause: %w", err)
 	}
 	for _, event := range theirs {
 		want := "SLAVESIDE_DISABLED"

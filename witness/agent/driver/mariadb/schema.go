@@ -94,8 +94,9 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	blockErr := s.checkCanBlockClients()
 	if blockErr != nil {
 		warnings = append(warnings,
-			"The agent cannot block client connections to a replica, so only read_only prevents "+
-				"writes. Run the agent as root on a kernel with nftables. Cause: "+blockErr.Error())
+			"Privileged users can write to this server while it is a replica, despite read_only. "+
+				"The agent cannot set up the firewall rules that keep clients out: "+blockErr.Error()+". "+
+				"Run the agent as root, in MariaDB's network namespace, on a kernel with nftables")
 	}
 	if blockErr == nil && len(s.replicaClients) == 0 {
 		return warnings, nil

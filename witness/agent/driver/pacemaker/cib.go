@@ -149,25 +149,26 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 			"Pacemaker has no ocf:quorate:lease resource with lease=" + lease + ", either standalone or in a group",
 		)
 	case leaseIndex > 0:
-		return fmt.Errorf("%s would run without the lease, because it starts before the lease resource. "+
-			"Make %s the first resource in the group %s",
+		return fmt.Errorf("the Pacemaker resource %s would run without the lease. It starts before the "+
+			"lease resource. Make %s the first resource in the group %s",
 			leaseGroup.Members[0].ID, leaseGroup.Members[leaseIndex].ID, leaseGroup.ID)
 	}
 	for _, resource := range c.Primitives {
 		// Pacemaker starts nothing before it has fenced an unreachable node, and only the lease
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
-			return fmt.Errorf("failover would deadlock. "+
-				"The surviving node needs the lease to use the fence device %s, "+
-				"but Pacemaker starts the lease resource only after fencing. "+
-				"Set `pacemaker.ticket` in agent.yaml on every node, so that the lease is acquired first", resource.ID)
+			return fmt.Errorf("failover would deadlock. The fence device %s works only on the node that has the "+
+				"lease, but Pacemaker acquires the lease only after fencing. "+
+				"Set `pacemaker.ticket` in agent.yaml on every node. "+
+				"The agent then acquires the lease before fencing", resource.ID)
 		}
 	}
 	for _, constraint := range c.Constraints {
 		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
 		if constraint.Ticket == ticket && !isOnLeaseResource {
-			return fmt.Errorf("the resource in the ticket constraint %s could keep running after the lease expires. "+
-				"Replace the constraint with order and colocation constraints on %s", constraint.ID, leaseGroup.ID)
+			return fmt.Errorf("a resource could keep running after the lease expires. The cause is Pacemaker's "+
+				"rsc_ticket constraint %s. Replace that constraint with order and colocation constraints on %s",
+				constraint.ID, leaseGroup.ID)
 		}
 	}
 	return c.checkNoFailedResource(nodeName, lease)

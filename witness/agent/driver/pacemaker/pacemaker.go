@@ -137,8 +137,8 @@ func (p *pacemaker) Promote(ctx context.Context, _ driver.Holder) error {
 	if !pollUntil(ctx, func() bool { return p.hasMarker(markerActive) }) {
 		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Pacemaker did not start the ocf:quorate:lease resource on this node. "+
-			"The resource's ticket %s is already granted. "+
-			"Check `crm_mon -1 --include=all`", p.Ticket)
+			"The agent has already granted the Pacemaker ticket %s, which allows the resource to start. "+
+			"To find the cause, run `crm_mon -1 --include=all`", p.Ticket)
 	}
 	return nil
 }
@@ -178,7 +178,8 @@ func (p *pacemaker) Demote(ctx context.Context) error {
 	}
 	if !pollUntil(ctx, func() bool { return p.lacksMarker(markerActive) }) {
 		return errors.Join(errors.New("the Pacemaker resources that depend on the lease did not stop in time. "+
-			"A stop operation is slow or has failed, or Pacemaker is in maintenance mode or not running"), commandErr)
+			"Check for slow or failed stop operations. "+
+			"Also check that Pacemaker is running and is not in maintenance mode"), commandErr)
 	}
 	return nil
 }

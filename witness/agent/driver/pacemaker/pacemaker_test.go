@@ -62,9 +62,9 @@ func TestOnlyStopEndsADemotion(t *testing.T) {
 	want("promote", OCFErrUnimplemented)
 }
 
-// TestStartAgainstDemotion checks that a start action fails if Demote runs during either of its
+// TestStartRacesWithDemotion checks that a start action fails if Demote runs during either of its
 // lease checks, and that Demote succeeds only before the action has created markerActive.
-func TestStartAgainstDemotion(t *testing.T) {
+func TestStartRacesWithDemotion(t *testing.T) {
 	p, _, demote := newDriverAndResource(t, nil)
 	for at := 1; at <= 2; at++ { // A start action checks the lease twice.
 		must.NoError(t, errors.Join(p.removeMarker(markerActive), p.createMarker(markerHeld)))
@@ -78,7 +78,7 @@ func TestStartAgainstDemotion(t *testing.T) {
 			return nil
 		}}.start(ctx, p.markerFiles)
 		if cancel(); err == nil || demoted != (at == 1) {
-			t.Errorf("at look %d: start: %v; demoted: %v", at, err, demoted)
+			t.Errorf("at check %d: start returned %v with demoted=%v", at, err, demoted)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestCheckNodeEligible(t *testing.T) {
 		{"option", "maintenance-mode", "maintenance"},
 		{`value="shop"`, `value="mail"`, "no ocf:quorate:lease resource"},
 		{"<!--first-->", `<primitive id="fs"/>`, "fs would run without the lease"},
-		{`"U"`, `"T"`, "the ticket constraint other"},
+		{`"U"`, `"T"`, "rsc_ticket constraint other"},
 	} {
 		var got string
 		if err := parseSampleCIB(t, tt[0], tt[1]).checkNodeEligible("n1", "shop", "T"); err != nil {

@@ -148,9 +148,9 @@ func parsePosition(out string) (api.Position, error) {
 		p[word[:i]] = n
 	}
 	if len(p) == 0 || len(p) > 32 {
-		return nil, fmt.Errorf("the script's position action printed %d positions. "+
-			"It must print at least one and at most 32, each as HISTORY:NUMBER, "+
-			"or exit with code 3 if the service has no data",
+		return nil, fmt.Errorf("the script's position action printed %d positions, but must print 1 to 32. "+
+			"Each position has the format HISTORY:NUMBER. "+
+			"If the service has no data, the script must exit with code 3 instead",
 			len(p))
 	}
 	return p, nil

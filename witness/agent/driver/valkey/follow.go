@@ -28,8 +28,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 			return "", err
 		}
 		return "", errors.New(
-			"the server had to be demoted first. No action is needed. " +
-				"It will start replicating at the agent's next attempt",
+			"replication has not started yet, because the server had to be demoted first. " +
+				"No action is needed. The agent will retry",
 		)
 	}
 	endpoint := s.endpointOf(holder)
@@ -111,9 +111,10 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("saving a snapshot failed (%w). This server may have writes that the primary %s "+
-				"lacks, and replication would erase them. Fix the snapshot error, "+
-				"or set `discard_diverged_data: true` in agent.yaml to discard those writes",
+			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. "+
+				"The snapshot preserves any writes that the primary %s lacks, which replication would erase. "+
+				"Fix the snapshot error. To discard those writes instead, set `discard_diverged_data: true` in "+
+				"agent.yaml",
 				err, holder.Member)
 		}
 		lost += ". The member's previous data is saved in " + file

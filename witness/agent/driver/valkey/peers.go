@@ -68,7 +68,7 @@ func (s *server) queryPeer(ctx context.Context, local serverState, member api.En
 			candidates = append(candidates, peer{client: newClient(&s.Config, r.dialFunc(local)), route: r})
 		}
 	}
-	failure := errors.New("its address is unknown. Add its address and port to the cluster's configuration")
+	failure := errors.New("the member's address is unknown. Add the address and port to the cluster's configuration")
 	for i, candidate := range candidates {
 		err := candidate.refreshState(ctx, member)
 		if err == nil {

@@ -81,7 +81,7 @@ func (s *server) adoptPrimary(ctx context.Context, st serverState) error {
 	restarted := s.knownRunID != "" && s.knownRunID != st.runID()
 	s.mu.Unlock()
 	if restarted {
-		return fmt.Errorf("%w, and may have lost its data. It is unsafe for the server to start as a primary. %s",
+		return fmt.Errorf("%w. It came back as a primary, which is unsafe because it may have lost its data. %s",
 			errRestarted, startAdvice)
 	}
 	s.recordPromotion(st)
@@ -115,8 +115,9 @@ func (s *server) prepareReplica(ctx context.Context, st serverState, holder driv
 		return st, errRestarted
 	}
 	if at, _ := s.replicaPosition(st); st.isLoading() || !at.Covers(holder.Base) {
-		return st, fmt.Errorf("it has lost data since it was chosen for promotion. "+
-			"Its replication position (ID:offset) is now %s, but was %s. Check its log for a restart or a resync",
+		return st, fmt.Errorf("the replica has lost data since it was chosen for promotion. "+
+			"Its replication position (ID:offset) is now %s, but was %s. "+
+			"Check the replica's log for a restart or a resync",
 			at, holder.Base)
 	}
 	return st, nil

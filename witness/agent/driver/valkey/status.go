@@ -107,7 +107,8 @@ func (s *server) demoteRestartedPrimary(ctx context.Context, st serverState) (dr
 	const problem = "the server was restarted as a primary, possibly without its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
-		return driver.Status{}, fmt.Errorf("the server could not be demoted (%s). Demotion is needed because %s",
+		return driver.Status{}, fmt.Errorf("the server could not be demoted to a replica: %s. "+
+			"It must not stay the primary, because %s",
 			err.Error(), problem)
 	}
 	return driver.Status{

@@ -122,7 +122,8 @@ func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 	switch {
 	case err != nil:
 	case reply.Seq != m.Seq:
-		err = fmt.Errorf("the reply to the session request has the wrong sequence number (expected %d, got %d)",
+		err = fmt.Errorf("the handshake reply has the wrong sequence number (expected %d, got %d). "+
+			"Check that the address is the quorum device port of a witness",
 			m.Seq, reply.Seq)
 	case reply.Code != wire.NoError:
 		err = &RefusedError{Code: reply.Code, During: wire.TypeInit}
@@ -130,7 +131,8 @@ func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 		// corosync-qdevice has the same check, so a server that this client accepts also works with
 		// corosync-qdevice.
 		err = fmt.Errorf("the witness has incompatible message size limits. "+
-			"It allows %d bytes for requests and %d bytes for replies", reply.MaxRequest, reply.MaxReply)
+			"It allows %d bytes for requests and %d bytes for replies. "+
+			"Check that the address is the quorum device port of a witness", reply.MaxRequest, reply.MaxReply)
 	case !slices.Contains(reply.Algorithms, m.Algorithm):
 		err = fmt.Errorf("the witness does not support the quorum device algorithm %v. "+
 			"Check `algorithm` in corosync.conf", m.Algorithm)

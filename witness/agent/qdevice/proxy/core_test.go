@@ -37,7 +37,7 @@ func TestHeartbeat(t *testing.T) {
 // TestSession checks that votes, their replies and echo replies are delivered in a session without
 // failures.
 func TestSession(t *testing.T) {
-	r := newRig(t, 3)
+	r := newFixture(t, 3)
 	id := r.startSession(true)
 	r.runIdle(id, 3*time.Second)
 	request := wire.NewEchoRequest(1)
@@ -74,7 +74,7 @@ func TestSession(t *testing.T) {
 func TestTakeOver(t *testing.T) {
 	for _, how := range []string{"refused", "black-holed"} {
 		t.Run(how, func(t *testing.T) {
-			r := newRig(t, 3)
+			r := newFixture(t, 3)
 			first := r.startSession(true)
 			r.runIdle(first, 20*time.Second/3)
 			r.receiveUpstream(first, wire.VoteInfo{Seq: 1, Vote: wire.ACK, Ring: ring1})
@@ -129,7 +129,7 @@ func TestTakeOver(t *testing.T) {
 
 // checkReplay checks the messages that are replayed to a new witness, answers them, and checks
 // which of the replies reach qdevice.
-func (r *rig) checkReplay(id int) {
+func (r *fixture) checkReplay(id int) {
 	r.t.Helper()
 	for _, m := range r.sentUpstream(id) {
 		if e, is := m.(wire.EchoRequest); is {
@@ -149,7 +149,7 @@ func (r *rig) checkReplay(id int) {
 	}
 	want := "SET_OPTION, NODE_LIST initial config, NODE_LIST membership, NODE_LIST quorum"
 	if got := strings.Join(kinds, ", "); got != want {
-		r.t.Fatalf("the new witness is told %s, want %s", got, want)
+		r.t.Fatalf("the new witness received %s, want %s", got, want)
 	}
 	r.receiveUpstream(id, wire.SetOptionReply{Seq: replayed[0].(wire.SetOption).Seq, KeepActive: new(true)})
 	for _, m := range replayed[1:] {
@@ -169,7 +169,7 @@ func (r *rig) checkReplay(id int) {
 }
 
 func TestLeaseEnds(t *testing.T) {
-	r := newRig(t, 3)
+	r := newFixture(t, 3)
 	id := r.startSession(true)
 	r.runIdle(id, 4*time.Second) // The last confirmed request was sent at 3 or 4 s.
 	r.step(UpstreamClosed{id, "reset"})
@@ -192,7 +192,7 @@ func TestLeaseEnds(t *testing.T) {
 // TestPause checks that the session ends after the process was paused for a whole lease, even if a
 // confirmation is waiting when the process resumes.
 func TestPause(t *testing.T) {
-	r := newRig(t, 3)
+	r := newFixture(t, 3)
 	id := r.startSession(true)
 	r.runIdle(id, 4*time.Second)
 	r.receiveLocal(wire.NewEchoRequest(1))
@@ -206,7 +206,7 @@ func TestPause(t *testing.T) {
 }
 
 func TestWitnessWithoutHoldOption(t *testing.T) {
-	r := newRig(t, 3)
+	r := newFixture(t, 3)
 	id := r.startSession(false)
 	r.runIdle(id, 10*time.Second)
 	r.advanceTime(DefaultLease / 2) // The witness is slow, but the proxy must not try another.
@@ -220,7 +220,7 @@ func TestWitnessWithoutHoldOption(t *testing.T) {
 }
 
 func TestServerErrorIsNotPassedOn(t *testing.T) {
-	r := newRig(t, 3)
+	r := newFixture(t, 3)
 	id := r.startSession(true)
 	r.receiveUpstream(id, wire.ServerError{Code: wire.InternalError})
 	if len(r.sentLocal()) != 0 || r.closeCause() != "" {
@@ -235,7 +235,7 @@ func TestServerErrorIsNotPassedOn(t *testing.T) {
 // TestSlowInit checks that qdevice's session starts only with a recent confirmation, which a slow
 // INIT is not. qdevice keeps a vote for two intervals before it depends on its first echo request.
 func TestSlowInit(t *testing.T) {
-	r := newRig(t, 1)
+	r := newFixture(t, 1)
 	id, init := r.requestSession()
 	r.advanceTime(3 * time.Second)
 	r.receiveUpstream(id, newInitReply(init.Seq, true))
@@ -256,14 +256,14 @@ func TestSlowInit(t *testing.T) {
 }
 
 func TestRefusedSession(t *testing.T) {
-	r := newRig(t, 1)
+	r := newFixture(t, 1)
 	id, init := r.requestSession()
 	refusal := newInitReply(init.Seq, true)
 	refusal.Code = wire.TieBreakerDiffersFromOtherNodes
 	r.receiveUpstream(id, refusal)
 	got := r.sentLocal()
-	if len(got) != 1 || got[0].(wire.InitReply).Code != wire.TieBreakerDiffersFromOtherNodes ||
-		got[0].(wire.InitReply).Seq != 2 || !r.c.Done() {
+	isRefused := len(got) == 1 && got[0].(wire.InitReply).Code == wire.TieBreakerDiffersFromOtherNodes
+	if !isRefused || got[0].(wire.InitReply).Seq != 2 || !r.c.Done() {
 		t.Errorf("%+v", r.out)
 	}
 }
@@ -277,14 +277,14 @@ func TestBadClients(t *testing.T) {
 		"no INIT":         wire.NewEchoRequest(1),
 	}
 	for name, m := range before {
-		r := newRig(t, 1)
+		r := newFixture(t, 1)
 		r.receiveLocal(m)
 		if !r.c.Done() || r.closeCause() == "" {
 			t.Errorf("%s: %+v", name, r.out)
 		}
 	}
 	for _, ms := range []uint32{0, 999, 120001} {
-		r := newRig(t, 1)
+		r := newFixture(t, 1)
 		r.receiveLocal(wire.Preinit{Seq: 1, Cluster: "lab"})
 		init := clientInit()
 		init.HeartbeatMS = ms
@@ -300,7 +300,7 @@ func TestBadClients(t *testing.T) {
 		"a heartbeat":   wire.SetOption{Seq: 9, HeartbeatMS: new(uint32(1000))},
 	}
 	for name, m := range after {
-		r := newRig(t, 1)
+		r := newFixture(t, 1)
 		r.startSession(true)
 		r.receiveLocal(m)
 		if !r.c.Done() {
@@ -317,7 +317,7 @@ func TestFloods(t *testing.T) {
 		"list": wire.NodeList{Seq: 9, List: wire.ListQuorum},
 		"ask":  wire.AskForVote{Seq: 9},
 	} {
-		r := newRig(t, 1)
+		r := newFixture(t, 1)
 		r.startSession(true)
 		n := 0
 		for ; !r.c.Done() && n < 1000; n++ {
@@ -327,7 +327,7 @@ func TestFloods(t *testing.T) {
 			t.Errorf("%s: still open after %d", name, n)
 		}
 	}
-	r := newRig(t, 1)
+	r := newFixture(t, 1)
 	id := r.startSession(true)
 	for i := range uint32(1000) {
 		r.receiveUpstream(id, wire.VoteInfo{Seq: i, Vote: wire.NACK, Ring: ring1})
@@ -338,7 +338,7 @@ func TestFloods(t *testing.T) {
 }
 
 func TestSilentClient(t *testing.T) {
-	r := newRig(t, 1)
+	r := newFixture(t, 1)
 	id := r.startSession(true)
 	r.runIdle(id, 17*time.Second)
 	if r.c.Done() {

@@ -60,7 +60,7 @@ func findSocketOwner(table io.Reader, local, remote netip.AddrPort) (int, error)
 		if len(fields) < 8 {
 			continue
 		}
-		// The kernel can list a closed socket with user ID 0, whoever opened the socket.
+		// The kernel can list a closed socket with user ID 0, regardless of who opened the socket.
 		const established = "01"
 		if fields[3] != established {
 			continue

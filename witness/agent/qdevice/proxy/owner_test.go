@@ -59,7 +59,7 @@ func TestCheckPeerUser(t *testing.T) {
 }
 
 // TestOwnerOfSocketThatIsNotEstablished checks every other TCP state. The kernel can list such a
-// socket with user ID 0, whoever opened it.
+// socket with user ID 0, regardless of who opened it.
 func TestOwnerOfSocketThatIsNotEstablished(t *testing.T) {
 	from, to := netip.MustParseAddrPort("127.0.0.1:41394"), netip.MustParseAddrPort("127.0.0.1:5403")
 	for state := 2; state <= 12; state++ {

@@ -36,9 +36,10 @@ func TestRandom(t *testing.T) {
 	}
 }
 
-// checkedRig is a rig with the test's own model of the session, which is independent of the core.
-type checkedRig struct {
-	*rig
+// checkedFixture is a fixture with the test's own model of the session, which is independent of the
+// core.
+type checkedFixture struct {
+	*fixture
 	rnd *rand.Rand
 
 	echo, request uint32
@@ -59,8 +60,8 @@ type checkedRig struct {
 // runSchedule runs the random events for one seed. It reports whether the session ended or the test
 // failed.
 func runSchedule(t *testing.T, seed uint64) (ended bool) {
-	w := &checkedRig{
-		rig:         newRig(t, 3),
+	w := &checkedFixture{
+		fixture:     newFixture(t, 3),
 		rnd:         rand.New(rand.NewPCG(seed, 4)),
 		state:       map[int]string{},
 		inits:       map[int]wire.Init{},
@@ -84,7 +85,7 @@ func runSchedule(t *testing.T, seed uint64) (ended bool) {
 
 // stepRandomly simulates a pause, the passing of time, a message from qdevice or an event from a
 // witness.
-func (w *checkedRig) stepRandomly() {
+func (w *checkedFixture) stepRandomly() {
 	switch k := w.rnd.IntN(20); {
 	case k == 0 && w.rnd.IntN(8) == 0: // The process is paused, so the next event is handled late.
 		w.now += time.Duration(w.rnd.Int64N(int64(12 * time.Second)))
@@ -111,7 +112,7 @@ func (w *checkedRig) stepRandomly() {
 }
 
 // pickConnection returns the ID of a random open connection, or false if there is none.
-func (w *checkedRig) pickConnection() (int, bool) {
+func (w *checkedFixture) pickConnection() (int, bool) {
 	var ids []int
 	for id := range w.c.nextLinkID {
 		if w.state[id] != "" {
@@ -126,7 +127,7 @@ func (w *checkedRig) pickConnection() (int, bool) {
 
 // sendRandomLocalMessage sends a random message from qdevice if qdevice has a session, and checks
 // the step.
-func (w *checkedRig) sendRandomLocalMessage() {
+func (w *checkedFixture) sendRandomLocalMessage() {
 	if !w.session {
 		return
 	}
@@ -159,7 +160,7 @@ func (w *checkedRig) sendRandomLocalMessage() {
 
 // sendRandomWitnessEvent delivers a random event that fits the state of the connection id, updates
 // the model, and checks the step.
-func (w *checkedRig) sendRandomWitnessEvent(id int) {
+func (w *checkedFixture) sendRandomWitnessEvent(id int) {
 	var e Event
 	switch state := w.state[id]; {
 	case w.rnd.IntN(60) == 0:
@@ -206,7 +207,7 @@ func (w *checkedRig) sendRandomWitnessEvent(id int) {
 }
 
 // randomReply returns a witness's reply to the request m, with a random vote.
-func (w *checkedRig) randomReply(m wire.Message) wire.Message {
+func (w *checkedFixture) randomReply(m wire.Message) wire.Message {
 	v := wire.Vote(1 + w.rnd.IntN(5))
 	switch m := m.(type) {
 	case wire.NodeList:
@@ -220,7 +221,7 @@ func (w *checkedRig) randomReply(m wire.Message) wire.Message {
 // checkStep checks the actions of the last step against the rules, and updates the model. e is the
 // event that caused the step. fromSession is true if e came within the lease from a connection that
 // has or had the session.
-func (w *checkedRig) checkStep(e Event, fromSession bool) {
+func (w *checkedFixture) checkStep(e Event, fromSession bool) {
 	w.t.Helper()
 	witnessVote, from := voteOf(e)
 	var nacked bool
@@ -237,7 +238,8 @@ func (w *checkedRig) checkStep(e Event, fromSession bool) {
 				w.session = true
 			}
 			got := voteIn(a.Message)
-			if got == wire.ACK && (witnessVote != wire.ACK || !fromSession || w.state[from] == "had") {
+			isAckedByWitness := witnessVote == wire.ACK && fromSession && w.state[from] != "had"
+			if got == wire.ACK && !isAckedByWitness {
 				w.t.Errorf("at %v an ACK that no witness gave: %+v after %+v (%s)", w.now, a.Message, e, w.state[from])
 			}
 			nacked = nacked || got == wire.NACK
@@ -271,7 +273,7 @@ func (w *checkedRig) checkStep(e Event, fromSession bool) {
 
 // recordUpstreamMessage updates the model for a message to a witness. It checks that the reply to a
 // vote was caused by qdevice, and goes to the witness that gave the vote.
-func (w *checkedRig) recordUpstreamMessage(a SendUpstream, e Event) {
+func (w *checkedFixture) recordUpstreamMessage(a SendUpstream, e Event) {
 	switch m := a.Message.(type) {
 	case wire.Init:
 		for id, s := range w.state {

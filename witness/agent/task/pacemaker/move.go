@@ -205,11 +205,11 @@ func (c *Config) checkResourcesStay(ctx context.Context, cib, localNode string) 
 		return err
 	}
 	if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
-		return fmt.Errorf("after the move, Pacemaker would not keep %s on %s once the agent removes its "+
-			"constraint. Set "+
-			"resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)", strings.Join(
-			misplaced, ", ",
-		), localNode)
+		//nolint:staticcheck // The message starts with a proper name.
+		return fmt.Errorf("Pacemaker would not keep %s on %s after the move. "+
+			"The agent's location constraint is only temporary. "+
+			"Set resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)",
+			strings.Join(misplaced, ", "), localNode)
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ import (
 func runTool(ctx context.Context, argv ...string) (string, error) {
 	out, err := hook.Output(ctx, argv...)
 	if err != nil {
-		return "", fmt.Errorf("%s failed (%w). Check that Pacemaker is running on this host and that the agent "+
-			"runs as root",
+		return "", fmt.Errorf("%s failed. Check that Pacemaker is running on this host and that the agent runs as "+
+			"root. Cause: %w",
 			argv[0], err)
 	}
 	return strings.TrimSpace(out), nil

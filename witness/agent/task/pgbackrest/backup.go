@@ -165,7 +165,7 @@ func (c *Config) fetchLatestBackup(ctx context.Context) (*backup, error) {
 	}
 	s := stanzas[0]
 	if len(s.Backup) == 0 {
-		return nil, fmt.Errorf("the stanza %s has no backup (%s). Take a backup first",
+		return nil, fmt.Errorf("the stanza %s has no backup. Take a backup first. Status from pgBackRest: %s",
 			c.Stanza, textutil.TruncateDetail(s.Status.Message))
 	}
 	b := s.Backup[len(s.Backup)-1]

@@ -160,7 +160,8 @@ func (c *Config) restoreAndVerify(
 // if the copy may still be running.
 func (c *Config) CleanUp(ctx context.Context) error {
 	if running, err := c.isCopyRunning(ctx); err != nil {
-		return fmt.Errorf("the restored copy was not removed after the restore test: %w", err)
+		return fmt.Errorf("the restore test did not remove its copy of the database, because the copy may still be "+
+			"running. Cause: %w", err)
 	} else if running {
 		version, _ := os.ReadFile(c.scratchPath("data/PG_VERSION"))
 		pgCtl := c.programPath(strings.TrimSpace(string(version)), "pg_ctl")
@@ -171,7 +172,7 @@ func (c *Config) CleanUp(ctx context.Context) error {
 		}
 	}
 	if err := os.RemoveAll(c.scratchPath("")); err != nil {
-		return fmt.Errorf("the restored copy was not removed (%w). Delete %s manually", err, c.scratchPath(""))
+		return fmt.Errorf("the restored copy was not removed: %w. Delete %s manually", err, c.scratchPath(""))
 	}
 	return nil
 }

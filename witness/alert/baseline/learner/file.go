@@ -38,7 +38,7 @@ func (l *Learner) loadBaselines() {
 	l.resetBaselines()
 	if err := l.readFile(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		l.resetBaselines()
-		l.Log.Warn("cannot read the file of latency baselines; anomaly detection will learn the usual values again",
+		l.Log.Warn("cannot read the saved latency baselines. Anomaly detection will learn the normal latencies again",
 			"file", l.File, "err", err)
 	}
 }
@@ -111,7 +111,8 @@ func (l *Learner) saveBaselines() {
 	}
 	l.mu.Unlock()
 	if err := errors.Join(w.Close(), pki.ReplaceFile(l.File, compressed.Bytes(), 0o600)); err != nil {
-		l.Log.Warn("cannot save the latency baselines for anomaly detection; a restart would lose recent measurements",
+		l.Log.Warn("cannot save the latency baselines for anomaly detection. "+
+			"If this witness restarts, it loses its recent latency measurements",
 			"err", err)
 	}
 }

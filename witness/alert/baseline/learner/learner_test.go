@@ -115,9 +115,9 @@ func TestRenewalDelaysOfAllLeadersAreCombined(t *testing.T) {
 	})
 }
 
-// BenchmarkFull measures the sampling of one minute and the writing of the file, with the maximum
-// number of series and a week of noise in each.
-func BenchmarkFull(b *testing.B) {
+// BenchmarkMaxSeries measures the sampling of one minute and the writing of the file, with the
+// maximum number of series and a week of noise in each.
+func BenchmarkMaxSeries(b *testing.B) {
 	l := &Learner{File: filepath.Join(b.TempDir(), "baselines")}
 	l.resetBaselines()
 	for metric, m := range baseline.Metrics {

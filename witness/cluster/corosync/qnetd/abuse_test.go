@@ -26,7 +26,7 @@ func TestLongListsStayOutOfTheLog(t *testing.T) {
 				break
 			}
 			if _, ok := m.(wire.NodeListReply); ok {
-				t.Errorf("list %d of 1,500 nodes is taken", list)
+				t.Errorf("list %d of 1,500 nodes was accepted, want it refused", list)
 				break
 			}
 		}
@@ -41,7 +41,7 @@ func TestLongListsStayOutOfTheLog(t *testing.T) {
 
 // A client whose INIT was refused has no session, and must not keep a connection slot, even if it
 // stays active.
-func TestRefusedInitKeepsNoPlace(t *testing.T) {
+func TestRefusedInitKeepsNoConnectionSlot(t *testing.T) {
 	t.Parallel()
 	s, _ := startServer(t, nil)
 	connectNode(t, s, 1)
@@ -60,7 +60,7 @@ func TestRefusedInitKeepsNoPlace(t *testing.T) {
 
 // A TCP reset may come from a firewall without the client's knowledge. The client then counts its
 // ACK until its own timeout, so the witnesses must wait that long.
-func TestResetProvesNothing(t *testing.T) {
+func TestTCPResetDoesNotShortenTheSessionTimeout(t *testing.T) {
 	s, n := startServer(t, nil)
 	p := connectNode(t, s, 1)
 	p.send(configList(3), membershipList(4, wire.RingID{NodeID: 1, Seq: 9}, 1))
@@ -68,7 +68,7 @@ func TestResetProvesNothing(t *testing.T) {
 	_ = p.conn.(*net.TCPConn).SetLinger(0)
 	_ = p.conn.Close()
 	if g := n.waitForSessionEnd(t).SessionEnd; g == nil || g.ACKLifetime() < 2*8*time.Second {
-		t.Errorf("its vote is taken for void too early: %+v", g)
+		t.Errorf("the vote of the node expires too early: %+v", g)
 	}
 }
 

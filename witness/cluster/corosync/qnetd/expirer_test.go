@@ -78,10 +78,10 @@ func (v *expirerFixture) reportAliveFor(node uint32, boot uint64, d time.Duratio
 	}
 }
 
-// TestSilentOwner checks that the sessions of a witness that stops reporting end only when its
-// clients have certainly given up: two heartbeat intervals after the last echo that the witness may
-// have answered.
-func TestSilentOwner(t *testing.T) {
+// TestSessionsOfAnUnresponsiveWitnessExpire checks that the sessions of a witness that stops
+// reporting end only when its clients have certainly given up: two heartbeat intervals after the
+// last echo that the witness may have answered.
+func TestSessionsOfAnUnresponsiveWitnessExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newExpirerFixture(t)
 		v.reporters.Go(func() { v.reportAliveFor(2, 1, 200*time.Second) })
@@ -93,7 +93,7 @@ func TestSilentOwner(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		if v.nodeState(1).Session != nil || v.nodeState(1).MayCountACK {
-			t.Error("the session of a silent witness has not ended")
+			t.Error("the session at an unreachable witness has not ended")
 		}
 		if v.nodeState(2).Session == nil {
 			t.Error("the session of a witness that reports has ended")
@@ -129,7 +129,7 @@ func TestNewLeaderRestartsTimeouts(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		if v.nodeState(1).Session != nil || v.nodeState(2).Session != nil {
-			t.Error("sessions of silent witnesses live for ever")
+			t.Error("the sessions at unreachable witnesses never expire")
 		}
 	})
 }
@@ -180,7 +180,7 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if why := v.log.quorumState().NoVoteReason; why != "n1 is not connected" {
-			t.Errorf("the alert says %q", why)
+			t.Errorf("got the reason %q, want that n1 is not connected", why)
 		}
 		v.mustPropose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{
 			Kind:       corosync.QnetdInit,

@@ -155,7 +155,7 @@ func (p *testClient) receive() wire.Message {
 	if err != nil {
 		var ne net.Error
 		if errors.As(err, &ne) && ne.Timeout() {
-			p.t.Fatal("the server says nothing for a minute")
+			p.t.Fatal("the server sent nothing for a minute")
 		}
 		return nil
 	}
@@ -168,7 +168,7 @@ func (p *testClient) expectClose() {
 	p.t.Helper()
 	for m := p.receive(); m != nil; m = p.receive() {
 		if e, ok := m.(wire.ServerError); ok {
-			p.t.Errorf("the server says %v", e.Code)
+			p.t.Errorf("the server returned the unexpected error %v", e.Code)
 		}
 	}
 }
@@ -177,7 +177,7 @@ func (p *testClient) expectClose() {
 func (p *testClient) expectACK() {
 	p.t.Helper()
 	if m := receiveUntil[wire.VoteInfo](p); m.Vote != wire.ACK {
-		p.t.Fatalf("a lone node is told %v", m.Vote)
+		p.t.Fatalf("a single node received %v, want ACK", m.Vote)
 	}
 }
 

@@ -38,7 +38,8 @@ type pipeline struct {
 	queue  chan *pendingOp
 }
 
-var errBusy = errors.New("too many messages are waiting for the Raft log")
+var errBusy = errors.New("the witness is overloaded. Too many messages from corosync-qdevice are waiting to be " +
+	"processed")
 
 // enqueueOp queues a message, or returns errBusy if the queue is full. It never blocks, because the
 // caller holds a lock of its session. The messages of one session keep their order.
@@ -98,13 +99,15 @@ func (p *pipeline) commitBatch(ctx context.Context, batch []*pendingOp) {
 			return
 		}
 		if err == nil {
-			err = errors.New("the Raft log returned the wrong number of replies")
+			err = errors.New("internal error: the number of replies does not match the number of qdevice messages. " +
+				"Report this as a bug")
 		}
 		// Only a missing leader is a temporary error. The entry may still be committed after a
 		// failure. The connections end in either case, and runReconciler removes their sessions
 		// from the state.
 		if ctx.Err() != nil || time.Since(batch[0].queuedAt) > replyTimeout || !errors.Is(err, entry.ErrNoQuorum) {
-			p.server.Log.Warn("cannot commit qdevice messages to the Raft log; closing their connections", "messages",
+			p.server.Log.Warn("disconnecting corosync-qdevice clients, because the witnesses could not store their "+
+				"messages. Check that the witnesses have quorum", "messages",
 				len(batch), "err", err)
 			for _, pending := range batch {
 				pending.done(corosync.QnetdReply{}, 0, err)

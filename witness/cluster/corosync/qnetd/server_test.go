@@ -121,16 +121,16 @@ func TestCutOff(t *testing.T) {
 		s.OnRefused = func(cluster, _, why string) { refusals <- cluster + ": " + why }
 	})
 	for name, say := range map[string][]wire.Message{
-		"a cluster that is not declared": {wire.Preinit{Seq: 1, Cluster: "nosuch"}},
-		"a second INIT":                  {preinitMessage(), initMessage(1), initMessage(1)},
-		"PREINIT in a session":           {preinitMessage(), initMessage(1), preinitMessage()},
+		"a cluster that is not configured": {wire.Preinit{Seq: 1, Cluster: "nosuch"}},
+		"a second INIT":                    {preinitMessage(), initMessage(1), initMessage(1)},
+		"PREINIT in a session":             {preinitMessage(), initMessage(1), preinitMessage()},
 	} {
 		t.Run(name, func(t *testing.T) { dialServer(t, s).send(say...).expectClose() })
 	}
 	// The refusal must be reported, because operators check the status and not the log of one
 	// witness. The other two clients had a session, so they do not count as refused.
 	if got := <-refusals; !strings.HasPrefix(got, `nosuch: cluster "nosuch" is not configured`) || len(refusals) > 0 {
-		t.Errorf("told %q, and %d more", got, len(refusals))
+		t.Errorf("got the refusal %q and %d more, want one about the unconfigured cluster", got, len(refusals))
 	}
 }
 
@@ -191,10 +191,10 @@ func TestOneByteAtATime(t *testing.T) {
 	p.expectACK()
 }
 
-// TestVoteFollowsAnswers checks that a vote does not overtake the replies to earlier messages. A
-// witness can see the new state before the leader's reply arrives, and a client that receives
-// ASK_LATER after its ACK casts no vote.
-func TestVoteFollowsAnswers(t *testing.T) {
+// TestVoteDoesNotOvertakeEarlierReplies checks that a vote does not overtake the replies to earlier
+// messages. A witness can see the new state before the leader's reply arrives, and a client that
+// receives ASK_LATER after its ACK casts no vote.
+func TestVoteDoesNotOvertakeEarlierReplies(t *testing.T) {
 	s, n := startServer(t, nil)
 	n.replyDelay.Store(int64(50 * time.Millisecond))
 	p := connectNode(t, s, 1)
@@ -246,7 +246,7 @@ func TestIdleConnections(t *testing.T) {
 	for range 300 {
 		dialServer(t, s)
 	}
-	waitUntil(t, "the idle ones make room", func() bool { return len(s.listSessions()) <= 51 })
+	waitUntil(t, "the idle sessions are evicted", func() bool { return len(s.listSessions()) <= 51 })
 	connectNode(t, s, 2)
 	kept.send(wire.NewEchoRequest(1))
 	receiveUntil[wire.EchoReply](kept)
@@ -297,6 +297,6 @@ func TestDeadPeer(t *testing.T) {
 		events += ev.Text() + "\n"
 	}
 	if !strings.Contains(events, "its heartbeats timed out") {
-		t.Errorf("the log does not say why:\n%s", events)
+		t.Errorf("the events do not mention the heartbeat timeout:\n%s", events)
 	}
 }

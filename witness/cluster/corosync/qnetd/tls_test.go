@@ -88,7 +88,7 @@ func TestTLS(t *testing.T) {
 				t.Error("the session is not encrypted")
 			}
 			if q := n.quorumState().Node(1).Session; !q.TLS || !q.Verified {
-				t.Errorf("the state says tls %t, verified %t", q.TLS, q.Verified)
+				t.Errorf("the session has tls=%t and verified=%t, want both true", q.TLS, q.Verified)
 			}
 			_ = c.Close()
 			n.waitForSessionEnd(t)
@@ -114,9 +114,10 @@ func TestTLS(t *testing.T) {
 	})
 }
 
-// TestBrokenTLSIsNotAGoodbye checks that only a TLS close_notify ends a session gracefully. The
-// kernel also closes the TCP connection of a killed qdevice, whose vote still counts.
-func TestBrokenTLSIsNotAGoodbye(t *testing.T) {
+// TestOnlyCloseNotifyEndsASessionGracefully checks that only a TLS close_notify ends a session
+// gracefully. The kernel also closes the TCP connection of a killed qdevice, whose vote still
+// counts.
+func TestOnlyCloseNotifyEndsASessionGracefully(t *testing.T) {
 	p := newCertificates(t)
 	s, n := startServer(t, func(s *Server) { s.TLS = TLS{Mode: TLSRequired, CertRequired: true, Config: p.server} })
 	for _, graceful := range []bool{false, true} {

@@ -99,7 +99,7 @@ func TestTables(t *testing.T) {
 		{"same ring, not the same nodes", FFSplit, 3, lowest, "", []string{"1 1.9 1,2", "2 1.9 2"}, "WW"},
 		{"configurations differ", FFSplit, 2, lowest, "", []string{"1 1.9 1,2", "2 1.9 1,2 other"}, "WW"},
 		{
-			"a client that has not told its configuration",
+			"a client that has not sent its configuration",
 			FFSplit,
 			2,
 			lowest,
@@ -107,7 +107,7 @@ func TestTables(t *testing.T) {
 			[]string{"1 1.9 1,2", "2 1.9 1,2 mute"},
 			"WW",
 		},
-		{"a client that has not told its membership", FFSplit, 2, lowest, "", []string{"1 1.9 1", "2 1.9 -"}, "WW"},
+		{"a client that has not sent its membership", FFSplit, 2, lowest, "", []string{"1 1.9 1", "2 1.9 -"}, "WW"},
 		{"nothing but a connection", FFSplit, 2, lowest, "2", []string{"2 1.9 - mute"}, "W"},
 		{"heuristics beat the tie breaker", FFSplit, 2, lowest, "", []string{"1 1.9 1 fail", "2 2.9 2"}, "NA"},
 		{"a pass beats none", FFSplit, 2, lowest, "", []string{"1 1.9 1", "2 2.9 2 pass"}, "NA"},
@@ -184,8 +184,16 @@ func TestTables(t *testing.T) {
 		},
 		{"a newcomer takes nothing away", LMS, 2, lowest, "", []string{"1 1.9 1", "2 2.9 2 ack"}, "NA"},
 		{"a newcomer after a loser", LMS, 2, lowest, "", []string{"1 1.9 1", "2 2.9 2 nack"}, "AN"},
-		{"somebody has said nothing", LMS, 2, lowest, "", []string{"1 1.9 1", "2 2.9 -"}, "WW"},
-		{"newcomers beside one in no ring", LMS, 3, lowest, "", []string{"1 1.0 1 ack", "2 2.9 2", "3 3.9 3"}, "NNN"},
+		{"one client has sent nothing", LMS, 2, lowest, "", []string{"1 1.9 1", "2 2.9 -"}, "WW"},
+		{
+			"new clients and a client in no ring",
+			LMS,
+			3,
+			lowest,
+			"",
+			[]string{"1 1.0 1 ack", "2 2.9 2", "3 3.9 3"},
+			"NNN",
+		},
 
 		{"both see each other", TwoNodeLMS, 2, lowest, "", []string{"1 1.9 1,2", "2 1.9 1,2"}, "AA"},
 		{"one alone", TwoNodeLMS, 2, lowest, "", []string{"2 2.9 2"}, "A"},
@@ -258,7 +266,8 @@ func TestStrictLMS(t *testing.T) {
 	one, _ := StrictLMS(b, 0, Ring{1, 13})
 	two, _ := StrictLMS(b, 1, Ring{2, 13})
 	if one != ACK || two != ACK {
-		t.Errorf("stock lms tells both sides ACK with a tie breaker that names a node; here %s and %s", one, two)
+		t.Errorf("got %s and %s, want ACK for both sides, as stock lms returns when the tie breaker names a node",
+			one, two)
 	}
 	if r := Decide(b); r.Votes[0] != ACK || r.Votes[1] != NACK {
 		t.Errorf("corrected: %v, want ACK for node 1 alone", r.Votes)
@@ -366,7 +375,7 @@ func checkInvariants(t *testing.T, b *Ballot) {
 			}
 		case NACK, WaitForReply:
 		default:
-			t.Fatalf("node %d is told %s: %+v", c.ID, r.Votes[i], b)
+			t.Fatalf("node %d received the unexpected vote %s: %+v", c.ID, r.Votes[i], b)
 		}
 	}
 	if b.Algorithm == FFSplit && r.Stable == slices.Contains(r.Votes, WaitForReply) {
@@ -374,7 +383,7 @@ func checkInvariants(t *testing.T, b *Ballot) {
 	}
 	isSettled := r.Stable && !slices.Contains(r.Votes, WaitForReply)
 	if ring == nil && isSettled && isConnectedPair(b) {
-		t.Fatalf("both nodes are together and nobody has the vote: %+v: %v", b, r)
+		t.Fatalf("both nodes are connected, but neither has the vote: %+v: %v", b, r)
 	}
 }
 

@@ -6,47 +6,44 @@ import (
 	"strings"
 )
 
-// IneligibleReason returns why a member may not take over when the leader fails, or "" if it may.
+// CheckEligible returns an error if a member may not take over when the leader fails.
 //
 // The rules are those of Patroni's leader race (patroni/ha.py, is_healthiest_node), which each
 // member applies to itself. One rule is added: a member whose timeline has diverged is not
 // eligible. Patroni would promote it, and everything written since the divergence would be lost.
 //
 // Patroni's maintenance mode is not among the reasons, because it applies to the whole cluster.
-func (c *Cluster) IneligibleReason(m *Member) string {
+func (c *Cluster) CheckEligible(m *Member) error {
 	tag, excluded := m.Tags.NoFailover(m.Version)
 	switch {
 	case excluded:
-		return "it is tagged " + tag
+		return errors.New("it is tagged " + tag)
 	case !m.Running():
-		return "its state is " + m.State
+		return errors.New("its state is " + m.State)
 	case c.Settings.Failsafe && len(c.Failsafe) > 0 && !c.Failsafe[m.Name]:
-		return "it is not listed in Patroni's /failsafe key yet"
+		return errors.New("it is not listed in Patroni's /failsafe key yet")
 	}
-	if reason := c.DivergenceReason(m); reason != "" {
-		return reason
+	if err := c.CheckNotDiverged(m); err != nil {
+		return err
 	}
 	if err := c.checkSynchronous(m); err != nil {
-		return err.Error()
+		return err
 	}
 	if err := c.checkLagAndTimeline(m); err != nil {
-		return err.Error()
+		return err
 	}
 	if err := c.checkQuorum(m); err != nil {
-		return err.Error()
+		return err
 	}
-	if err := c.checkNoDivergedMemberAhead(m); err != nil {
-		return err.Error()
-	}
-	return ""
+	return c.checkNoDivergedMemberAhead(m)
 }
 
-// SwitchoverIneligibleReason returns why the leader may not switch over gracefully to a member, or
-// "" if it may. This is stricter than [Cluster.IneligibleReason]: a switchover must not lose data,
-// so the member must be receiving WAL.
-func (c *Cluster) SwitchoverIneligibleReason(m *Member) string {
-	if reason := c.IneligibleReason(m); reason != "" {
-		return reason
+// CheckSwitchoverEligible returns an error if the leader may not switch over gracefully to a
+// member. This is stricter than [Cluster.CheckEligible]: a switchover must not lose data, so the
+// member must be receiving WAL.
+func (c *Cluster) CheckSwitchoverEligible(m *Member) error {
+	if err := c.CheckEligible(m); err != nil {
+		return err
 	}
 	isSynchronous := c.Sync.contains(m.Name, false)
 	syncModeOn := c.Settings.Sync && !c.Settings.Standby
@@ -54,36 +51,40 @@ func (c *Cluster) SwitchoverIneligibleReason(m *Member) string {
 	switch {
 	case c.usesQuorumCommit(m) && !isSynchronous:
 		// With quorum commit, Patroni requires this for a switchover but not for a failover.
-		return "it is not a synchronous standby"
+		return errors.New("it is not a synchronous standby")
 	case syncModeOn && !m.Version.isAtLeast(4, 0, 0) && !isSynchronous:
 		// Patroni 3.0.2 refuses the switchover even while the /sync key does not exist yet.
-		return "it is not a synchronous standby yet"
+		return errors.New("it is not a synchronous standby yet")
 	case reportsReplication && m.Replication == "" && m.State == "running":
-		return fmt.Sprintf("it is not replicating from %s", c.Leader)
+		return fmt.Errorf("it is not replicating from %s", c.Leader)
 	}
-	return ""
+	return nil
 }
 
-// DivergenceReason describes how a member has left the cluster's timeline, or returns "" if it has
-// not. A diverged member is an old leader that came back with WAL that its successor never
-// received, and that pg_rewind did not repair. It reports "running" but receives nothing. While the
-// leader is up, a member that is merely still on an older timeline is reported too.
-func (c *Cluster) DivergenceReason(m *Member) string {
+// errDiverged marks a member that has WAL past the end of its timeline, unlike a member that is
+// merely still on an older timeline.
+var errDiverged = errors.New("it has diverged")
+
+// CheckNotDiverged returns an error if a member has left the cluster's timeline. A diverged member
+// is an old leader that came back with WAL that its successor never received, and that pg_rewind
+// did not repair. It reports "running" but receives nothing. While the leader is up, a member that
+// is merely still on an older timeline is reported too.
+func (c *Cluster) CheckNotDiverged(m *Member) error {
 	current := c.currentTimeline()
 	if m.Timeline == 0 || m.Timeline >= current || m.Name == c.Leader {
-		return ""
+		return nil
 	}
 	for _, f := range c.Forks {
 		if f.Timeline == m.Timeline && m.Position > f.End {
-			return fmt.Sprintf("it has diverged, with %d bytes of WAL past the end of timeline %d",
-				m.Position-f.End, m.Timeline)
+			return fmt.Errorf("%w, with %d bytes of WAL past the end of timeline %d",
+				errDiverged, m.Position-f.End, m.Timeline)
 		}
 	}
 	if c.LeaderDown {
 		// The member may not have switched timelines yet. Patroni's lag limit bounds the data loss.
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("it is still on timeline %d, and %s is on timeline %d",
+	return fmt.Errorf("it is still on timeline %d, and %s is on timeline %d",
 		m.Timeline, nameOrDefault(c.Leader, "the cluster"), current)
 }
 
@@ -168,7 +169,7 @@ func (c *Cluster) checkQuorum(m *Member) error {
 		return nil
 	}
 	return fmt.Errorf("it might be missing commits. "+
-		"Too few of the synchronous standbys (%s) are running to rule that out",
+		"Patroni cannot check that until more of the synchronous standbys %s are running",
 		strings.Join(c.Sync.Standbys, " and "))
 }
 
@@ -194,7 +195,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 		if c.syncKeyApplies(m) && !c.Sync.contains(other.Name, true) {
 			continue
 		}
-		if reason := c.DivergenceReason(other); strings.HasPrefix(reason, "it has diverged") {
+		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
 			//nolint:staticcheck // The message starts with a proper name.
 			return fmt.Errorf("Patroni would prefer %s, which has more WAL but is on a diverged timeline",
 				other.Name)

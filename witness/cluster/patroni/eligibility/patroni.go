@@ -1,7 +1,7 @@
 // Package eligibility predicts the decisions of Patroni for a PostgreSQL cluster: which members may
 // take over when the leader fails, and how each member answers the health checks of load balancers.
 // It follows the Patroni version that each member runs, from 3.0 to 4.1, and uses only the keys
-// that Patroni writes to etcd. Start reading at [Cluster.IneligibleReason] and
+// that Patroni writes to etcd. Start reading at [Cluster.CheckEligible] and
 // [Cluster.PassesHealthCheck]. The testdata directory has a table of cases for each.
 //
 // The package knows nothing about witnesses, hosts or fencing. It also ignores what members ask

@@ -22,10 +22,10 @@ func TestFollowers(t *testing.T) {
 			c.LeaderDown = true
 			var eligible []string
 			for _, name := range []string{"pg2", "pg3"} {
-				if reason := c.IneligibleReason(c.Member(name)); reason == "" && !c.Settings.Pause {
+				if err := c.CheckEligible(c.Member(name)); err == nil && !c.Settings.Pause {
 					eligible = append(eligible, name)
 				} else {
-					t.Logf("%s, %s: %s: %s", row[0], version, name, reason)
+					t.Logf("%s, %s: %s: %v", row[0], version, name, err)
 				}
 			}
 			if got := orDash(eligible); got != row[6+i] {
@@ -51,12 +51,13 @@ func TestSwitchoverWaitsForSynchronousStandby(t *testing.T) {
 	c.SetKey("config", []byte(`{"synchronous_mode":true}`))
 	c.SetKey("leader", []byte("pg1"))
 	c.SetKey("members/pg2", []byte(`{"role":"replica","state":"running","version":"3.0.2"}`))
-	if reason := c.SwitchoverIneligibleReason(c.Member("pg2")); reason != "it is not a synchronous standby yet" {
-		t.Errorf("without a /sync key, the obstacle is %q", reason)
+	err := c.CheckSwitchoverEligible(c.Member("pg2"))
+	if err == nil || err.Error() != "it is not a synchronous standby yet" {
+		t.Errorf("without a /sync key, the obstacle is %v", err)
 	}
 	c.SetKey("sync", []byte(`{"leader":"pg1","sync_standby":"pg2"}`))
-	if reason := c.SwitchoverIneligibleReason(c.Member("pg2")); reason != "" {
-		t.Errorf("with pg2 in /sync, the obstacle is %q", reason)
+	if err := c.CheckSwitchoverEligible(c.Member("pg2")); err != nil {
+		t.Errorf("with pg2 in /sync, the obstacle is %v", err)
 	}
 }
 

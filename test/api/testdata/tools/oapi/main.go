@@ -29,7 +29,8 @@ func main() {
 		return nil
 	})))
 	off := func(host string) *api.RequestStatusBody {
-		res := must(c.FenceWithResponse(ctx, &api.FenceParams{IdempotencyKey: &host}, api.FenceRequest{Op: api.FenceRequestOpOff, Host: host, Reason: "a test", Timeout: new("5m")}))
+		request := api.FenceRequest{Op: api.FenceRequestOpOff, Host: host, Reason: "a test", Timeout: new("5m")}
+		res := must(c.FenceWithResponse(ctx, &api.FenceParams{IdempotencyKey: &host}, request))
 		return cmp.Or(res.JSON202, res.JSON200)
 	}
 

@@ -12,7 +12,10 @@ import (
 )
 
 // strange values are put anywhere. Whether that breaks a request is for the validator to say.
-var strange = []any{nil, true, false, -1.0, 0.5, 1e6, 1e30, "", "x", "OFF", "90", "1 s", "PT5S", "2026-13-01", strings.Repeat("x", 11000), []any{}, []any{nil}, []any{1.0}, map[string]any{}}
+var strange = []any{
+	nil, true, false, -1.0, 0.5, 1e6, 1e30, "", "x", "OFF", "90", "1 s", "PT5S", "2026-13-01",
+	strings.Repeat("x", 11000), []any{}, []any{nil}, []any{1.0}, map[string]any{},
+}
 
 // breakRest may break something beside the body.
 func (m *maker) breakRest(r *request) {

@@ -26,7 +26,8 @@ func tighten(doc *openapi3.T) {
 }
 
 // usual are the headers of HTTP itself, and those that the description gives to every answer in words.
-var usual = regexp.MustCompile(`^(Date|Content-(Type|Length)|Cache-Control|Vary|X-Accel-Buffering|X-Content-Type-Options|Quorate-(Node|Index|Age)|X-Request-Id|Traceparent)$`)
+var usual = regexp.MustCompile(`^(Date|Content-(Type|Length)|Cache-Control|Vary|X-Accel-Buffering|` +
+	`X-Content-Type-Options|Quorate-(Node|Index|Age)|X-Request-Id|Traceparent)$`)
 
 // judge returns what is wrong with an answer.
 func (s *suite) judge(op *operation, role string, r *request, res *http.Response, body []byte) error {

@@ -59,7 +59,12 @@ func must[T any](v T, err error) T {
 }
 
 func main() {
-	s := &suite{client: &http.Client{Transport: &http.Transport{ForceAttemptHTTP2: true, MaxConnsPerHost: 4}}, counts: map[string]map[string]int{}, faults: map[string]int{}, passed: map[string]bool{}}
+	s := &suite{
+		client: &http.Client{Transport: &http.Transport{ForceAttemptHTTP2: true, MaxConnsPerHost: 4}},
+		counts: map[string]map[string]int{},
+		faults: map[string]int{},
+		passed: map[string]bool{},
+	}
 	must(0, json.NewDecoder(os.Stdin).Decode(&s.plan))
 	doc := must(openapi3.NewLoader().LoadFromFile(s.Description))
 	tighten(doc)

@@ -134,7 +134,8 @@ func plain(v any) string {
 
 var (
 	texts = []string{
-		"", "a", "test", "x1", "off", "0", "-1", " ", "a b", "a,b", "a/b", "../..", "%", "%00", "\x00", "a\nb: c", "\x1b[2J", `"`, `\`, "<b>", "{{.}}", "*", "[", "ü", "日本", "\u202e", "𝔘",
+		"", "a", "test", "x1", "off", "0", "-1", " ", "a b", "a,b", "a/b", "../..", "%", "%00", "\x00",
+		"a\nb: c", "\x1b[2J", `"`, `\`, "<b>", "{{.}}", "*", "[", "ü", "日本", "\u202e", "𝔘",
 		"10.0.0.1", "::1", "10.0.0.1:7400", "a.b.", "null", strings.Repeat("a", 64), strings.Repeat("a.", 200), strings.Repeat("x", 3000),
 	}
 	numbers   = []float64{0, 1, 2, 3, 10, 50, 1000, 65536, -1, -100, math.MaxInt32, 1 << 53, -1 << 53, 1<<63 - 1024}
@@ -167,7 +168,10 @@ func (m *maker) value(s *openapi3.Schema, name string, sparse int) any {
 	case s.Format == "go-duration":
 		return pick(m, durations)
 	case s.Format == "date-time":
-		return pick(m, []time.Time{{}, time.Unix(0, 0).UTC(), time.Now(), time.Now().Add(-time.Second), time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}).Format(time.RFC3339Nano)
+		return pick(m, []time.Time{
+			{}, time.Unix(0, 0).UTC(), time.Now(), time.Now().Add(-time.Second),
+			time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC),
+		}).Format(time.RFC3339Nano)
 	case s.Type.Is("string"):
 		text := []rune(pick(m, texts))
 		text = append(text, []rune(strings.Repeat("a", max(0, int(s.MinLength)-len(text))))...)

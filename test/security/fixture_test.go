@@ -23,8 +23,8 @@ import (
 // waitTimeout is the longest time that any operation may take on a busy machine.
 const waitTimeout = 60 * time.Second
 
-// rig is a test environment whose witnesses are set up with witnessctl, as a user would do.
-type rig struct {
+// fixture is a test environment whose witnesses are set up with witnessctl, as a user would do.
+type fixture struct {
 	t             *testing.T
 	lab           *lab.Lab
 	hosts         map[string]*lab.Host
@@ -34,11 +34,11 @@ type rig struct {
 	untrustedHost *lab.Host
 }
 
-// newRig creates the three machines of docs/getting-started/install.md, and the untrusted machine
-// x. It starts no witness.
-func newRig(t *testing.T) *rig {
+// newFixture creates the three machines of docs/getting-started/install.md, and the untrusted
+// machine x. It starts no witness.
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	r := &rig{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, running: map[string]*lab.Process{}}
+	r := &fixture{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, running: map[string]*lab.Process{}}
 	r.daemonPath = lab.Build(t, "cmd/witnessd")
 	r.ctlPath = lab.Build(t, "cmd/witnessctl")
 	for name, ip := range map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "x": "10.0.9.66"} {
@@ -50,16 +50,18 @@ func newRig(t *testing.T) *rig {
 
 // configDir returns the directory that stands for /etc/quorate on a machine. Each machine needs its
 // own, because all machines of the test environment share one file system.
-func (r *rig) configDir(machine string) string { return filepath.Join(r.lab.DataDir(), machine, "etc") }
+func (r *fixture) configDir(machine string) string {
+	return filepath.Join(r.lab.DataDir(), machine, "etc")
+}
 
 // clientEnv returns the environment that gives witnessctl a separate configuration on each machine.
-func (r *rig) clientEnv(machine string) []string {
+func (r *fixture) clientEnv(machine string) []string {
 	return []string{"XDG_CONFIG_HOME=" + filepath.Join(r.lab.DataDir(), machine, "home")}
 }
 
 // tryCommand runs a witnessctl command line on a machine, in the form that
 // docs/getting-started/install.md uses. It adds the machine's directories to `init` and `join`.
-func (r *rig) tryCommand(machine, line string) (string, error) {
+func (r *fixture) tryCommand(machine, line string) (string, error) {
 	words := strings.Fields(line)
 	program := map[string]string{"witnessctl": r.ctlPath}[words[0]]
 	if program == "" {
@@ -73,7 +75,7 @@ func (r *rig) tryCommand(machine, line string) (string, error) {
 }
 
 // runCommand is like tryCommand, but an error ends the test.
-func (r *rig) runCommand(machine, line string) string {
+func (r *fixture) runCommand(machine, line string) string {
 	r.t.Helper()
 	out, err := r.tryCommand(machine, line)
 	if err != nil {
@@ -83,7 +85,7 @@ func (r *rig) runCommand(machine, line string) string {
 }
 
 // startWitness starts witnessd on a machine, as its supervisor would.
-func (r *rig) startWitness(machine string) {
+func (r *fixture) startWitness(machine string) {
 	r.t.Helper()
 	r.running[machine] = r.hosts[machine].MustStart(r.t, lab.Command{
 		Argv: []string{r.daemonPath, "--config", filepath.Join(r.configDir(machine), "witnessd.yaml")},
@@ -91,16 +93,16 @@ func (r *rig) startWitness(machine string) {
 }
 
 // stopWitness stops witnessd gracefully.
-func (r *rig) stopWitness(machine string) { r.running[machine].Stop(r.t) }
+func (r *fixture) stopWitness(machine string) { r.running[machine].Stop(r.t) }
 
 // eventually waits until check returns nil, and ends the test after waitTimeout.
-func (r *rig) eventually(what string, check func() error) {
+func (r *fixture) eventually(what string, check func() error) {
 	r.t.Helper()
 	lab.Wait(r.t, waitTimeout, what, func(context.Context) error { return check() })
 }
 
 // runJSON runs a command line with -o json, and decodes its output.
-func runJSON[T any](r *rig, machine, line string) (T, error) {
+func runJSON[T any](r *fixture, machine, line string) (T, error) {
 	var out T
 	text, err := r.tryCommand(machine, line+" -o json")
 	if err == nil {
@@ -111,7 +113,7 @@ func runJSON[T any](r *rig, machine, line string) (T, error) {
 
 // waitForVoters waits until there is a leader and the live voters are exactly the named witnesses.
 // The names must be sorted.
-func (r *rig) waitForVoters(names ...string) {
+func (r *fixture) waitForVoters(names ...string) {
 	r.t.Helper()
 	r.eventually(fmt.Sprintf("the votes of %v", names), func() error {
 		s, err := runJSON[adminapi.StatusBody](r, "w1", "witnessctl status")
@@ -134,7 +136,7 @@ func (r *rig) waitForVoters(names ...string) {
 
 // setUp creates three witnesses with the commands of docs/getting-started/install.md, adding flags
 // to `init`. There is no systemd here, so setUp starts each witness itself.
-func (r *rig) setUp(flags string) {
+func (r *fixture) setUp(flags string) {
 	r.t.Helper()
 	for i, line := range lab.DocCommands(r.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		machine := fmt.Sprintf("w%d", i+1)
@@ -154,7 +156,7 @@ func (r *rig) setUp(flags string) {
 
 // createInvitation returns a token with which a new witness can join. It retries, because no
 // invitation can be issued until the CA is in the replicated state.
-func (r *rig) createInvitation(flags string) string {
+func (r *fixture) createInvitation(flags string) string {
 	r.t.Helper()
 	var got api.InviteResponse
 	r.eventually("an invitation", func() (err error) {
@@ -165,7 +167,7 @@ func (r *rig) createInvitation(flags string) string {
 }
 
 // openIdentity loads the certificate and the key of the witness on a machine.
-func (r *rig) openIdentity(machine string) *pki.Identity {
+func (r *fixture) openIdentity(machine string) *pki.Identity {
 	r.t.Helper()
 	id := must.Get(pki.OpenIdentity(pki.NodeFiles(filepath.Join(r.configDir(machine), "identity"))))(r.t)
 	return id

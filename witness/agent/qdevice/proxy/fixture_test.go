@@ -13,20 +13,20 @@ var (
 	ring2 = wire.RingID{NodeID: 2, Seq: 13}
 )
 
-// rig drives a core with a simulated clock, and keeps the actions of the last step in out.
-type rig struct {
+// fixture drives a core with a simulated clock, and keeps the actions of the last step in out.
+type fixture struct {
 	t   *testing.T
 	c   *Core
 	now time.Duration
 	out []Action
 }
 
-func newRig(t *testing.T, witnesses int) *rig {
-	return &rig{t: t, c: New(Config{Cluster: "lab", Witnesses: witnesses, Lease: DefaultLease}, 0)}
+func newFixture(t *testing.T, witnesses int) *fixture {
+	return &fixture{t: t, c: New(Config{Cluster: "lab", Witnesses: witnesses, Lease: DefaultLease}, 0)}
 }
 
 // step delivers an event at the current time, and fails the test if the core would spin afterward.
-func (r *rig) step(e Event) {
+func (r *fixture) step(e Event) {
 	r.t.Helper()
 	r.out = r.c.Step(r.now, e)
 	if !r.c.Done() && r.c.NextDeadline() <= r.now {
@@ -36,7 +36,7 @@ func (r *rig) step(e Event) {
 
 // advanceTime advances the clock by d, and steps the core at each of its deadlines. It collects the
 // actions of all those steps.
-func (r *rig) advanceTime(d time.Duration) {
+func (r *fixture) advanceTime(d time.Duration) {
 	r.t.Helper()
 	var all []Action
 	for end := r.now + d; ; {
@@ -54,16 +54,16 @@ func (r *rig) advanceTime(d time.Duration) {
 }
 
 // receiveLocal delivers a message from qdevice to the core.
-func (r *rig) receiveLocal(m wire.Message) { r.t.Helper(); r.step(LocalMessage{m}) }
+func (r *fixture) receiveLocal(m wire.Message) { r.t.Helper(); r.step(LocalMessage{m}) }
 
 // receiveUpstream delivers a message from the witness connection id to the core.
-func (r *rig) receiveUpstream(id int, m wire.Message) {
+func (r *fixture) receiveUpstream(id int, m wire.Message) {
 	r.t.Helper()
 	r.step(UpstreamMessage{id, m})
 }
 
 // sentLocal returns the messages to qdevice from the last step or advanceTime.
-func (r *rig) sentLocal() []wire.Message {
+func (r *fixture) sentLocal() []wire.Message {
 	var out []wire.Message
 	for _, a := range r.out {
 		if s, is := a.(SendLocal); is {
@@ -74,7 +74,7 @@ func (r *rig) sentLocal() []wire.Message {
 }
 
 // sentUpstream returns the messages to the witness connection id from the last step or advanceTime.
-func (r *rig) sentUpstream(id int) []wire.Message {
+func (r *fixture) sentUpstream(id int) []wire.Message {
 	var out []wire.Message
 	for _, a := range r.out {
 		if s, is := a.(SendUpstream); is && s.ID == id {
@@ -86,7 +86,7 @@ func (r *rig) sentUpstream(id int) []wire.Message {
 
 // dialedLinks maps each witness that was dialed in the last step or advanceTime to its connection
 // ID.
-func (r *rig) dialedLinks() map[int]int {
+func (r *fixture) dialedLinks() map[int]int {
 	out := map[int]int{}
 	for _, a := range r.out {
 		if d, is := a.(DialUpstream); is {
@@ -98,7 +98,7 @@ func (r *rig) dialedLinks() map[int]int {
 
 // closeCause returns why the last step or advanceTime closed the connection to qdevice, or "" if it
 // did not.
-func (r *rig) closeCause() string {
+func (r *fixture) closeCause() string {
 	for _, a := range r.out {
 		if cl, is := a.(CloseLocal); is {
 			return cl.Cause
@@ -144,7 +144,7 @@ func findInit(t *testing.T, messages []wire.Message) wire.Init {
 
 // requestSession runs the handshake until the proxy has sent INIT to the first witness. It returns
 // the connection ID and that INIT.
-func (r *rig) requestSession() (id int, init wire.Init) {
+func (r *fixture) requestSession() (id int, init wire.Init) {
 	r.t.Helper()
 	r.receiveLocal(wire.Preinit{Seq: 1, Cluster: "lab"})
 	id, ok := r.dialedLinks()[0]
@@ -158,7 +158,7 @@ func (r *rig) requestSession() (id int, init wire.Init) {
 
 // startSession establishes a session with the first witness, and sends the messages that qdevice
 // sends at the start of a session. It returns the connection ID.
-func (r *rig) startSession(hold bool) int {
+func (r *fixture) startSession(hold bool) int {
 	r.t.Helper()
 	r.receiveLocal(wire.Preinit{Seq: 1, Cluster: "lab"})
 	id := r.dialedLinks()[0]
@@ -199,7 +199,7 @@ func (r *rig) startSession(hold bool) int {
 }
 
 // answerEchoes answers the echo requests of the last step or advanceTime.
-func (r *rig) answerEchoes(id int) {
+func (r *fixture) answerEchoes(id int) {
 	r.t.Helper()
 	for _, m := range r.sentUpstream(id) {
 		if e, is := m.(wire.EchoRequest); is {
@@ -209,7 +209,7 @@ func (r *rig) answerEchoes(id int) {
 }
 
 // runIdle advances the clock by d while the witness answers the proxy's echo requests.
-func (r *rig) runIdle(id int, d time.Duration) {
+func (r *fixture) runIdle(id int, d time.Duration) {
 	r.t.Helper()
 	for end := r.now + d; r.now < end; {
 		r.advanceTime(min(end-r.now, 500*time.Millisecond))

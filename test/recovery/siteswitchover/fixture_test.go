@@ -47,8 +47,8 @@ type database struct {
 	name, port string
 }
 
-// rig is two sites with a Pacemaker pair and two Patroni clusters.
-type rig struct {
+// fixture is two sites with a Pacemaker pair and two Patroni clusters.
+type fixture struct {
 	*pacemakerPair
 	// admin (anna) starts the plans, and approver (bob) approves them.
 	admin, approver *lab.WitnessCluster
@@ -62,12 +62,12 @@ type rig struct {
 	webhookCalls map[string]int // webhookCalls counts the calls of the webhook by event ID.
 }
 
-// newRig starts the witnesses, all clusters, the proxies and the agents, and applies the plan in
-// testdata/site.yaml.
-func newRig(t *testing.T) *rig {
+// newFixture starts the witnesses, all clusters, the proxies and the agents, and applies the plan
+// in testdata/site.yaml.
+func newFixture(t *testing.T) *fixture {
 	l := lab.Open(t)
 	witnesses := patroni.NewWitnesses(t, l, nil).WitnessCluster
-	r := &rig{
+	r := &fixture{
 		pacemakerPair: newPair(t, witnesses),
 		admin:         witnesses,
 		front:         l.AddHost(t, "front", 60),
@@ -127,7 +127,7 @@ func newRig(t *testing.T) *rig {
 
 // startFront starts PgBouncer for shop, HAProxy for billing, and a webhook receiver that counts its
 // calls. PgBouncer finds the primary through the DNS servers of the witnesses.
-func (r *rig) startFront(t *testing.T) {
+func (r *fixture) startFront(t *testing.T) {
 	dir, resolvers := r.dir+"/front", ""
 	for _, h := range r.admin.Hosts() {
 		resolvers += "nameserver " + h.IP() + "\n"

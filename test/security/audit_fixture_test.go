@@ -12,28 +12,28 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// auditRig is three witnesses on loopback addresses with unencrypted ports, and a directory for the
-// files of a test.
-type auditRig struct {
+// auditFixture is three witnesses on loopback addresses with unencrypted ports, and a directory for
+// the files of a test.
+type auditFixture struct {
 	*lab.WitnessCluster
 	t          *testing.T
 	dir        string
 	w1, w2, w3 *lab.Node
 }
 
-// newAuditRig starts the witnesses, and waits until they are healthy. The lines in settings are
+// newAuditFixture starts the witnesses, and waits until they are healthy. The lines in settings are
 // added to the configuration of each witness.
-func newAuditRig(t *testing.T, settings string) *auditRig {
+func newAuditFixture(t *testing.T, settings string) *auditFixture {
 	t.Helper()
 	tr := lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + settings})
-	a := &auditRig{tr, t, t.TempDir(), tr.Nodes[0], tr.Nodes[1], tr.Nodes[2]}
+	a := &auditFixture{tr, t, t.TempDir(), tr.Nodes[0], tr.Nodes[1], tr.Nodes[2]}
 	a.waitForStatus("protected")
 	return a
 }
 
 // waitForStatus waits until the output of `witnessctl status` on w1 starts with wantPrefix and
 // contains every string in wantText. It logs how long that took.
-func (a *auditRig) waitForStatus(wantPrefix string, wantText ...string) {
+func (a *auditFixture) waitForStatus(wantPrefix string, wantText ...string) {
 	a.t.Helper()
 	began := time.Now()
 	out := lab.WaitValue(a.t, lab.DefaultTimeout, "the status "+wantPrefix, func(context.Context) (string, error) {
@@ -49,7 +49,7 @@ func (a *auditRig) waitForStatus(wantPrefix string, wantText ...string) {
 }
 
 // runCtlJSON runs witnessctl with -o json, and decodes its output.
-func runCtlJSON[T any](a *auditRig, args ...string) (body T, err error) {
+func runCtlJSON[T any](a *auditFixture, args ...string) (body T, err error) {
 	out, err := a.TryCtl(a.t.Context(), append(args, "-o", "json")...)
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &body)
@@ -58,7 +58,7 @@ func runCtlJSON[T any](a *auditRig, args ...string) (body T, err error) {
 }
 
 // eventually waits until check returns nil, and ends the test after a timeout.
-func (a *auditRig) eventually(what string, check func() error) {
+func (a *auditFixture) eventually(what string, check func() error) {
 	a.t.Helper()
 	lab.Wait(a.t, lab.DefaultTimeout, what, func(context.Context) error { return check() })
 }

@@ -50,9 +50,9 @@ func parseConfig(t *testing.T, more string) (cfg witness.Config) {
 	return cfg
 }
 
-// rig simulates a Raft leader together with Patroni, fence devices, endpoints and agents. Both
+// fixture simulates a Raft leader together with Patroni, fence devices, endpoints and agents. Both
 // clusters, app and db, start with their member n in the north as the primary.
-type rig struct {
+type fixture struct {
 	*memlog.Log
 	failingStep    string   // The endpoint or agent of the step with this ID fails.
 	patroniStalled bool     // Patroni neither performs switchovers nor elects a primary.
@@ -62,9 +62,9 @@ type rig struct {
 
 var anna = entry.Attribution{Principal: "anna", By: "anna", Reason: "practice"}
 
-// newRig returns a rig with four users and with baseConfig followed by more YAML.
-func newRig(t *testing.T, more string) *rig {
-	r := &rig{Log: memlog.NewBootstrapped(t)}
+// newFixture returns a fixture with four users and with baseConfig followed by more YAML.
+func newFixture(t *testing.T, more string) *fixture {
+	r := &fixture{Log: memlog.NewBootstrapped(t)}
 	r.RestartAfterEachEntry = true
 	r.MustApply(r.SetPrincipalCommand("root", access.KindUser, "admin"),
 		r.SetPrincipalCommand("anna", access.KindUser, "admin"),
@@ -82,7 +82,7 @@ func newRig(t *testing.T, more string) *rig {
 func leaseID(cluster, member string) int64 { return int64(1000*len(cluster)) + int64(member[0]) }
 
 // promoteMember makes a member acquire the vacant leader key, and registers the replicas.
-func (r *rig) promoteMember(name, member string, replicas ...string) {
+func (r *fixture) promoteMember(name, member string, replicas ...string) {
 	at := "/service/" + name + "/"
 	r.MustApply(memlog.PutTxn(at+"members/"+member, `{"role":"primary","state":"running"}`, leaseID(name, member)),
 		memlog.CreateTxn(at+"leader", member, leaseID(name, member)))
@@ -92,7 +92,7 @@ func (r *rig) promoteMember(name, member string, replicas ...string) {
 }
 
 // view returns the view of the leader, whose wall clock stands at noon on 2026-12-24.
-func (r *rig) view() recovery.View {
+func (r *fixture) view() recovery.View {
 	v := witness.View{
 		State:    r.State(),
 		Presence: host.Presence{Now: r.Now(), Voters: []string{"w1"}, Alive: []string{"w1"}},
@@ -102,7 +102,7 @@ func (r *rig) view() recovery.View {
 }
 
 // startExecution starts an execution as the user anna, and returns its ID.
-func (r *rig) startExecution(w recovery.StartRequest) uint64 {
+func (r *fixture) startExecution(w recovery.StartRequest) uint64 {
 	r.T.Helper()
 	w.Who = anna
 	e, err := r.view().BuildExecution(w)
@@ -115,7 +115,7 @@ func (r *rig) startExecution(w recovery.StartRequest) uint64 {
 
 // expectRefusal checks that a rule refuses a request by anna, with a message that contains all
 // parts.
-func (r *rig) expectRefusal(w recovery.StartRequest, rule string, parts ...string) {
+func (r *fixture) expectRefusal(w recovery.StartRequest, rule string, parts ...string) {
 	r.T.Helper()
 	w.Who = anna
 	_, err := r.view().BuildExecution(w)
@@ -127,7 +127,7 @@ func (r *rig) expectRefusal(w recovery.StartRequest, rule string, parts ...strin
 
 // playRound lets the leader and each simulated component act once. It reports whether any entry was
 // added to the log.
-func (r *rig) playRound() bool {
+func (r *fixture) playRound() bool {
 	before := r.State().Index
 	for _, cmd := range r.view().DueCommands() {
 		r.Do(cmd)
@@ -170,7 +170,7 @@ func (r *rig) playRound() bool {
 
 // simulatePatroni promotes the other member if a cluster has no primary, and performs a switchover
 // if the failover key requests one.
-func (r *rig) simulatePatroni(name string, c *cluster.Cluster) {
+func (r *fixture) simulatePatroni(name string, c *cluster.Cluster) {
 	var request struct{ Leader, Member string }
 	switch at := "/service/" + name + "/"; {
 	case r.patroniStalled:
@@ -191,7 +191,7 @@ func (r *rig) simulatePatroni(name string, c *cluster.Cluster) {
 
 // run plays rounds until an execution has ended or the simulated time limit has passed, and returns
 // the execution.
-func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
+func (r *fixture) run(id uint64, limit time.Duration) *recovery.Execution {
 	for until := r.Now().Add(limit); r.State().Execution(id).IsOpen(); {
 		if !r.playRound() {
 			if r.Now() >= until {
@@ -205,7 +205,7 @@ func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
 
 // expectEnd runs an execution and checks its final state and the primaries of app and db, such as
 // "ns". It also checks that the execution has cleaned up, and has left advice after a failure.
-func (r *rig) expectEnd(id uint64, state, primaries string) *recovery.Execution {
+func (r *fixture) expectEnd(id uint64, state, primaries string) *recovery.Execution {
 	r.T.Helper()
 	e := r.run(id, 2*time.Hour)
 	got := fmt.Sprint(e.State, " ", r.State().Cluster("app").Primary, r.State().Cluster("db").Primary)
@@ -222,7 +222,7 @@ func (r *rig) expectEnd(id uint64, state, primaries string) *recovery.Execution 
 }
 
 // approvalCommand returns the command by which a user with the given roles approves a step.
-func (r *rig) approvalCommand(id uint64, step, who string, roles ...string) recovery.SubmitApproval {
+func (r *fixture) approvalCommand(id uint64, step, who string, roles ...string) recovery.SubmitApproval {
 	return recovery.SubmitApproval{
 		Execution: id,
 		Step:      step,

@@ -20,8 +20,9 @@ import (
 
 const appIP = "10.77.0.70"
 
-// rig is a Patroni cluster of two members, and a host for a webhook receiver and a DNS secondary.
-type rig struct {
+// fixture is a Patroni cluster of two members, and a host for a webhook receiver and a DNS
+// secondary.
+type fixture struct {
 	*patroni.Witnesses
 	cluster          *patroni.Cluster
 	primary, standby *patroni.Member
@@ -29,10 +30,10 @@ type rig struct {
 	app              *lab.Host
 }
 
-func newRig(t *testing.T) *rig {
+func newFixture(t *testing.T) *fixture {
 	l := lab.Open(t)
 	const dns = `dns: {listen: "$IP:53", transfer: {allow: [10.77.0.0/24], notify: [{address: "` + appIP + `:53"}]}}`
-	r := &rig{app: l.AddHost(t, "app", 70), bmcs: map[string]*lab.BMC{}}
+	r := &fixture{app: l.AddHost(t, "app", 70), bmcs: map[string]*lab.BMC{}}
 	r.Witnesses = &patroni.Witnesses{
 		WitnessCluster: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.EtcdConfig + dns}),
 	}
@@ -62,7 +63,7 @@ func newRig(t *testing.T) *rig {
 const ignorePromoteFile = "ignore-promote"
 
 // wrapPgCtl gives a member a pg_ctl that obeys ignorePromoteFile.
-func (r *rig) wrapPgCtl(t *testing.T, member *patroni.Member) {
+func (r *fixture) wrapPgCtl(t *testing.T, member *patroni.Member) {
 	stockBinDir, dir := lab.PostgresBinDir(t), filepath.Join(r.Lab.DataDir(), "bin")
 	r.Client.Run(t, "sh", "-ec", fmt.Sprintf("mkdir %[1]s; ln -s %[2]s/* %[1]s; rm %[1]s/pg_ctl", dir, stockBinDir))
 	const script = "#!/bin/sh\n[ \"$1\" = promote ] && [ -e %s/%s ] || exec %s/pg_ctl \"$@\"\n"
@@ -74,7 +75,7 @@ func (r *rig) wrapPgCtl(t *testing.T, member *patroni.Member) {
 
 // startPlan starts a plan that has one step, and returns the ID of the execution. The step is given
 // as its YAML keys other than the ID.
-func (r *rig) startPlan(t *testing.T, step string, flags ...string) (execution string) {
+func (r *fixture) startPlan(t *testing.T, step string, flags ...string) (execution string) {
 	t.Helper()
 	r.Apply(t, "plans: [{name: single, clusters: [demo], steps: [{id: step, "+step+"}]}]")
 	args := append([]string{"plan", "run", "single", "--reason", "test", "--yes", "--wait=false", "-o", "json"},
@@ -85,7 +86,7 @@ func (r *rig) startPlan(t *testing.T, step string, flags ...string) (execution s
 }
 
 // requireEnd waits for an execution, and checks the state and the text of its step.
-func (r *rig) requireEnd(t *testing.T, execution, state, text string) {
+func (r *fixture) requireEnd(t *testing.T, execution, state, text string) {
 	t.Helper()
 	var body struct{ Execution api.Execution }
 	lab.Wait(t, lab.DefaultTimeout, "the end of the execution", func(ctx context.Context) error {
@@ -102,13 +103,13 @@ func (r *rig) requireEnd(t *testing.T, execution, state, text string) {
 }
 
 // requireSuccess runs a plan of one step, which must succeed with text in its outcome.
-func (r *rig) requireSuccess(t *testing.T, step, text string, flags ...string) {
+func (r *fixture) requireSuccess(t *testing.T, step, text string, flags ...string) {
 	t.Helper()
 	r.requireEnd(t, r.startPlan(t, step, flags...), recovery.Done, text)
 }
 
 // requireFailure runs a plan of one step, which must fail with text in its outcome.
-func (r *rig) requireFailure(t *testing.T, step, text string, flags ...string) {
+func (r *fixture) requireFailure(t *testing.T, step, text string, flags ...string) {
 	t.Helper()
 	r.requireEnd(t, r.startPlan(t, step, flags...), recovery.Failed, text)
 }
@@ -116,14 +117,14 @@ func (r *rig) requireFailure(t *testing.T, step, text string, flags ...string) {
 // requireFailedCheck requests a switchover and expects a refusal that contains text. The switchover
 // is refused, rather than failing later, because witnessctl runs the check steps of a plan before
 // it starts the plan.
-func (r *rig) requireFailedCheck(t *testing.T, text string) {
+func (r *fixture) requireFailedCheck(t *testing.T, text string) {
 	t.Helper()
 	const refusedByRule = 2
 	r.ExpectCtl(t, refusedByRule, text, "", "switchover", "demo", "--reason", "test", "--yes")
 }
 
 // runSQL runs statements on a member as the superuser, and returns their output.
-func (r *rig) runSQL(t *testing.T, member *patroni.Member, statements ...string) string {
+func (r *fixture) runSQL(t *testing.T, member *patroni.Member, statements ...string) string {
 	t.Helper()
 	argv := []string{
 		lab.PostgresBinDir(t) + "/psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-h", member.SocketDir(), "-U", "postgres",
