@@ -24,7 +24,7 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. The fallback in the setting `chassis` failed too: %w",
+			"the BMC does not support %s for this system. The configured `chassis` cannot be used. Cause: %w",
 			resetType, chassisErr,
 		)
 	}
@@ -42,7 +42,7 @@ func (d *Device) validateResetAction(
 	resource, name string, action resetAction, resetType gofishsystem.ResetType,
 ) (string, error) {
 	if action.target == "" {
-		return "", fmt.Errorf("%w: the BMC cannot control the power of %s because that resource has no action %s",
+		return "", fmt.Errorf("%w: the BMC cannot control the power of %s. The BMC offers no action %s for it",
 			fencing.ErrPermanent, resource, name)
 	}
 	target, err := localPath(d.origin, action.target)
@@ -59,8 +59,9 @@ func (d *Device) validateResetAction(
 	case len(allowed) == 0 || slices.Contains(allowed, string(resetType)):
 		return target, nil
 	case resetType == gofishsystem.OnResetType:
-		return "", fmt.Errorf("%w: the BMC does not support the reset type On (supported: %s), "+
-			"so the host can only be powered on manually", fencing.ErrPermanent, strings.Join(allowed, ", "))
+		return "", fmt.Errorf("%w: the host can only be powered on manually. "+
+			"The BMC does not support the reset type On (supported: "+
+			"%s)", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.lastSystem.power == "Off" && allowsOnlyPowerOn(allowed):
 		return "", fmt.Errorf("%w (off). The BMC offers no power-off command while the host is off (available "+
 			"commands: %s)",
@@ -76,16 +77,9 @@ func (d *Device) validateResetAction(
 // chassis must contain the system to fence and no other, because a chassis reset would also power
 // off the other systems.
 func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, error) {
-	r, err := d.get(d.config.Chassis)
+	o, err := d.fetchObject(d.config.Chassis)
 	if err != nil {
 		return "", err
-	}
-	if r.status != http.StatusOK {
-		return "", d.statusError("reading "+d.config.Chassis, r)
-	}
-	o, err := parseObject(r.body)
-	if err != nil {
-		return "", fmt.Errorf("%w when reading %s: %w", errUnexpectedResponse, d.config.Chassis, err)
 	}
 	if kind := o.getString("@odata.type"); !strings.HasPrefix(kind, "#Chassis.") {
 		return "", fmt.Errorf("%w: %s is not a chassis. Correct the setting `chassis`",
@@ -100,7 +94,8 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}
 	if len(systems) != 1 || systems[0] != strings.TrimSuffix(d.systemPath, "/") {
-		return "", fmt.Errorf("%w: %s must contain only the system to fence, but contains %s. Use another fence device",
+		return "", fmt.Errorf("%w: chassis %s must contain only the system to fence, but contains %s. "+
+			"Use another fence device",
 			fencing.ErrPermanent, d.config.Chassis, cmp.Or(strings.Join(systems, ", "), "no system"))
 	}
 	return d.validateResetAction(d.config.Chassis, "Chassis.Reset", o.resetAction("#Chassis.Reset"), kind)

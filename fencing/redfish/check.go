@@ -25,16 +25,12 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if !d.hasSystem {
 		ready.AddError(fmt.Errorf("the power state of the host is unknown. "+
-			"The BMC responds, but its system resource cannot be read. "+
+			"The BMC responds, but its data about the host cannot be read. "+
 			"Check the setting `system`, or retry if the BMC is restarting. Cause: %s",
 			reading.Raw))
 		return ready, nil
 	}
-	// The BMC's boot time is recorded while the host is on. A later power-off can compare it to
-	// tell that the BMC has not restarted since, and that its Off reading can be trusted sooner.
-	if reading.State == fencing.PowerOn {
-		ready.Reading.BootTime, _ = d.readBootTime(d.lastSystem.manager)
-	}
+	d.checkUptime(&ready)
 	// Without a configured host name, the name that the machine has reported to its BMC is passed
 	// on to the caller.
 	if d.config.HostName == "" {
@@ -53,8 +49,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	switch {
 	case reading.State != fencing.PowerUnknown:
 	case reading.Raw == "":
-		ready.AddError(errors.New("a power-off cannot be confirmed because the BMC's system resource has no " +
-			"PowerState. Use a PDU to fence this host"))
+		ready.AddError(errors.New("a power-off cannot be confirmed because the BMC reports no PowerState for " +
+			"the host. Use a PDU to fence this host"))
 	default:
 		ready.AddError(fmt.Errorf("a power-off cannot be confirmed through this BMC. "+
 			"It reports %q, which is not a valid Redfish power state", reading.Raw))
@@ -80,6 +76,26 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.AddWarning("%s", warning)
 	}
 	return ready, nil
+}
+
+// checkUptime adds a warning to ready if the BMC's uptime cannot be read. While the host is on, it
+// also records the BMC's boot time. A later power-off can compare it to tell that the BMC has not
+// restarted since, and that its Off reading can be trusted sooner.
+func (d *Device) checkUptime(ready *fencing.Readiness) {
+	err := d.uptimeErr
+	if ready.Reading.State == fencing.PowerOn {
+		ready.Reading.BootTime, _, err = d.readBootTime(d.lastSystem.manager)
+		if isForbidden(err) {
+			uptimeFailures.setDeniedWhileOn(d.config, true)
+		}
+	}
+	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several minutes. "
+	switch {
+	case isForbidden(err):
+		ready.AddWarning(problem+"Allow user %q to read the BMC's Manager resource (HTTP 403)", d.config.Username)
+	case err != nil:
+		ready.AddWarning(problem+"Cause: %s", strings.ReplaceAll(err.Error(), fencing.ErrPermanent.Error()+": ", ""))
+	}
 }
 
 // checkResetActions adds an error to ready if the BMC cannot force the machine off. It adds a
@@ -149,7 +165,7 @@ func (d *Device) checkResetPrivilege() error {
 	}
 	link := account.getObject("Links").getObject("Role").getString("@odata.id")
 	if link == "" {
-		return undetermined(errors.New("the account has no link to a role"))
+		return undetermined(errors.New("the BMC does not report the user's role"))
 	}
 	role, err := d.fetchLink(link)
 	if err != nil {

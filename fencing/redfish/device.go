@@ -49,6 +49,8 @@ type observedState struct {
 	// bootTime is the BMC's LastResetTime, which is read together with bmcStartedAt. It is zero if
 	// unknown.
 	bootTime time.Time
+	// uptimeErr is the error of the latest attempt to read bmcStartedAt, or nil.
+	uptimeErr error
 }
 
 var _ fencing.Device = (*Device)(nil)
@@ -77,9 +79,12 @@ func (d *Device) ensureConnected(ctx context.Context) error {
 // Read returns the system's PowerState. An unusable response gives PowerUnknown and no error. An
 // error means that the BMC did not respond, or is a [fencing.ErrPermanent].
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
+	began := time.Now()
 	if err := d.ensureConnected(ctx); errors.Is(err, errUnexpectedResponse) {
+		d.noteFailedRead(ctx, began)
 		return d.unknownReading(err.Error()), nil
 	} else if err != nil {
+		d.noteFailedRead(ctx, began)
 		return fencing.Reading{State: fencing.PowerUnknown}, err
 	}
 	r, err := d.get(d.systemPath)
@@ -88,7 +93,11 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 		d.sawPoweredOn = false
 		d.bmcStartedAt = time.Time{}
 		d.bootTime = time.Time{}
+		d.noteFailedRead(ctx, began)
 		return fencing.Reading{State: fencing.PowerUnknown}, err
+	}
+	if r.status >= http.StatusInternalServerError {
+		d.noteFailedRead(ctx, began)
 	}
 	return d.interpretSystemResponse(r)
 }
@@ -224,7 +233,8 @@ func (d *Device) postAction(command, uri, target string, payload any) (response,
 	if err == nil && (r.status == http.StatusPreconditionFailed || r.status == http.StatusPreconditionRequired) {
 		fresh, getErr := d.get(uri)
 		if getErr != nil {
-			return r, fmt.Errorf("the BMC requires an ETag for %s, but reading the ETag failed: %w", command, getErr)
+			return r, fmt.Errorf("the BMC rejected the command %s. The BMC requires a current ETag (an HTTP "+
+				"version tag), which could not be read. Cause: %w", command, getErr)
 		}
 		r, err = d.post(target, payload, cmp.Or(fresh.etag, "*"))
 	}
@@ -243,7 +253,7 @@ func (d *Device) loadSystem() error {
 	}
 	reading, err := d.interpretSystemResponse(r)
 	if err == nil && !d.hasSystem {
-		err = fmt.Errorf("cannot read the host's system resource from the BMC (%s)", reading.Raw)
+		err = fmt.Errorf("cannot read the state of the host from the BMC (%s)", reading.Raw)
 	}
 	return err
 }

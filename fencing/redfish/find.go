@@ -1,6 +1,7 @@
 package redfish
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"path"
@@ -215,7 +216,7 @@ func (d *Device) listSystems() ([]string, error) {
 	}
 	next := root.getObject("Systems").getString("@odata.id")
 	if next == "" {
-		return nil, fmt.Errorf("%w: the Redfish service root of the BMC has no Systems collection. "+
+		return nil, fmt.Errorf("%w: the BMC lists no servers (it has no Redfish Systems collection). "+
 			"Check that `url` points to a server's BMC", fencing.ErrPermanent)
 	}
 	members, err := d.listCollection(next, "systems", ". Select one with the setting `system`")
@@ -257,18 +258,36 @@ func (d *Device) listCollection(next, noun, advice string) ([]string, error) {
 	return members, nil
 }
 
-// fetchObject reads the resource at path, and parses it as a JSON object.
+// fetchObject reads the resource at path, and parses it as a JSON object. Every status other than
+// 200 is an error.
 func (d *Device) fetchObject(path string) (jsonObject, error) {
+	o, _, err := d.fetchDatedObject(path)
+	return o, err
+}
+
+// fetchDatedObject is like fetchObject, but also returns the Date header in RFC 3339 format.
+func (d *Device) fetchDatedObject(path string) (o jsonObject, date string, err error) {
 	r, err := d.get(path)
 	if err != nil {
-		return nil, err
+		return nil, "", err
+	}
+	if err := d.statusError("reading "+path, r); r.status == http.StatusForbidden {
+		return nil, "", forbiddenError{err}
+	} else if err != nil {
+		return nil, "", err
 	}
 	if r.status != http.StatusOK {
-		return nil, d.statusError("reading "+path, r)
+		return nil, "", fmt.Errorf("%w (HTTP %d) when reading %s", errUnexpectedResponse, r.status, path)
 	}
-	o, err := parseObject(r.body)
-	if err != nil {
-		return nil, fmt.Errorf("%w when reading %s: %w", errUnexpectedResponse, path, err)
+	if o, err = parseObject(r.body); err != nil {
+		return nil, "", fmt.Errorf("%w when reading %s: %w", errUnexpectedResponse, path, err)
 	}
-	return o, nil
+	return o, r.date, nil
 }
+
+// forbiddenError marks the error for a resource that the BMC refused with HTTP 403.
+type forbiddenError struct{ error }
+
+func (e forbiddenError) Unwrap() error { return e.error }
+
+func isForbidden(err error) bool { return errors.As(err, new(forbiddenError)) }

@@ -2,9 +2,9 @@ package redfish
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/quorate/quorate/fencing"
@@ -19,14 +19,31 @@ const bmcSettleTime = 3 * time.Minute
 // LastResetTime can be the same after every restart. Redfish itself dates from 2015.
 const firstPlausibleYear = 2015
 
+// minRestartSilence is how long an interrupted read must have gone unanswered to suggest a restart.
+// It is shorter than the time that a fencing attempt allows for one read.
+const minRestartSilence = 3 * time.Second
+
+// noteFailedRead starts the wait for an unreadable uptime again, because the BMC may be restarting.
+// It ignores a read that ctx interrupted early, which happens at the end of many attempts.
+func (d *Device) noteFailedRead(ctx context.Context, began time.Time) {
+	if ctx.Err() == nil || time.Since(began) >= minRestartSilence {
+		uptimeFailures.forget(d.config)
+	}
+}
+
 // checkOffIsCredible returns an error if the system reports Off, but that may be wrong. It returns
 // nil for every other power state. The error text becomes the raw state of the reading.
 //
 // A restarting BMC reports Off until it has polled its machine. Trusting that Off would confirm a
 // running host as fenced. Unless this device has seen the machine On before, Off is therefore not
 // trusted while the system's status is Starting, or within bmcSettleTime after the BMC has started.
-// Only some BMCs report their start time. For the others, that last check passes.
+// Only some BMCs report their start time. For the others, that last check passes. If the start
+// time cannot be read, Off is not trusted until uptimeFailures shows that the failure is permanent.
+// HTTP 403 counts as permanent at once if a check got the same status while the host was on.
 func (d *Device) checkOffIsCredible(sys system) error {
+	if powerState(sys.power) == fencing.PowerOn || sys.state == "Starting" {
+		uptimeFailures.forget(d.config)
+	}
 	if d.sawPoweredOn || powerState(sys.power) != fencing.PowerOff {
 		return nil
 	}
@@ -35,7 +52,19 @@ func (d *Device) checkOffIsCredible(sys system) error {
 	}
 	if d.bmcStartedAt.IsZero() {
 		var uptime time.Duration
-		d.bootTime, uptime = d.readBootTime(sys.manager)
+		// A denied request is not repeated before Close, because that could lock the account.
+		if !errors.Is(d.uptimeErr, fencing.ErrPermanent) {
+			d.bootTime, uptime, d.uptimeErr = d.readBootTime(sys.manager)
+		}
+		if d.uptimeErr != nil {
+			if isForbidden(d.uptimeErr) && uptimeFailures.wasDeniedWhileOn(d.config) {
+				return nil
+			}
+			if uptimeFailures.record(d.config).isPermanent() {
+				return nil
+			}
+			return fmt.Errorf("%s, but the BMC's uptime cannot be read: %w", sys.power, d.uptimeErr)
+		}
 		d.bmcStartedAt = time.Now().Add(-uptime)
 	}
 	if since := time.Since(d.bmcStartedAt); since < bmcSettleTime {
@@ -47,30 +76,36 @@ func (d *Device) checkOffIsCredible(sys system) error {
 // readBootTime returns when the BMC last started and how long it has been running, both by its own
 // clock. The argument is the link to the BMC's Manager resource. If the BMC does not report these
 // values, the results are the zero time and bmcSettleTime, so that the BMC counts as settled. An
-// implausible boot time is also returned as zero.
-func (d *Device) readBootTime(manager string) (bootTime time.Time, uptime time.Duration) {
+// implausible boot time is also returned as zero. An error means that the resource could not be
+// read, so it is unknown whether the BMC reports these values.
+func (d *Device) readBootTime(manager string) (bootTime time.Time, uptime time.Duration, err error) {
 	path, err := localPath(d.origin, manager)
 	if err != nil {
-		return time.Time{}, bmcSettleTime
+		return time.Time{}, bmcSettleTime, nil
 	}
-	r, err := d.get(path)
-	if err != nil || r.status != http.StatusOK {
-		return time.Time{}, bmcSettleTime
-	}
-	resource, err := parseObject(r.body)
+	hadSession := d.session != ""
+	resource, date, err := d.fetchDatedObject(path)
 	if err != nil {
-		return time.Time{}, bmcSettleTime
+		// A refusal makes the device fall back to Basic authentication, which the BMC may not accept
+		// at all. If the new login fails, the next operation repeats it and reports the error.
+		fellBack := hadSession && d.session == "" && d.client != nil
+		if fellBack && errors.Is(err, fencing.ErrPermanent) {
+			_ = d.renewLogin(AuthSession, false)
+		}
+		return time.Time{}, 0, err
 	}
+	uptimeFailures.forget(d.config)
+	uptimeFailures.setDeniedWhileOn(d.config, false)
 	began, err := time.Parse(time.RFC3339, resource.getString("LastResetTime"))
 	if err != nil {
-		return time.Time{}, bmcSettleTime
+		return time.Time{}, bmcSettleTime, nil
 	}
-	now, err := time.Parse(time.RFC3339, cmp.Or(resource.getString("DateTime"), r.date))
+	now, err := time.Parse(time.RFC3339, cmp.Or(resource.getString("DateTime"), date))
 	if err != nil || now.Before(began) {
-		return time.Time{}, bmcSettleTime
+		return time.Time{}, bmcSettleTime, nil
 	}
 	if began.Year() < firstPlausibleYear {
-		return time.Time{}, now.Sub(began)
+		return time.Time{}, now.Sub(began), nil
 	}
-	return began, now.Sub(began)
+	return began, now.Sub(began), nil
 }
