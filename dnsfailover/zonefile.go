@@ -85,7 +85,7 @@ func writeSet(out *bufio.Writer, owner string, s *recordSet, rs *RRset) {
 		} else if len(rrs) == 0 {
 			fmt.Fprintln(out, ";   DNS queries for this record type currently get an empty answer.")
 		}
-		fmt.Fprintf(out, ";   If a witness has had no quorum for %s, queries to it get %s (when_stale: %s).\n",
+		fmt.Fprintf(out, ";   If a witness has had no quorum for %s, its DNS clients get %s (when_stale: %s).\n",
 			s.maxStale, describePolicy(whenStale), whenStale)
 		if len(rrs) == 0 {
 			fmt.Fprintf(out, "; %s %s has no values\n", owner, typeName(s.typ))

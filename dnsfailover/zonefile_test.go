@@ -45,7 +45,7 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 		"; zone example.test. at log index 42, serial 42\n",
 		"; Quorate updates the following records automatically for pg (role primary, epoch 7).\n" +
 			";   DNS queries for this record type currently get an empty answer.\n" +
-			";   If a witness has had no quorum for 10s, queries to it get an error (when_stale: servfail).\n",
+			";   If a witness has had no quorum for 10s, its DNS clients get an error (when_stale: servfail).\n",
 		"; none.primary.pg.example.test. A has no values\n",
 	} {
 		if !strings.Contains(text.String(), line) {

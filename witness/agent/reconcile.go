@@ -29,7 +29,7 @@ func (h *leaseHandler) runReconciler(ctx context.Context) {
 		cancel()
 		if err != nil && !failed && ctx.Err() == nil {
 			h.log.Warn("the periodic check of the database's replication failed, and will be retried. "+
-				"Check that the database is running and responding", "err", err)
+				"If the failure persists, fix the cause that the `err` field shows", "err", err)
 		}
 		failed = err != nil
 	}

@@ -144,10 +144,11 @@ var witnessKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "a witness was rolled back to an earlier state",
-		IfIgnored:   "the witness votes again after it has recovered its state from the other witnesses",
+		IfIgnored: "the witness counts toward the quorum again after it has recovered its state from the " +
+			"other witnesses",
 		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
-			"witnesses. A rollback can erase the record of a Raft vote, so the witness could otherwise vote " +
-			"twice.",
+			"witnesses. This prevents it from voting twice in one Raft election, because a rollback can erase the " +
+			"record of its first vote.",
 		LikelyCauses: "The witness's machine or data directory was restored from a snapshot.",
 		Clears:       "when the witness has recovered its state from the other witnesses",
 		Steps: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
@@ -214,8 +215,9 @@ var witnessKinds = []Kind{
 		IfIgnored: "the witness is neither fully added nor fully removed",
 		Impact: "The witness cluster may tolerate fewer failures than you intended. A new witness counts " +
 			"toward the quorum only after it has been promoted to a voter.",
-		LikelyCauses: "The witness has not been promoted to a voter, or its removal was interrupted.",
-		Clears:       "when the witness has been promoted or completely removed",
+		LikelyCauses: "A new witness has not been promoted to a voter yet, or the removal of a witness was " +
+			"interrupted.",
+		Clears: "when the witness has been promoted or completely removed",
 		Steps: "To finish adding a witness, make it a voter with `witnessctl witness promote`.\n" +
 			"To finish a removal, run `witnessctl witness remove` again.",
 	},
@@ -305,8 +307,8 @@ var witnessKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "a witness is close to a resource limit",
 		IfIgnored:   "requests that exceed the limit are rejected",
-		Impact: "The witness has used at least 75% of a quota for keys, connections, leases or memory, or it " +
-			"is overloaded. The witness rejects requests that exceed a quota.",
+		Impact: "The witness is overloaded, or it has used at least 75% of its quota of keys, connections, " +
+			"leases or memory. The witness rejects requests that exceed a quota.",
 		LikelyCauses: "A client is misbehaving, or the witness is too small for its workload.",
 		Clears:       "when usage falls below 75%",
 		Steps: "Run `witnessctl status` to see which quota is affected.\n" +
@@ -324,7 +326,8 @@ var witnessKinds = []Kind{
 			"unauthorized DNS update or an untrusted client certificate.",
 		Clears: "ten minutes after the last rejection",
 		Steps: "Run `witnessctl status` to see which client is rejected and why.\n" +
-			"Update the Quorate configuration to match the client, or issue a new certificate for the client.",
+			"If the client's settings do not match the Quorate configuration, update that configuration. If the " +
+			"client's certificate is untrusted, issue a new certificate.",
 	},
 	{
 		ID:          WitnessBackupStale,
@@ -347,8 +350,8 @@ var witnessKinds = []Kind{
 		IfIgnored:   "audit events may be missing from the witness's archive or from your log collector",
 		Impact: "Audit events may be missing from a witness's archive on disk, or from the log collector to which " +
 			"they are forwarded.",
-		LikelyCauses: "A witness cannot write its archive or has found an invalid signature, or a collector is not " +
-			"accepting events.",
+		LikelyCauses: "A witness cannot write its audit archive, or has found an invalid signature in the audit " +
+			"log. This alert is also raised if a log collector (syslog server) is not accepting events.",
 		Clears: "when the archive and the collectors have caught up",
 		Steps: "Free up disk space on the witness, or repair the collector.\n" +
 			"If a signature is invalid, investigate with `witnessctl audit verify`. See docs/guides/drills.md.",
@@ -361,7 +364,7 @@ var witnessKinds = []Kind{
 		Impact:       "Failover behavior may depend on which witness is the Raft leader.",
 		LikelyCauses: "A setting that should be identical in every witnessd.yaml differs between the witnesses.",
 		Clears:       "within a minute after the setting is the same on all witnesses",
-		Steps: "Correct the setting in witnessd.yaml on the witness that differs.\n" +
+		Steps: "On the witness whose setting differs from the others, correct the setting in witnessd.yaml.\n" +
 			"Restart that witness.",
 	},
 	{

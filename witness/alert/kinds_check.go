@@ -51,8 +51,8 @@ var checkKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the TLS certificate of a monitored service expires soon",
 		IfIgnored: "clients reject the service after the certificate expires",
-		Impact: "Clients will reject the service when a certificate in its chain expires. This alert is raised when " +
-			"the certificate expires within `warn_days`, a setting of the TLS health check.",
+		Impact: "Clients will reject the service when a certificate in its chain expires. This alert is " +
+			"raised when the certificate has fewer days left than the `warn_days` setting of the TLS health check.",
 		LikelyCauses: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
 		Clears:       "when the check sees a newer certificate",
 		Steps: "Renew the certificate that the alert names.\n" +
@@ -82,8 +82,9 @@ var checkKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "replication lag is too high",
-		IfIgnored:   "a failover would skip this replica, or lose more data than the RPO allows",
-		Impact:      "A failover would skip this replica, or lose more data than the RPO allows.",
+		IfIgnored:   "a failover would not promote the lagging replica, or would lose more data than the RPO allows",
+		Impact: "A failover would not promote the lagging replica, or would lose more data than the recovery " +
+			"point objective (RPO) allows.",
 		LikelyCauses: "Replication is broken, a WAL segment is missing, the replica's disk or network is slow, or a " +
 			"batch job is writing heavily.",
 		Clears: "when the lag is within its limits again",
@@ -99,8 +100,9 @@ var checkKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "replication lag is rising",
 		IfIgnored:   "the lag is expected to exceed its limit within 15 minutes",
-		Impact: "At the current rate, the replica's lag will exceed its limit within 15 minutes. A failover would " +
-			"then skip this replica, or lose more data than the RPO allows.",
+		Impact: "At the current rate, the replica's lag will exceed its limit within 15 minutes. A failover " +
+			"would then not promote this replica, or would lose more data than the recovery point objective (RPO) " +
+			"allows.",
 		LikelyCauses: "The write load on the primary is high, or the replica's disk or network is slow. " +
 			"This alert is " +
 			"raised when the lag has grown steadily for more than two minutes.",

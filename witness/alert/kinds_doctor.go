@@ -36,7 +36,8 @@ var DoctorKinds = []Kind{
 		Clears:       "when all witnesses have the same state",
 		Steps: "Keep the logs of the witnesses that disagree, for a bug report.\n" +
 			"Stop the witness whose state differs from the state of the other witnesses.\n" +
-			"Add the stopped witness's machine to the witness cluster again, under a new witness name.",
+			"After you have stopped that witness, add its machine to the witness cluster again, under a new " +
+			"witness name. See docs/guides/replace-witness.md.",
 	},
 	{
 		ID:           "config",
@@ -68,7 +69,7 @@ var DoctorKinds = []Kind{
 		LikelyCauses: "The permissions of the file are too broad.",
 		Clears:       "when only the user that runs witnessd can access the file",
 		Steps: "Change the mode of the file so that only the user that runs witnessd can read it.\n" +
-			"If other users have access to the machine, replace the secret.",
+			"If other users have access to the machine, replace the secret, because they may already have read it.",
 	},
 	{
 		ID:        "disk-space",
@@ -88,9 +89,8 @@ var DoctorKinds = []Kind{
 		IfIgnored: "slow disk writes delay every decision",
 		Impact: "A slow disk delays failovers, because every decision must be written to disk. A witness that cannot " +
 			"write at all does not count toward the quorum.",
-		LikelyCauses: "The disk is slow, failing, or shared with another busy workload. " +
-			"The `doctor` command detects this " +
-			"with a small test write and fsync.",
+		LikelyCauses: "The disk is slow, failing, or shared with another busy workload. The `doctor` command checks " +
+			"the disk with a small test write and fsync.",
 		Clears: "when a test write to the disk succeeds quickly enough",
 		Steps:  "Move the data directory to a faster or dedicated disk.",
 	},
@@ -113,7 +113,7 @@ var DoctorKinds = []Kind{
 		Impact:       "The witness cannot start.",
 		LikelyCauses: "Another program is using the port, or the address does not belong to this machine.",
 		Clears:       "when the witness can listen on all of its addresses",
-		Steps:        "Stop the other program, or configure another address in witnessd.yaml.",
+		Steps:        "Stop the program that is using the port, or configure another address in witnessd.yaml.",
 	},
 	{
 		ID:        "dns-port",
@@ -133,9 +133,8 @@ var DoctorKinds = []Kind{
 		Title:     "another witness is unreachable or has high latency",
 		IfIgnored: "the Raft leader may change frequently",
 		Impact:    "The quorum may be at risk, or the Raft leader may change frequently.",
-		LikelyCauses: "The other witness is stopped, its peer port is blocked, " +
-			"or the round-trip time is high compared " +
-			"with the Raft heartbeat.",
+		LikelyCauses: "The other witness is stopped, its peer port is blocked, or the round-trip time is high " +
+			"compared with the Raft heartbeat interval (`timing.heartbeat`).",
 		Clears: "when the other witness responds quickly enough on its peer port",
 		Steps: "Start the other witness, or open its peer port in the firewall.\n" +
 			"If the latency is high, raise `timing.heartbeat` in witnessd.yaml.",

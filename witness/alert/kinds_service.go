@@ -18,7 +18,7 @@ var serviceKinds = []Kind{
 			"and Quorate cannot fail it over automatically.",
 		LikelyCauses: "Quorate cannot confirm that the old primary's host is off, a safety rule blocks the " +
 			"failover, or no replica can be promoted.",
-		Clears: "when the cluster has a primary and all other members are back",
+		Clears: "when the cluster has a primary and all other members are running again",
 		Steps: "Run `witnessctl cluster explain CLUSTER` to see what blocks the failover, and follow the steps " +
 			"shown.\n" +
 			"If Quorate cannot fence the old primary's host, verify yourself that the host cannot accept writes. " +
@@ -66,7 +66,8 @@ var serviceKinds = []Kind{
 			"as a site outage, the failover may need an operator or may risk split-brain.",
 		LikelyCauses: "Automatic failover might not work if the primary's BMC or whole site fails. " +
 			"An untested fence device " +
-			"also raises this alert. So does a configuration that allows a failover without proof that the old " +
+			"also raises this alert. The alert is also raised if the configuration allows a failover without proof " +
+			"that the old " +
 			"primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
@@ -78,13 +79,14 @@ var serviceKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a cluster can no longer use one of its failover safeguards",
 		IfIgnored:   "after a site failure, the cluster may stay down until an operator intervenes",
-		Impact: "Synchronous replication or a watchdog used to stop an unreachable primary from committing writes, " +
-			"but that safeguard no longer works. If the primary fails and Quorate cannot power it off, the " +
+		Impact: "The cluster relied on synchronous replication or a watchdog to stop an unreachable primary " +
+			"from committing writes. That safeguard no longer works. If the primary fails and Quorate cannot power " +
+			"it off, the " +
 			"failover may be blocked.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
-		Clears: "when synchronous replication or the watchdog works again, or you remove it from the cluster's " +
-			"`accepted_evidence` setting",
+		Clears: "when synchronous replication or the watchdog works again. It also clears when you remove that " +
+			"safeguard from `accepted_evidence`, the cluster's list of safeguards that a failover may rely on",
 		Steps: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
 			"If you turned off synchronous replication or the watchdog on purpose, remove it from the cluster's " +
 			"`accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
@@ -95,7 +97,7 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "all synchronous standbys are at the primary's site",
-		IfIgnored:   "a failure of the primary's site would need an operator and could lose acknowledged commits",
+		IfIgnored:   "if the primary's site fails, an operator must intervene, and acknowledged commits may be lost",
 		Impact: "A failure of the primary's site can lose acknowledged commits, because no other site is guaranteed " +
 			"to have them.",
 		LikelyCauses: "No standby at another site is synchronous. " +
@@ -128,7 +130,8 @@ var serviceKinds = []Kind{
 		Title:       "the primary of a cluster may have failed",
 		IfIgnored:   "the cluster fails over if the primary's lease expires",
 		Impact:      "Clients may be unable to use the primary. No failover has started yet.",
-		LikelyCauses: "The primary is late in renewing its lease, is unreachable, " +
+		LikelyCauses: "The primary is late in renewing its lease (its time-limited right to be the primary), is " +
+			"unreachable, " +
 			"or reports that its database is not " +
 			"running.",
 		Clears: "when the primary recovers or a failover starts",
@@ -177,9 +180,9 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "the etcd keys of a cluster are close to their quota",
 		IfIgnored:   "etcd writes that exceed the quota are rejected",
-		Impact: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that exceed " +
-			"the quota. Each of Patroni's keys has its own size quota. Keys that other clients write under the " +
-			"cluster's prefix share one quota.",
+		Impact: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that " +
+			"exceed the quota. Each of Patroni's keys has its own size quota. If clients other than Patroni write " +
+			"keys under the cluster's etcd prefix, all of those keys share one quota.",
 		LikelyCauses: "One of Patroni's keys, such as `history`, has grown large. Alternatively, a client other than " +
 			"Patroni writes under the cluster's prefix.",
 		Clears: "when usage falls below 75%",
@@ -200,8 +203,8 @@ var serviceKinds = []Kind{
 		IfIgnored:   "if the host fails while it runs a primary, the failover needs an operator",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
-		LikelyCauses: "The host's fence devices are unreachable, or they reject the login of the witnesses. The " +
-			"most common cause is a changed password.",
+		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +
+			"use. The most common cause is a changed password.",
 		Clears: "when a witness can use the fence devices again",
 		Steps: "Run `witnessctl fence test HOST` to see the error.\n" +
 			"Fix the fence device or its configuration, and run the test again.",
@@ -214,8 +217,8 @@ var serviceKinds = []Kind{
 		Escalates:   true,
 		Title:       "a fence device appears to control the wrong host",
 		IfIgnored:   "Quorate does not accept this device's power state as confirmation of fencing",
-		Impact: "The fence device may power off the wrong machine. Quorate does not trust the power state that it " +
-			"reports, so a failover may be blocked.",
+		Impact: "The fence device may power off the wrong machine. Quorate does not trust the power state " +
+			"that the device reports, so a failover may be blocked.",
 		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. " +
 			"This alert is " +
 			"raised when a fence device reports a running host as powered off.",
@@ -227,14 +230,15 @@ var serviceKinds = []Kind{
 		ID:        MemberConflict,
 		Severity:  Warning,
 		Title:     "two machines claim to be the same cluster member",
-		IfIgnored: "requests from the second machine are rejected",
+		IfIgnored: "requests from the machine that wrongly claims to be the member are rejected",
 		Impact: "A second machine identifies itself as a cluster member that already runs on another host. The " +
 			"witnesses reject the requests that the second machine sends as that member.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
-		Clears:       "two minutes after the last request from the second machine",
-		Steps: "Stop witness-agent on the second machine, or correct `member` in that machine's agent.yaml.\n" +
-			"This alert is also raised if the member's real host connects from an unconfigured IP address. In " +
-			"that case, add the address to the host's `addresses` or `nat_addresses`.",
+		Clears:       "two minutes after the last request from the machine that wrongly claims to be the member",
+		Steps: "Stop witness-agent on the machine that wrongly claims to be the member, or correct `member` " +
+			"in that machine's agent.yaml.\n" +
+			"This alert is also raised if the member's real host connects from an IP address that is missing from " +
+			"the Quorate configuration. In that case, add the address to the host's `addresses` or `nat_addresses`.",
 	},
 	{
 		ID:        WeakIdentity,
@@ -259,8 +263,9 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover takes longer than with a tested fence device",
-		Impact: "Quorate has not verified that the fence device controls the right host. As a precaution, Quorate " +
-			"powers off the old primary and also waits for its lease to expire, which slows the failover.",
+		Impact: "Quorate has not verified that the fence device controls the right host. As a precaution, " +
+			"Quorate powers off the old primary and also waits for the old primary's lease (its time-limited right " +
+			"to be primary) to expire. This wait slows the failover.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +
@@ -275,8 +280,8 @@ var serviceKinds = []Kind{
 		Title:       "a request is waiting for approval",
 		IfIgnored:   "the request expires without being executed",
 		Impact:      "A power action, a switchover or a recovery plan cannot continue until it is approved.",
-		LikelyCauses: "A second user must approve this kind of request, " +
-			"or a recovery plan has reached an approval step.",
+		LikelyCauses: "This kind of request must be approved by a user other than the requester, or a recovery plan " +
+			"has reached an approval step.",
 		Clears: "when the request is approved or denied, or expires",
 		Steps: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
 			"Approve the request with `witnessctl fence approve` or `witnessctl execution approve`. To deny the " +
@@ -303,8 +308,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a drill did not pass",
 		IfIgnored:   "the drill runs again at its next scheduled time",
-		Impact: "Recovery may not work in a real outage, " +
-			"because the procedure that this drill tests has not passed.",
+		Impact: "Recovery may not work in a real outage, because a drill (a test of a recovery procedure) did " +
+			"not pass.",
 		LikelyCauses: "The last run of the drill failed or was aborted. " +
 			"Alternatively, the drill missed its scheduled " +
 			"time or was not allowed to start.",
@@ -319,11 +324,10 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "a drill is overdue",
-		IfIgnored:   "the Raft leader records the drill as missed",
-		Impact:      "The recovery procedure that this drill covers has not been tested on schedule.",
-		LikelyCauses: "The witnesses have no quorum and cannot start the drill. " +
-			"Alternatively, the drill is not due yet, " +
-			"but this witness's clock is ahead of the other witnesses' clocks.",
+		IfIgnored:   "the witness that is the Raft leader records the drill as missed",
+		Impact:      "A drill (a test of a recovery procedure) has not run on schedule.",
+		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, the drill is not due " +
+			"yet, but the clock of the witness that raised this alert is ahead of the other witnesses' clocks.",
 		Clears: "when the drill has run or has been recorded as missed",
 		Steps:  "Run `witnessctl doctor` to check that the witnesses have a quorum and that their clocks agree.",
 	},
@@ -418,7 +422,8 @@ var serviceKinds = []Kind{
 		Escalates:   true,
 		Title:       "alerts cannot be delivered to a receiver",
 		IfIgnored:   "the witnesses keep retrying the delivery",
-		Impact:      "The receiver is missing notifications, so operators may not learn about other problems.",
+		Impact: "The receiver (a configured destination for alerts) does not get its notifications, so " +
+			"operators may not learn about other problems.",
 		LikelyCauses: "The receiver is unreachable or rejects the notifications, " +
 			"for example because of a wrong address " +
 			"or credential.",

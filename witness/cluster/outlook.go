@@ -300,8 +300,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	switch {
 	case canPowerOff && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
-		assessment.Reason = fmt.Sprintf("a fence device of %s is untested. It may be connected to the wrong machine",
-			failure.Host)
+		assessment.Reason = fmt.Sprintf("a fence device of %s is untested. "+
+			"The device (such as a BMC) may be connected to the wrong machine", failure.Host)
 		_, assessment.NextSteps = v.State.untestedDevices(c)
 	case !canPowerOff && hasDevice && failure.Scenario == ScenarioHost:
 		assessment.Cause = health.CauseFenceUnavailable

@@ -33,7 +33,7 @@ func (n *Node) compareGenerationAtStart() error {
 	case n.opts.IgnoreVMGeneration && record.VMGeneration != "":
 		if pending && record.Rollback.GenerationOnly {
 			n.opts.Log.Warn("this witness is skipping the check for a restored VM snapshot. "+
-				"Its VM generation ID changed, but `hardware.ignore_vm_generation_id` is set",
+				"The witness's VM generation ID changed, but `hardware.ignore_vm_generation_id` is set",
 				"sign", record.Rollback.Evidence)
 			record.Rollback = nil
 		}

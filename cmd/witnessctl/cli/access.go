@@ -42,10 +42,10 @@ viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME. The rol
 cluster:NAME is for the clients of one cluster, such as Patroni. A role applies
 everywhere unless you limit it with --cluster, --site or --tier.
 
-With the role cluster:NAME, --member lets the principal act only as the member that you
-name. If the principal has the same name as a member, --member defaults to that member.
-With --shared, the principal can act as any member. This is less secure, because one
-compromised host could impersonate the others.
+With the role cluster:NAME, --member restricts the principal to acting as one member of
+that cluster, such as one Patroni node. If the principal has the same name as a member,
+--member defaults to that member. With --shared, the principal can act as any member. This
+is less secure, because one compromised host could impersonate the others.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -92,9 +92,9 @@ access control and prints the admin's token. From then on, requests must be auth
 				changes: reasonOptional,
 				flags:   a.reviewAccess,
 				short:   "Review who has access, and find unused or expiring credentials",
-				long: `Lists each principal with its roles and its last activity (to the hour). The review
-points out unused principals and tokens, tokens that expire soon or never, and
-unrestricted admin roles.
+				long: `Lists each principal (user or service account) with its roles and the time of its last
+activity, rounded down to the hour. The review points out unused principals and tokens,
+tokens that expire soon or never, and unrestricted admin roles.
 
 If you give no NAME, the review also lists the other credentials that grant access: witness
 invitations, break-glass codes, backup keys, and certificates that belong to no principal.

@@ -28,12 +28,13 @@ func (a *app) certCommand() command {
 				changes: reasonOptional,
 				flags:   a.issueCert,
 				short:   "Issue a client certificate for a user or a service account",
-				long: `Generates a private key on this machine and has the witnesses sign a certificate for
-it. NAME is the principal that the certificate authenticates. The command writes
+				long: `Generates a private key on this machine and has the witnesses sign a certificate for it.
+NAME is the user or service account that the certificate authenticates. The command writes
 NAME.key, NAME.pem and the CA certificate ca.pem.
 
-With --out, it also writes client.yaml. Set QUORATE_CONFIG to that file to use the
-certificate with witnessctl.`,
+With --out, the command also writes the client configuration file client.yaml. To use
+the certificate with witnessctl, set the environment variable QUORATE_CONFIG to the path
+of that file.`,
 				example: "  witnessctl cert issue patroni\n  witnessctl cert issue ann --ttl 90d --out ann",
 			},
 			{

@@ -166,6 +166,9 @@ func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites ma
 // configuration of the witnesses. It removes nothing: an existing host keeps its fence devices, and
 // an existing cluster keeps its policy. It changes nothing if a name already belongs to a different
 // host or cluster.
+//
+// A discovered device replaces the settings of a configured device with the same name. An existing
+// host that has no fence devices takes the discovered ones.
 func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 	current, err := a.fetchConfig(ctx)
 	if err != nil {

@@ -28,9 +28,9 @@ The Week column is a small bar chart of the baseline over a week. Each bar cover
 hours, starting on Monday at 00:00 UTC. A taller bar means that the value is usually higher
 in those hours. The scale is logarithmic. A dot means that there is no data yet.
 
-The output also helps you choose a lease TTL. If the TTL is too short, a late lease renewal
-causes an unnecessary failover. For several TTL values, the output shows how often that would
-have happened, based on the data of all witnesses.`,
+The output also helps you choose a lease TTL. If the TTL is too short, a late lease
+renewal causes an unnecessary failover. For several TTL values, the output shows how often
+such a failover would have happened, based on the data of all witnesses.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
 			params := buildQuery("name", strings.Join(args, ""))

@@ -106,8 +106,9 @@ normal TTL returns after the time given with --for, or when you use --clear.
 				use: "adopt [FILE...|URL]", changes: reasonOptional, flags: a.adoptCluster,
 				short: "Adopt a running Patroni, corosync, MariaDB or Redis cluster",
 				long: `adopt reads the configuration of a Patroni cluster: one file or directory for each
-member, or the REST API of any member. Use the REST API if PATRONI_* variables set
-names or addresses. The command asks for the site and the BMC of each host. It adds the
+member, or the REST API of any member. Use the REST API if Patroni gets names or
+addresses from PATRONI_* environment variables instead of its files.
+The command asks for the site and the BMC of each host. It adds the
 cluster to Quorate, and checks that the witnesses can log in to the BMCs. It also turns on
 fast_failover, so a failover can start before Patroni's leader key expires.
 Without a terminal, it reads the BMC passwords from standard input, one per line.
@@ -116,7 +117,7 @@ The command also writes a script that you run on each database host. The script 
 vip-manager at the witnesses and verifies the change. If a step fails, the script
 rolls back. The script also verifies and arms the hardware watchdog if there is one.
 
-A site failure also makes the BMCs at that site unreachable. The witnesses then cannot
+When the primary's site fails, its BMCs become unreachable too. The witnesses then cannot
 power off the old primary, so they need another way to prevent split-brain.
 If the cluster has neither
 synchronous_mode nor a watchdog, adopt asks you to choose one of the following.

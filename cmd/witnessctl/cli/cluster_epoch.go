@@ -96,9 +96,10 @@ seconds, or when the machine reboots.`,
 				short: "Check a sender's signed token offline, to reject writes from a former primary",
 				long: `Run this command on the machine that receives the writes, such as a backup server. The
 writer sends a token that contains its epoch, a number that increases with every
-promotion. The command accepts a token for this cluster that has a witness's signature,
-unless this machine has already seen a higher epoch. The command keeps the highest epoch in a local file,
-and contacts no witness.
+promotion. The token must name this cluster and have a witness's signature. If this
+machine has already seen a higher epoch, the token comes from a former primary, and the
+command rejects it. The command keeps the highest epoch in a local file, and contacts no
+witness.
 
 On the primary, the hooks and commands of witness-agent find the token in the environment
 variable QUORATE_EPOCH_TOKEN.
@@ -119,7 +120,7 @@ func (a *app) verifyEpochCommand() command {
 		args:  cobra.ExactArgs(1),
 		flags: a.verifyEpoch,
 		short: "Verify offline, with a signed token, that this machine is the primary",
-		long: `Verify the token from "witnessctl epoch get". Verify it before an action that only
+		long: `Verify the token from "witnessctl epoch get". Run this command before an action that only
 the primary may take, such as mounting a volume. The command checks these conditions:
   - The token must name this cluster and member, and have a witness's signature.
   - This machine must have fetched the token in the last few seconds, without a reboot since.

@@ -38,7 +38,7 @@ off the wrong machine.
 Hosts that are already tested are skipped, so an interrupted test can be resumed.
 For safety, the witnesses limit how many hosts of a cluster are powered off within the
 period set by fence_window.
-If that limit is reached, the command waits.
+If that limit is reached, the command waits until another power-off is allowed.
 
 ` + exitHelp,
 		example: "  witnessctl cluster test-fencing demo --dry-run\n  witnessctl cluster test-fencing demo --yes",

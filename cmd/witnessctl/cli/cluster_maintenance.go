@@ -25,7 +25,8 @@ func (a *app) pauseCommand() command {
 pause, witness-agent does not start servers or repair replication, and no host is fenced
 automatically. A switchover is still possible.
 
-Keep the agent on the primary running, because it must still renew the lease. If you
+Do not stop witness-agent on the primary's host. Even during the pause, the agent must
+renew the lease (the primary's time-limited right to accept writes). If you
 restart the database server on the primary, the agent checks the server's data and then
 makes it writable again.
 
@@ -41,7 +42,8 @@ func (a *app) resumeCommand() command {
 		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
 		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a cluster that runs under witness-agent",
 		long: `Allow automatic failover again. On each host, the agent starts the database server if it
-is stopped. If the primary does not return within one lease TTL, a replica is promoted.
+is stopped. If the primary is not running again within one lease TTL, a replica is
+promoted. The lease is the primary's time-limited right to accept writes.
 
 ` + exitHelp,
 		example: "  witnessctl cluster resume shop --reason 'the upgrade is finished'",

@@ -85,9 +85,9 @@ func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) 
 	return strings.Join(words, " ")
 }
 
-const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it removes the quorum
-device vote, split-brain protection, fencing or DNS names of a running cluster or DNS
-zone. To confirm such a change, type the name of the cluster or zone when prompted. In a
+const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if a running cluster or DNS
+zone would lose its DNS names, fencing, split-brain protection or corosync quorum device
+vote. To confirm such a change, type the name of the cluster or zone when prompted. In a
 script, pass that name with --yes NAME.
 
 A dry run (--dry-run) lists the changes and prints a command that applies them. That

@@ -118,8 +118,9 @@ that still return an outdated address when the test ends.
 
 --local resolves the name as applications do (with getent), including nscd and /etc/hosts.
 It also lists connections that stay open to a member other than the primary throughout the
-test. On a former primary, these come from clients that have not moved to the new primary.
-On a client or a proxy, the list can include intentional connections to a replica. Run the command as
+test. If you run the test on a former primary, the listed connections come from clients
+that have not moved to the new primary. If you run it on a client or a proxy, the list can
+include intentional connections to a replica. Run the command as
 root to see which process owns each connection.
 
 The command exits with 1 unless all tests pass.`,

@@ -68,8 +68,8 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
 					"records. If the parent does not read those records, delete the DS records yourself.\n" +
 					"The witnesses query the parent's name servers to detect the deletion. They sign the zone\n" +
-					"until the DS records have expired from caches, and for at least one day. Until then,\n" +
-					"you can undo this with `witnessctl dns key cancel-removal`.\n\n" +
+					"until the DS records have expired from caches, and for at least one day. While the zone is\n" +
+					"still signed, you can undo the removal with `witnessctl dns key cancel-removal`.\n\n" +
 					"If the zone has already been removed from the configuration, the command deletes its\n" +
 					"keys immediately.",
 				example: "  witnessctl dns key remove db.example.org",
@@ -100,7 +100,8 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				short: "Generate a DNSSEC key file and print its DS record",
 				long: `Writes a DNSSEC private key of algorithm 13 (ECDSA P-256 with SHA-256) to a file.
 Copy the file to every witness, add it to dns.keys in each witnessd.yaml, and restart
-the witnesses one at a time. Only then add the DS record to the parent zone.
+the witnesses one at a time. Add the DS record to the parent zone only after every
+witness has restarted.
 
 By default, the generated key signs all records of the zone, including the DNSKEY set.
 With --zsk, the key is a zone signing key (ZSK), which has no DS record. A zone with a ZSK

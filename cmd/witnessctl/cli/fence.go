@@ -87,7 +87,8 @@ still exits with 0. Exit code 0 therefore does not prove that the host is on aga
 to be fenced then continues. The command is refused while the host is still connected to
 the witnesses.
 
-Check the host first. If it is still running, your confirmation can cause split-brain.
+Check the host first. If the host is in fact still running, your confirmation can cause
+split-brain.
 
 ` + exitHelp,
 				example: "  witnessctl fence confirm-off db1 --by 'Ann Lee' --reason 'pulled both power cords'",

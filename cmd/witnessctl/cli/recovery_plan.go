@@ -60,9 +60,9 @@ func (a *app) planCommand() command {
 	}
 }
 
-const runHelp = `The command first shows the planned steps, the duration of the last three executions
-and the possible data loss. On a terminal, it asks for confirmation. It then prints each step
-as it finishes. If you interrupt the command, the witnesses still run the remaining steps.
+const runHelp = `The command first shows the planned steps, the possible data loss, and how long the last
+three runs took. On a terminal, it asks for confirmation. It then prints each step as the
+step finishes. If you interrupt the command, the witnesses still run the remaining steps.
 
 ` + exitHelp
 
@@ -74,8 +74,8 @@ func (a *app) switchoverCommand() command {
 		changes:  reasonCheckedLater,
 		flags:    a.runSwitchover,
 		short:    "Move the primary role gracefully to another member",
-		long: "Runs the recovery plan that Quorate generates for the cluster. To see its steps, run\n" +
-			"`witnessctl plan show CLUSTER`.\n\n" +
+		long: "Runs the cluster's recovery plan, a sequence of steps that Quorate generates. To see\n" +
+			"the steps, run `witnessctl plan show CLUSTER`.\n\n" +
 			"You do not need this command if the primary is down, because the witnesses then fail\n" +
 			"over automatically. If that failover is delayed, run `witnessctl cluster explain CLUSTER`.\n\n" +
 			"In a cluster that runs under witness-agent, the switchover is refused if no member has\n" +

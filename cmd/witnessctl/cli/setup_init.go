@@ -63,8 +63,8 @@ To prepare all witnesses at once, give --witness once for each of them. The comm
 writes one directory per witness. Copy each directory to /etc/quorate on its machine.
 
 When the first witness becomes the Raft leader, the CA key is stored encrypted in the
-replicated state, and its file is deleted. Use --ca-key-out to keep a copy for
-recovering from the loss of all witnesses.`,
+replicated state, and the key file is deleted. Use --ca-key-out to keep a copy of the key,
+so that you can recover if all witnesses are lost.`,
 		example: `  witnessctl init --name w1 --address 10.0.1.11 --site north
   witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --dir out`,
 	}

@@ -40,8 +40,9 @@ func (a *app) joinCommand() command {
 		args:  cobra.ExactArgs(1),
 		flags: a.runJoin,
 		short: "Set up this machine as an additional witness and start it",
-		long: `Uses an invitation token to get a certificate from the witness cluster, and writes the
-configuration of the new witness. The private key is generated on this machine and never
+		long: `Gets a certificate from the witness cluster, and writes the configuration of the new
+witness. TOKEN is the invitation token that "witnessctl witness invite" prints.
+The private key is generated on this machine and never
 leaves it. No secret is sent until the server has proven that it belongs to the witness
 cluster that issued the token.
 

@@ -58,8 +58,9 @@ cause the command to exit with 2.`,
 				short:   "Add a witness that is waiting to join",
 				long: `Adds a running witness that has "join: true" in witnessd.yaml. The witness becomes a voter
 once it has copied the Raft log. You can safely repeat the command while the log is being
-copied. While another witness is down, the new witness may have to stay a non-voter. It
-becomes a voter only when the quorum would not depend on it.
+copied. While another witness is down, the new witness may have to stay a non-voter. In
+that case, it becomes a voter only if the other running voters would still form a quorum
+without it.
 
 A witness that has lost its disk must join under a new name, so that it cannot vote
 twice in the same election.`,
@@ -74,9 +75,9 @@ twice in the same election.`,
 				short:   "Replace a witness with a new one",
 				long: `First start the new witness with "join: true" in its witnessd.yaml. The command adds that
 witness, and makes it a voter once it has copied the Raft log. The command then removes
-the old witness. The old witness is removed first if
-it is down, or if the new witness uses its address. The new witness needs a name that
-has never been used.
+the old witness. However, if the old witness is down or has the same address as the new
+one, the command removes it before the new witness becomes a voter. The new witness needs
+a name that has never been used.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
@@ -87,10 +88,10 @@ If the command is interrupted, run it again to continue.`,
 				changes: reasonOptional,
 				flags:   a.changeMembership(setAddressCall),
 				short:   "Update the address of a witness",
-				long: `Tells the other witnesses to use a new address for a witness. The witness keeps its
-Raft log and stays a voter. If it does not respond at the new address, nothing is changed.
-Usually it is enough to put the new address in the witness's own witnessd.yaml, because
-the other witnesses then learn it automatically.`,
+				long: `Tells the other witnesses to use a new address for a witness. The witness keeps its Raft
+log and stays a voter. If it does not respond at the new address, nothing is changed. You
+usually do not need this command. If you put the new address in the witness's own
+witnessd.yaml, the other witnesses learn it automatically.`,
 				example: "  witnessctl witness set-address w3 10.0.3.12:7400 --reason 'new uplink'",
 			},
 			{

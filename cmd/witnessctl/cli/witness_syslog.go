@@ -36,8 +36,9 @@ func (a *app) forwardLogCommand() command {
 server (RFC 5424) until the command is stopped. An appliance runs this command when its
 syslog setting is configured.
 
-While the server is unreachable, unsent log lines stay in the kernel's buffer. If the buffer
-fills up, the oldest lines are lost, and their number is reported to the server.`,
+While the server is unreachable, unsent log lines stay in the kernel's buffer. If the
+buffer fills up, the oldest lines are lost, and the command tells the server how many were
+lost.`,
 		example: "  witnessctl appliance forward-log 'udp 10.0.1.5'\n" +
 			"  witnessctl appliance forward-log 'tcp siem.example.org:1514'",
 	}

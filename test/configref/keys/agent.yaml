@@ -198,7 +198,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: tasks
-  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses send only the name of a command, never a command line. Each entry in `tasks` must set at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
+  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses can request a command only by its name in this file. They never send a command line. Each entry in `tasks` must set at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
 - key: tasks[].cluster
   text: The name of the cluster. Each cluster can have only one entry.
   required: true
@@ -221,7 +221,7 @@
   required: true
   example: [shop-group]
 - key: tasks[].pgbackrest
-  text: Takes backups, tests restores and reports the age of backups with pgBackRest. A task cannot have both `pgbackrest` and `barman`.
+  text: Lets this agent use pgBackRest to take backups, to test that they can be restored, and to report their age. A task cannot have both `pgbackrest` and `barman`.
 - key: tasks[].pgbackrest.stanza
   text: The name of the stanza.
   required: true

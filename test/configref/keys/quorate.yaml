@@ -21,7 +21,7 @@
   example: [10.0.1.0/24]
 
 - key: witnesses
-  text: The location and dependencies of each witness. Quorate uses this information to assess site failures and to warn about single points of failure. This list does not add or remove witnesses.
+  text: The location and dependencies of each witness. Quorate uses this information to assess site failures and to warn about single points of failure. Editing this list does not add or remove witnesses.
 - key: witnesses[].name
   text: The name of the witness, as in its `witnessd.yaml`.
   required: true
@@ -71,7 +71,7 @@
   text: Labels for the redundant network links of the host. Quorate uses these labels only to find single points of failure.
   example: [switch-a, switch-b]
 - key: hosts[].fence
-  text: The fence devices (STONITH devices) that can power the host off. Quorate tries the fencing levels in ascending order, until one level confirms that the host is off.
+  text: The fence devices (STONITH devices) that can power the host off. The devices are grouped into numbered fencing levels. Quorate tries the levels in ascending order, until one level confirms that the host is off.
   typical: true
 - key: hosts[].fence[].level
   text: The fencing level, from 1 to 9. The host counts as off only if all devices of one level succeed, so put the PDUs for all of its power supplies into the same level.
@@ -466,7 +466,7 @@
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
-  text: Records in the configuration that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. Watchdog self-fencing works without this entry.
+  text: Declares that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. Watchdog self-fencing works without this entry.
 - key: devices[].settings(watchdog).timeout
   text: "The timeout of the watchdog, as shown by `wdctl`, from 1s to 10m. With `on_unconfirmed_fencing: lease-expiry`, the cluster's `self_fencing_margin` must be at least this long."
   required: true
@@ -644,7 +644,7 @@
   text: Additional DNS records for this member, by record type. They are published under the primary's DNS name while the member is primary, and under the replicas' DNS name while it is a replica.
   example: {TXT: rack-4}
 - key: clusters[].primary_dns_policy
-  text: Sets the TTL of the primary's DNS name, and what the witnesses return for that name during a failure.
+  text: Sets the TTL of the primary's DNS name, and defines how the witnesses answer DNS queries for that name during a failure.
 - key: clusters[].primary_dns_policy.ttl
   text: The TTL of the DNS name. Clients can keep an old address for this long after a failover.
   unit: seconds
@@ -674,7 +674,7 @@
   text: The IP addresses to return if `when_empty` or `when_stale` is `fixed`.
   example: [192.0.2.80]
 - key: clusters[].replica_dns_policy
-  text: Sets the TTL of the replicas' DNS name, and what the witnesses return for that name during a failure.
+  text: Sets the TTL of the replicas' DNS name, and defines how the witnesses answer DNS queries for that name during a failure.
 - key: clusters[].replica_dns_policy.ttl
   like: clusters[].primary_dns_policy.ttl
 - key: clusters[].replica_dns_policy.degraded_ttl
@@ -882,7 +882,7 @@
   default: 2
   example: 3
 - key: pools[].dns_policy
-  text: Sets the TTL of the pool's DNS name, and what the witnesses return for that name during a failure.
+  text: Sets the TTL of the pool's DNS name, and defines how the witnesses answer DNS queries for that name during a failure.
 - key: pools[].dns_policy.ttl
   like: clusters[].primary_dns_policy.ttl
 - key: pools[].dns_policy.degraded_ttl
@@ -901,7 +901,7 @@
   like: clusters[].primary_dns_policy.fixed
 
 - key: external_records
-  text: DNS records that are hosted at an external provider. Quorate updates these records after a failover. Each record points to either a `cluster` or a `pool`. If you remove an entry, its record stays at the provider.
+  text: DNS records that are hosted at an external provider. Quorate updates these records after a failover. Each record points to either a `cluster` or a `pool`. If you remove an entry from this list, Quorate does not delete the record at the provider.
 - key: external_records[].name
   text: The name of this entry.
   required: true
@@ -1076,7 +1076,7 @@
   default_text: always
   example: ["Mon-Fri 09:00-17:00 Europe/Dublin"]
 - key: alerts.maintenance_windows
-  text: Periods in which notifications for matching alerts are suppressed. Alerts that are still open are sent when the window ends. Failovers continue during a window.
+  text: Periods in which notifications for matching alerts are suppressed. If an alert is still open when the window ends, its notification is sent then. Failovers continue during a window.
 - key: alerts.maintenance_windows[].name
   text: The name of the maintenance window.
   required: true
@@ -1198,7 +1198,7 @@
   like: devices[].settings(redfish).spki_sha256
 
 - key: receivers[].settings(ntfy)
-  text: Publishes alerts to an ntfy topic. Give the topic's URL in `url`, or in `secret` if the URL must stay confidential.
+  text: Publishes alerts to an ntfy topic. Set `url` to the topic's URL. If the URL must stay confidential, use `secret` instead.
 - key: receivers[].settings(ntfy).url
   text: The URL of the topic.
   typical: true
@@ -1695,7 +1695,7 @@
   like: devices[].settings(redfish).spki_sha256
 
 - key: endpoints[].settings(backup)
-  text: Adds a database backup step to the cluster's automatically created recovery plan. `witness-agent` runs the backup.
+  text: Adds a database backup step to the recovery plan that Quorate creates automatically for the cluster. `witness-agent` runs the backup.
 - key: endpoints[].settings(backup).host
   text: The host whose agent runs the backup.
   typical: true
@@ -1792,7 +1792,7 @@
   example: 5m
 
 - key: freezes
-  text: Periods in which planned changes are not allowed. Unless an operator overrides the freeze, recovery plans can neither run planned switchovers nor power off hosts. Automatic failovers continue.
+  text: Periods in which planned changes are not allowed. During a freeze, recovery plans cannot run planned switchovers or power off hosts. An operator can override the freeze. Automatic failovers continue.
 - key: freezes[].name
   text: The name of the freeze.
   required: true
@@ -1810,7 +1810,7 @@
   example: Year-end closing
 
 - key: rules
-  text: Safety rules that you define for recovery plans. A plan checks these rules before it switches a cluster over or powers off a host. Each rule is either a `precondition` or an `invariant`. A precondition must be true before a step starts. An invariant is a condition that the step must not break. Rules do not block automatic failovers.
+  text: Safety rules that you define for recovery plans. A plan checks these rules before it switches a cluster over or powers off a host. Each rule is either a `precondition` or an `invariant`. A precondition must be true before a step starts. An invariant must stay true, so a step that would violate it is not started. Rules do not block automatic failovers.
 - key: rules[].name
   text: The name of the rule.
   required: true

@@ -179,7 +179,7 @@
   text: The name of a catalog zone (RFC 9432) that lists all zones.
   example: catalog.example.org
 - key: dns.transfer.keys
-  text: The TSIG keys that can transfer zones. If you configure any key, unsigned transfer requests are refused.
+  text: The TSIG keys with which secondary name servers can sign zone transfer requests. If you configure any key, unsigned transfer requests are refused.
 - key: dns.transfer.keys[].name
   text: The name of the TSIG key.
   required: true
@@ -205,7 +205,7 @@
 - key: dns.update
   text: Dynamic updates (RFC 2136) from clients.
 - key: dns.update.keys
-  text: The TSIG keys that can write records. All witnesses need the same keys.
+  text: The TSIG keys with which clients can sign dynamic updates to DNS records. All witnesses need the same keys.
   typical: true
 - key: dns.update.keys[].name
   text: The name of the TSIG key.
@@ -348,7 +348,7 @@
   example: /mnt/backup/quorate
 
 - key: proxy
-  text: The outbound proxy, for example for alert receivers and DNS providers.
+  text: The proxy through which this witness connects to external services, such as alert receivers and DNS providers.
 - key: proxy.url
   text: The proxy, as `http://HOST:PORT` or `socks5://HOST:PORT`. The URL can contain a user name and a password.
   typical: true

@@ -191,7 +191,7 @@ func (c *Core) checkReadyToAcquire(now time.Duration) error {
 	case c.serviceError != "":
 		return errors.New(c.serviceError)
 	case c.status.Role == "":
-		return errors.New("the service has not been checked yet")
+		return errors.New("the agent has not yet determined whether the service is a primary or a replica")
 	case c.status.Role == driver.RolePrimary:
 		return errors.New("the service is running as a primary without the lease")
 	case c.status.Role != driver.RoleReplica:

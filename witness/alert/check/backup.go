@@ -86,7 +86,7 @@ func (c *Checker) newBackupProbe(s *settingsParser) probe {
 // if an agent that still reports finds no backup, the reports of unreachable agents are ignored.
 func evaluateBackups(reports []agentReport, maxAge time.Duration, now time.Time, result *alert.CheckResult) error {
 	noBackupErr := errors.New("no agent has reported a backup. " +
-		"In agent.yaml on the backup host, add `pgbackrest` or `barman` to the cluster's task")
+		"In agent.yaml on the backup host, add `pgbackrest` or `barman` to the cluster's entry under `tasks`")
 	hasRecentFailure := false
 	for _, report := range reports {
 		if report.Label != "" {

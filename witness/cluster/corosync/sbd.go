@@ -49,6 +49,10 @@ func (s SBDStatus) SelfFencingTime() time.Duration {
 
 // checkTimeouts describes why the reported timeouts are unsafe, or returns message.None if they are
 // safe. The heartbeat interval of the node's qdevice is in milliseconds, or 0 if it is unknown.
+//
+// The two comparisons protect the surviving node during a failover. If the watchdog timeout is too
+// short, SBD resets that node while corosync waits for the quorum device. If sync_timeout is too
+// short, the node loses quorum before the quorum device has given up on the failed node.
 func (s SBDStatus) checkTimeouts(heartbeat uint32) message.Message {
 	watchdog, sync := milliseconds(s.WatchdogMS), milliseconds(s.SyncMS)
 	longest := max(watchdog, sync, milliseconds(s.MembershipMS))
