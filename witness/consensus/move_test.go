@@ -191,7 +191,13 @@ func TestAMoveThatCameTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newClusterForMoves(t, abc...)
 		lead, name := l.leader(), l.follower().name
+		// hashicorp/raft v1.7.3 has a data race if a follower responds while its address changes
+		// (docs/dev/consensus.md). The follower's messages are therefore held back until the change
+		// is committed. Its connections stay open, so there is no new handshake.
+		l.isolate(name)
+		synctest.Wait()
 		must.NoError(t, lead.runningRaft().AddNonvoter(raft.ServerID(name), "left", 0, 0).Error())
+		l.net.Heal()
 		time.Sleep(time.Second)
 		l.awaitMove(name, name)
 	})
