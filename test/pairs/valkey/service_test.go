@@ -162,7 +162,7 @@ func readPIDFile(dir string) int {
 // lossReportPattern matches the driver's report of lost writes. Its groups are the offset, the
 // replication ID, the precision, the number of bytes, and the file with the saved data.
 var lossReportPattern = regexp.MustCompile(
-	`after offset (\d+) of replication ID (\w+): (exactly|at least) (\d+) bytes.* saved in (\S+)`,
+	`after offset (\d+) of replication ID (\w+) \((exactly|at least) (\d+) bytes\).* saved in (\S+)`,
 )
 
 // checkReportedLoss compares the driver's loss reports with the offsets that the client has seen,
