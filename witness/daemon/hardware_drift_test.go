@@ -86,14 +86,9 @@ func TestDrift(t *testing.T) {
 		t.Errorf("with w3 away: %+v", found)
 	}
 	status := getJSON[adminapi.StatusBody](t, c.nodes[0], "/v1/status")
-	reports := func(text string) bool {
-		return slices.ContainsFunc(status.Conditions, func(a api.Condition) bool {
-			return strings.Contains(a.Text, text)
-		})
-	}
-	// As soon as w1 notices that w3 is down, that condition replaces the missing report. On a busy
-	// machine, this can happen before the status is read.
-	if !reports("cannot compare w3 with the other witnesses") && !reports("w3 is not running") {
-		t.Errorf("the status reports neither the missing report nor the failure of w3: %+v", status.Conditions)
+	if !slices.ContainsFunc(status.Conditions, func(a api.Condition) bool {
+		return strings.Contains(a.Text, "cannot compare w3 with the other witnesses")
+	}) {
+		t.Errorf("the status lacks the expected condition: %+v", status.Conditions)
 	}
 }
