@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -136,6 +137,31 @@ func (a *app) runDrill(c *cobra.Command) action {
 		}
 		return nil
 	}
+}
+
+// drillResultTimeout limits the wait for the result of a drill whose execution has ended.
+const drillResultTimeout = 30 * time.Second
+
+// waitForDrillResult waits until the leader has recorded the result of the drill that ran as the
+// given execution. The leader does that shortly after the execution has ended. Until then, the drill
+// has no report and the next drill is refused.
+//
+// A timeout causes only a warning, because the execution has already determined the result.
+func (a *app) waitForDrillResult(ctx context.Context, execution uint64) {
+	ctx, cancel := context.WithTimeout(ctx, drillResultTimeout)
+	defer cancel()
+	isUnrecorded := func(d api.DrillView) bool { return d.Running == execution }
+	for ctx.Err() == nil {
+		var body api.DrillsBody
+		// Errors are retried, because the Raft leader may be changing.
+		err := a.get(ctx, "/v1/drills", buildQuery("consistent", "1"), &body)
+		if err == nil && !slices.ContainsFunc(body.Drills, isUnrecorded) {
+			return
+		}
+		retry.Sleep(ctx, 100*time.Millisecond)
+	}
+	fmt.Fprintln(a.err, "The report may not be available yet, because the drill's result is not confirmed as saved.\n"+
+		"Check the witnesses with `witnessctl status`, and the result with `witnessctl drill history`.")
 }
 
 // skipDrill runs `drill skip`. It looks up the next scheduled run of a drill, and asks the

@@ -359,6 +359,9 @@ func (a *app) followExecution(
 		isDoneWaiting := !e.IsOpen() || !options.wait || !time.Now().Before(deadline)
 		if isDoneWaiting || (!waitForEnd && needsOperator(e)) {
 			out.printSteps(body, 0)
+			if e.Drill != "" && !e.IsOpen() {
+				a.waitForDrillResult(ctx, id)
+			}
 			return a.reportExecutionResult(body, !options.wait || isFinalizing)
 		}
 		wait := min(time.Until(deadline), longPollTimeout)

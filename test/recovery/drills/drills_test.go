@@ -5,6 +5,7 @@ package drills
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -309,9 +310,11 @@ func (r *testEnv) testRestore(t *testing.T) {
 func (r *testEnv) testDryRunAndSwitchover(t *testing.T) {
 	r.expectResult(t, r.startDrill(t, "check"), drill.Passed)
 	primary := lab.WaitValue(t, lab.DefaultTimeout, "a holder", r.db.Leader)
-	must.Contain(t,
-		r.WaitCtlOutput(t, lab.DefaultTimeout, "The drill passed. Save the report with `witnessctl report",
-			"drill", "run", "move", "--reason", "practice"), "back:switchover-demo")
+	output := r.WaitCtlOutput(t, lab.DefaultTimeout, "The drill passed. Save the report with `witnessctl report",
+		"drill", "run", "move", "--reason", "practice")
+	must.Contain(t, output, "back:switchover-demo")
+	// The suggested command must work at once.
+	r.Ctl(t, "report", regexp.MustCompile(`witnessctl report (\d+)`).FindStringSubmatch(output)[1])
 	id := r.startDrill(t, "move")
 	result := r.expectResult(t, id, drill.Passed)
 	wasLossless := result.Measured && result.LostTransactions == 0
