@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +14,7 @@ import (
 	"github.com/quorate/quorate/hw/supervise"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
 )
@@ -79,16 +82,46 @@ func TestDrift(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 
-	c.stop[2]()
-	_, found := c.nodes[0].drift.Detect(t.Context())
-	found = slices.DeleteFunc(slices.Clone(found), isSocketDifference)
-	if len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Witnesses, []string{"w3"}) {
-		t.Errorf("with w3 away: %+v", found)
+	wantOnlyW3Unreachable := func(when string) {
+		t.Helper()
+		_, found := c.nodes[0].drift.Detect(t.Context())
+		found = slices.DeleteFunc(slices.Clone(found), isSocketDifference)
+		if len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Witnesses, []string{"w3"}) {
+			t.Errorf("%s: %+v", when, found)
+		}
 	}
-	status := getJSON[adminapi.StatusBody](t, c.nodes[0], "/v1/status")
-	if !slices.ContainsFunc(status.Conditions, func(a api.Condition) bool {
+	isMissingReport := func(a api.Condition) bool {
 		return strings.Contains(a.Text, "cannot compare w3 with the other witnesses")
-	}) {
-		t.Errorf("the status lacks the expected condition: %+v", status.Conditions)
 	}
+	isW3Down := func(a api.Condition) bool {
+		return a.Kind == alert.WitnessDown && strings.Contains(a.Text, "w3 is not running")
+	}
+
+	// Only the request for the report fails, so w3 stays alive for the other witnesses.
+	c.nodes[2].node.Handle(drift.ReportMethod, func(context.Context, string, []byte) ([]byte, error) {
+		return nil, errors.New("the report is unavailable")
+	})
+	wantOnlyW3Unreachable("without the report of w3")
+	// On a busy machine, w1 may consider w3 down for a moment although w3 is running. Only such a
+	// status is read again.
+	var conditions []api.Condition
+	c.eventually("a status in which no witness is down", func() error {
+		conditions = getJSON[adminapi.StatusBody](t, c.nodes[0], "/v1/status").Conditions
+		isWitnessDown := func(a api.Condition) bool { return a.Kind == alert.WitnessDown }
+		return errorUnless(!slices.ContainsFunc(conditions, isWitnessDown), conditions)
+	})
+	if !slices.ContainsFunc(conditions, isMissingReport) {
+		t.Errorf("the status lacks the expected condition: %+v", conditions)
+	}
+
+	// Once w3 is known to be down, the finding remains, but the status shows only that failure.
+	c.stop[2]()
+	waitFor(t, "w1 considers w3 down", func() bool { return !c.nodes[0].node.Witnesses()[2].IsAlive() })
+	wantOnlyW3Unreachable("with w3 down")
+	// If w3 was the Raft leader, the other witnesses must first elect a new one.
+	c.eventually("the status shows that w3 is down instead of the missing report", func() error {
+		conditions = getJSON[adminapi.StatusBody](t, c.nodes[0], "/v1/status").Conditions
+		isReplaced := slices.ContainsFunc(conditions, isW3Down) && !slices.ContainsFunc(conditions, isMissingReport)
+		return errorUnless(isReplaced, conditions)
+	})
 }
