@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorate/quorate/fencing"
@@ -88,7 +89,9 @@ func parseBool(value string) (*bool, error) {
 	return new(value == "true"), nil
 }
 
-var agentNamePattern = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
+var agentNamePattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
+})
 
 // New validates the configuration, applies the defaults and creates a device. It does no I/O. The
 // returned error reports all invalid settings at once.
@@ -97,7 +100,7 @@ func New(c Config) (*Device, error) {
 	// unsupported.
 	profile := lookupProfile(c.Agent)
 	problems := options.Errors{Driver: "agent"}
-	if !agentNamePattern.MatchString(c.Agent) {
+	if !agentNamePattern().MatchString(c.Agent) {
 		problems.Add("agent: %q is not a valid fence agent name. Use a name such as fence_ipmilan", c.Agent)
 	}
 	if profile.unsupportedReason != "" {

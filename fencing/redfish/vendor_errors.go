@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"sync"
 
 	"github.com/quorate/quorate/fencing"
 )
@@ -18,11 +19,15 @@ import (
 //
 // otherReasonPattern matches refusals that name a different reason.
 var (
-	alreadyOffPattern = regexp.MustCompile(`(?i)\b(power(ed)?|already|turned|switched)( state)?( is)?( already)?( ` +
-		`powered)? off\b|InvalidOperationForSystemState`)
-	otherReasonPattern = regexp.MustCompile(`(?i)busy|progress|not ` +
-		`ready|starting|initiali|later|retry|temporar|lock|maintenance|disabled|denied|privilege|permi` +
-		`|malformed|acceptable|NotInList|NotSupported|NotImplemented|Unsupported|Unknown|Missing|ValueFormat`)
+	alreadyOffPattern = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?i)\b(power(ed)?|already|turned|switched)( state)?( is)?( already)?( ` +
+			`powered)? off\b|InvalidOperationForSystemState`)
+	})
+	otherReasonPattern = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?i)busy|progress|not ` +
+			`ready|starting|initiali|later|retry|temporar|lock|maintenance|disabled|denied|privilege|permi` +
+			`|malformed|acceptable|NotInList|NotSupported|NotImplemented|Unsupported|Unknown|Missing|ValueFormat`)
+	})
 )
 
 // powerOffError converts the response to a power-off command to an error, or to nil if the command
@@ -35,8 +40,8 @@ func (d *Device) powerOffError(command string, r response, wasOff bool) error {
 	if r.status != http.StatusBadRequest && r.status != http.StatusConflict {
 		return err
 	}
-	saysAlreadyOff := alreadyOffPattern.MatchString(r.errorText)
-	namesOtherReason := otherReasonPattern.MatchString(r.errorText)
+	saysAlreadyOff := alreadyOffPattern().MatchString(r.errorText)
+	namesOtherReason := otherReasonPattern().MatchString(r.errorText)
 	if saysAlreadyOff || (wasOff && !namesOtherReason) {
 		return fmt.Errorf("%w: %w", fencing.ErrAlreadyInState, err)
 	}
@@ -56,9 +61,11 @@ func allowsOnlyPowerOn(allowed []string) bool {
 	return slices.Contains(allowed, "On")
 }
 
-var invalidSessionPattern = regexp.MustCompile(
-	`(?i)NoValidSession|InvalidSession|Session(Expired|Terminated|TimedOut|NotFound)`,
-)
+var invalidSessionPattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(
+		`(?i)NoValidSession|InvalidSession|Session(Expired|Terminated|TimedOut|NotFound)`,
+	)
+})
 
 // isLoginRejection reports whether an HTTP error means that the BMC rejected the login or session,
 // as opposed to the requested operation. BMCs signal that with 401, with 403, with an endless
@@ -71,7 +78,7 @@ func isLoginRejection(status int, errorText string) bool {
 		http.StatusConflict, http.StatusGone,
 		http.StatusPreconditionFailed, http.StatusPreconditionRequired, http.StatusUnsupportedMediaType,
 		http.StatusRequestEntityTooLarge:
-		return invalidSessionPattern.MatchString(errorText)
+		return invalidSessionPattern().MatchString(errorText)
 	}
-	return status >= 400 && (status < 500 || invalidSessionPattern.MatchString(errorText))
+	return status >= 400 && (status < 500 || invalidSessionPattern().MatchString(errorText))
 }

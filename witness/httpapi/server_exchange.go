@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
@@ -22,10 +23,20 @@ const (
 	HeaderTraceparent = "traceparent"
 )
 
+const maxRequestIDLength = 128
+
 var (
-	requestIDPattern   = regexp.MustCompile(`^[!-~]{1,128}$`)
-	traceparentPattern = regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
+	requestIDPattern   = regexp.MustCompile(`^[!-~]+$`)
+	traceparentPattern = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
+	})
 )
+
+// isValidRequestID reports whether a client's request ID can be used. The length is checked
+// separately, because a counted repeat in the pattern would need much memory.
+func isValidRequestID(id string) bool {
+	return len(id) <= maxRequestIDLength && requestIDPattern.MatchString(id)
+}
 
 // withCaller creates the [caller] of a request, and returns the request with the caller in its
 // context. It copies the client's request ID and trace to the response. Malformed values are
@@ -37,13 +48,13 @@ func withCaller(w http.ResponseWriter, r *http.Request) (*http.Request, *caller)
 		Reason: cleanHeaderValue(r, api.HeaderReason),
 		Ticket: cleanHeaderValue(r, api.HeaderTicket),
 	}
-	if c.requestID = r.Header.Get(HeaderRequestID); requestIDPattern.MatchString(c.requestID) {
+	if c.requestID = r.Header.Get(HeaderRequestID); isValidRequestID(c.requestID) {
 		c.attribution.RequestID = c.requestID
 	} else {
 		c.requestID = strings.ToLower(rand.Text())
 	}
 	c.responseHeader.Set(HeaderRequestID, c.requestID)
-	if trace := r.Header.Get(HeaderTraceparent); traceparentPattern.MatchString(trace) {
+	if trace := r.Header.Get(HeaderTraceparent); trace != "" && traceparentPattern().MatchString(trace) {
 		c.attribution.TraceParent = trace
 		c.responseHeader.Set(HeaderTraceparent, trace)
 	}

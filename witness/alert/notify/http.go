@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
@@ -262,7 +263,9 @@ func formatTeams(m *message) jsonObject {
 	}
 }
 
-var ntfyTopic = regexp.MustCompile(`^[-_A-Za-z0-9]{1,64}$`)
+var ntfyTopic = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[-_A-Za-z0-9]{1,64}$`)
+})
 
 // openNtfy parses the settings of an ntfy receiver. The URL of the topic is in the setting "url",
 // or in "secret" if anyone who knows the topic can read it.
@@ -275,7 +278,7 @@ func openNtfy(o *receiverBuilder) []target {
 	}
 	u := o.parseURL(setting, cmp.Or(secret, address))
 	topic := strings.Trim(u.Path, "/")
-	if u.Host != "" && !ntfyTopic.MatchString(topic) {
+	if u.Host != "" && !ntfyTopic().MatchString(topic) {
 		o.Add("%s: must end with a topic of up to 64 letters, digits, - and _, such as https://ntfy.example.org/ops",
 			setting)
 	}

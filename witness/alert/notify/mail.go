@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	gomail "github.com/wneessen/go-mail"
@@ -30,8 +31,11 @@ type mailer struct {
 	queue     mailQueue
 }
 
-// ehloName matches a domain name or an address literal (RFC 5321, section 4.1.1.1).
-var ehloName = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9.-]{0,254}|\[(IPv6:)?[0-9A-Fa-f:.]+\])$`)
+// ehloName matches a domain name or an address literal (RFC 5321, section 4.1.1.1). It is
+// compiled on first use, because a counted repeat needs much memory.
+var ehloName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9.-]{0,254}|\[(IPv6:)?[0-9A-Fa-f:.]+\])$`)
+})
 
 // openMail parses the settings of an email receiver, and returns its target.
 func openMail(o *receiverBuilder) []target {
@@ -51,7 +55,7 @@ func openMail(o *receiverBuilder) []target {
 	if s.to, err = mail.ParseAddressList(to); err != nil || len(s.to) == 0 {
 		o.Add("to: must be a comma-separated list of email addresses")
 	}
-	if s.ehlo != "" && !ehloName.MatchString(s.ehlo) {
+	if s.ehlo != "" && !ehloName().MatchString(s.ehlo) {
 		o.Add("ehlo: must be a host name such as witness.example.org, or an address such as [192.0.2.1]")
 	}
 	if (o.client.User == "") != (o.client.Password == "") {
