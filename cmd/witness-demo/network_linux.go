@@ -48,7 +48,8 @@ func newBlackhole(addresses []netip.Addr) (*blackhole, error) {
 			}
 			b.sockets = append(b.sockets, fd)
 			if err := dropPackets(fd); err != nil {
-				return b, fmt.Errorf("cannot drop the packets of a socket: %w", err)
+				return b, fmt.Errorf("cannot simulate the network failure, "+
+					"because the kernel refused a packet filter: %w", err)
 			}
 		}
 	}

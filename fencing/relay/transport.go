@@ -88,7 +88,9 @@ func (d *Device) sendOnce(ctx context.Context, r request) (status int, body []by
 	}
 	req, err := http.NewRequestWithContext(ctx, r.method, address, strings.NewReader(r.body))
 	if err != nil {
-		return 0, nil, errors.New("cannot build the HTTP request")
+		// The original error is omitted, because it quotes the URL, which can contain the password.
+		return 0, nil, errors.New("no request was sent to the relay, because its URL is invalid. " +
+			"Check the setting url")
 	}
 	if hasPassword && d.protocol.auth == "basic" {
 		req.SetBasicAuth(d.config.Username, d.config.Password)

@@ -340,7 +340,7 @@ var serviceKinds = []Kind{
 		Weight:      WeightOutage,
 		NotifyAfter: 3 * time.Second,
 		Title:       "all targets of a DNS pool are down",
-		IfIgnored:   "clients get no healthy address, and the pool's `when_empty` setting determines the DNS response",
+		IfIgnored:   "clients get the DNS response that the pool's `when_empty` setting selects",
 		Impact: "Clients cannot find a healthy address for the pool's DNS name. The pool's `when_empty` setting " +
 			"determines what the witnesses return instead.",
 		LikelyCauses: "All targets have failed, or the health check is misconfigured.",

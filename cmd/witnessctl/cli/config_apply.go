@@ -85,10 +85,10 @@ func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) 
 	return strings.Join(words, " ")
 }
 
-const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if a running cluster or DNS
-zone would lose its DNS names, fencing, split-brain protection or corosync quorum device
-vote. To confirm such a change, type the name of the cluster or zone when prompted. In a
-script, pass that name with --yes NAME.
+const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it removes DNS names
+that are in use. It is also disruptive if a running cluster would lose its fencing, its
+split-brain protection or the vote of its quorum device. To confirm such a change, type
+the name of the cluster or zone when prompted. In a script, pass it with --yes NAME.
 
 A dry run (--dry-run) lists the changes and prints a command that applies them. That
 command is refused if the configuration has changed since the dry run.
