@@ -375,7 +375,7 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	if candidate.Report.After != c.Epoch {
 		return fmt.Errorf("its replication position may be outdated. "+
 			"It was read before the last primary (epoch %d) lost its role. "+
-			"A running witness-agent reports a new position automatically. "+
+			"A running agent reports a new position automatically. "+
 			"A custom client must read the position again and send it with `after: %[1]d`",
 			c.Epoch)
 	}
