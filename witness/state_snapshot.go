@@ -1,12 +1,15 @@
 package witness
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"io"
 	"time"
 
+	"github.com/quorate/quorate/internal/jsonstream"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
@@ -24,8 +27,15 @@ import (
 )
 
 // snapshot is the stored form of a State. Its fields have a fixed order and its lists are sorted by
-// key, so equal states are encoded as equal bytes.
+// key, so equal states are encoded as equal bytes. The key-value store is by far the largest part,
+// and is encoded separately from the fields around it.
 type snapshot struct {
+	fieldsBeforeKV
+	KV *kv.Store `json:"kv"`
+	fieldsAfterKV
+}
+
+type fieldsBeforeKV struct {
 	Format          int                         `json:"format"`
 	Index           uint64                      `json:"index"`
 	Term            uint64                      `json:"term"`
@@ -63,8 +73,9 @@ type snapshot struct {
 	CA              *membership.CA              `json:"authority,omitempty"`
 	Invites         []*membership.Invitation    `json:"invites,omitempty"`
 	Certs           []*membership.Certificate   `json:"certificates,omitempty"`
-	KV              *kv.Store                   `json:"kv"`
+}
 
+type fieldsAfterKV struct {
 	Principals    []*access.Principal     `json:"principals,omitempty"`
 	BreakGlass    []access.BreakGlassCode `json:"break_glass,omitempty"`
 	OpenClusters  []string                `json:"open_clusters,omitempty"`
@@ -88,20 +99,40 @@ const snapshotFormat = 2
 
 // Marshal encodes the whole state as JSON. Equal states give equal bytes.
 func (s *State) Marshal() ([]byte, error) {
-	snap := snapshot{
-		Format:               snapshotFormat,
-		Index:                s.Index,
-		Term:                 s.Term,
-		Now:                  s.Now,
-		Wall:                 s.Wall,
-		ClusterID:            s.ClusterID,
-		Incarnation:          s.Incarnation,
-		Level:                s.FeatureLevel,
-		Digest:               s.digest,
-		ConfigVersion:        s.ConfigVersion,
-		DNSIndex:             s.DNSIndex,
-		DNSWall:              s.DNSWall,
-		Config:               s.Config,
+	var out bytes.Buffer
+	if err := s.writeJSON(&out); err != nil {
+		return nil, err
+	}
+	return out.Bytes(), nil
+}
+
+func (s *State) writeJSON(w io.Writer) error {
+	snap := s.toSnapshot()
+	out := jsonstream.NewObject(w)
+	out.Fields(snap.fieldsBeforeKV)
+	out.Field("kv", snap.KV.WriteJSON)
+	out.Fields(snap.fieldsAfterKV)
+	return out.Close()
+}
+
+func (s *State) toSnapshot() *snapshot {
+	snap := &snapshot{KV: s.KV}
+	snap.fieldsBeforeKV = fieldsBeforeKV{
+		Format:        snapshotFormat,
+		Index:         s.Index,
+		Term:          s.Term,
+		Now:           s.Now,
+		Wall:          s.Wall,
+		ClusterID:     s.ClusterID,
+		Incarnation:   s.Incarnation,
+		Level:         s.FeatureLevel,
+		Digest:        s.digest,
+		ConfigVersion: s.ConfigVersion,
+		DNSIndex:      s.DNSIndex,
+		DNSWall:       s.DNSWall,
+		Config:        s.Config,
+	}
+	snap.fieldsAfterKV = fieldsAfterKV{
 		configChanges:        s.changes,
 		Leaderless:           s.Leaderless,
 		Blackout:             s.Blackout,
@@ -109,7 +140,6 @@ func (s *State) Marshal() ([]byte, error) {
 		Majority:             s.QuorumRestoredAt,
 		RiskyChange:          s.RiskyChange,
 		Serials:              s.Serials,
-		KV:                   s.KV,
 	}
 	snap.Hosts = textutil.CollectValues(s.HostStates().All())
 	snap.Pools = textutil.CollectValues(s.Pools())
@@ -124,7 +154,7 @@ func (s *State) Marshal() ([]byte, error) {
 	snap.ZoneKeys, snap.Written, snap.ExternalRecords = s.Zones.Save()
 	snap.Principals, snap.BreakGlass, snap.OpenClusters, snap.AccessReports, snap.SignedOut = s.Directory.Save()
 	snap.NodeKeys, snap.Former, snap.Removed, snap.CA, snap.Invites, snap.Certs = s.Roster.Save()
-	return json.Marshal(snap)
+	return snap
 }
 
 // Unmarshal decodes the output of [State.Marshal]. It returns an error if the input is invalid, has
@@ -193,13 +223,14 @@ func Unmarshal(raw []byte) (*State, error) {
 }
 
 // Hash returns the SHA-256 of the output of [State.Marshal], in hexadecimal. It is equal on two
-// witnesses that have applied the same log up to the same index.
+// witnesses that have applied the same log up to the same index. Every witness calls it
+// regularly, so it does not hold the encoded state in memory.
 func (s *State) Hash() string {
-	raw, err := s.Marshal()
-	if err != nil {
+	sum := sha256.New()
+	if err := s.writeJSON(sum); err != nil {
 		panic(fmt.Sprintf("witness: cannot encode the state: %v", err))
 	}
-	return HashSnapshot(raw)
+	return hex.EncodeToString(sum.Sum(nil))
 }
 
 // HashSnapshot returns the [State.Hash] of a state, given the output of its Marshal method.

@@ -17,7 +17,8 @@ const module = "github.com/quorate/quorate"
 // corePackages maps each deterministic package to the packages that it may import. It may also
 // import whatever those may import.
 var corePackages = map[string][]string{
-	"witness/kv":                          nil,
+	"internal/jsonstream":                 nil,
+	"witness/kv":                          {"internal/jsonstream"},
 	"witness/health":                      {"witness/entry"},
 	"internal/textutil":                   nil,
 	"witness/api":                         {"internal/escape", "internal/textutil"},

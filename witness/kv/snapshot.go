@@ -5,6 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
+
+	"github.com/quorate/quorate/internal/jsonstream"
 )
 
 // snapshotFormat is raised when the JSON form changes in a way that older code
@@ -14,17 +18,22 @@ const snapshotFormat = 1
 // snapshot is the JSON form of a Store. It has the keys as of the compacted revision and all later
 // events, which are replayed to get the current state.
 type snapshot struct {
-	Format           int           `json:"format"`
-	Revision         int64         `json:"revision"`
-	Compacted        int64         `json:"compacted"`
-	RestoredRevision int64         `json:"reborn,omitempty"`
-	Epoch            uint64        `json:"epoch"`
-	Digest           uint64        `json:"digest"`
-	Keys             []*KeyValue   `json:"keys"`
-	Boundary         []loggedEvent `json:"boundary"` // Boundary holds the events of the compacted revision.
+	snapshotHeader
+	Keys     []*KeyValue   `json:"keys"`
+	Boundary []loggedEvent `json:"boundary"` // Boundary holds the events of the compacted revision.
 	// Log has one element for each revision after the compacted revision.
 	Log    [][]loggedEvent `json:"log"`
 	Leases []savedLease    `json:"leases"`
+}
+
+// snapshotHeader holds the fields of a snapshot that have a fixed size.
+type snapshotHeader struct {
+	Format           int    `json:"format"`
+	Revision         int64  `json:"revision"`
+	Compacted        int64  `json:"compacted"`
+	RestoredRevision int64  `json:"reborn,omitempty"`
+	Epoch            uint64 `json:"epoch"`
+	Digest           uint64 `json:"digest"`
 }
 
 // loggedEvent is an Event in a snapshot. It omits Prev, which the replay reconstructs.
@@ -42,38 +51,68 @@ type savedLease struct {
 	Owner string `json:"owner,omitempty"`
 }
 
-// MarshalJSON writes the whole Store with its history. Equal Stores give equal bytes.
+// MarshalJSON returns the output of [Store.WriteJSON].
 func (s *Store) MarshalJSON() ([]byte, error) {
-	snap := snapshot{
+	var out bytes.Buffer
+	err := s.WriteJSON(&out)
+	return out.Bytes(), err
+}
+
+// WriteJSON writes the whole Store with its history. Equal Stores give equal bytes. It encodes one
+// key, revision or lease at a time, so the encoded Store is never held in memory.
+func (s *Store) WriteJSON(w io.Writer) error {
+	out := jsonstream.NewObject(w)
+	out.Fields(snapshotHeader{
 		Format:           snapshotFormat,
 		Revision:         s.rev,
 		Compacted:        s.compacted,
 		RestoredRevision: s.restoredRev,
 		Epoch:            s.epoch,
 		Digest:           s.digest,
-		Keys:             s.keysAtRevision(s.compacted, fromKey, fromKey),
-		Boundary:         []loggedEvent{},
-		Log:              [][]loggedEvent{},
-		Leases:           []savedLease{},
-	}
-	if snap.Keys == nil {
-		snap.Keys = []*KeyValue{}
-	}
-	for rev, evs := range s.log.revisionsFrom(s.compacted) {
-		logged := make([]loggedEvent, len(evs))
-		for i, ev := range evs {
-			logged[i] = loggedEvent{ev.Type, ev.KV}
+	})
+	jsonstream.Array(out, "keys", slices.Values(s.keysAtRevision(s.compacted, fromKey, fromKey)))
+	jsonstream.Array(out, "boundary", slices.Values(s.boundaryEvents()))
+	jsonstream.Array(out, "log", s.revisionsAfterBoundary)
+	jsonstream.Array(out, "leases", s.savedLeases)
+	return out.Close()
+}
+
+// boundaryEvents returns the events of the compacted revision, if the history still has them.
+func (s *Store) boundaryEvents() []loggedEvent {
+	var boundary []loggedEvent
+	for rev, events := range s.log.revisionsFrom(s.compacted) {
+		if rev != s.compacted {
+			break
 		}
-		if rev == s.compacted {
-			snap.Boundary = logged
-		} else {
-			snap.Log = append(snap.Log, logged)
+		boundary = toLoggedEvents(events)
+	}
+	return boundary
+}
+
+// revisionsAfterBoundary yields the events of each revision after the compacted revision.
+func (s *Store) revisionsAfterBoundary(yield func([]loggedEvent) bool) {
+	for rev, events := range s.log.revisionsFrom(s.compacted) {
+		if rev != s.compacted && !yield(toLoggedEvents(events)) {
+			return
 		}
 	}
+}
+
+// savedLeases yields the leases in the form in which a snapshot stores them.
+func (s *Store) savedLeases(yield func(savedLease) bool) {
 	for l := range s.Leases() {
-		snap.Leases = append(snap.Leases, savedLease{l.ID, l.TTL, l.Epoch, l.Dead, l.Owner})
+		if !yield(savedLease{l.ID, l.TTL, l.Epoch, l.Dead, l.Owner}) {
+			return
+		}
 	}
-	return json.Marshal(snap)
+}
+
+func toLoggedEvents(events []Event) []loggedEvent {
+	logged := make([]loggedEvent, len(events))
+	for i, event := range events {
+		logged[i] = loggedEvent{event.Type, event.KV}
+	}
+	return logged
 }
 
 // UnmarshalJSON replaces *s, which must not be shared, with the Store that MarshalJSON wrote. It
