@@ -10,8 +10,9 @@ func (a *API) Undecided(pattern string) { a.mux.Handle(pattern, http.NotFoundHan
 
 // SchemaTypes returns the Go types of all requests and responses.
 func (a *API) SchemaTypes() (all []reflect.Type) {
-	for name := range a.schemas.Map() {
-		all = append(all, a.schemas.TypeFromRef("#/components/schemas/"+name))
+	schemas := a.generateOpenAPI().Components.Schemas
+	for name := range schemas.Map() {
+		all = append(all, schemas.TypeFromRef("#/components/schemas/"+name))
 	}
 	return all
 }

@@ -61,11 +61,11 @@ func panicOnError(err error) {
 }
 
 // registerOpenAPIRoutes serves the document as OpenAPI 3.1 and 3.0, each in JSON and in YAML. Each
-// form is built on its first request. The function is called before the operations are registered.
-func (a *API) registerOpenAPIRoutes(h huma.API) {
+// form is built on its first request.
+func (a *API) registerOpenAPIRoutes() {
 	for version, name := range map[string]string{"3.1.0": "GET /openapi", "3.0.3": "GET /openapi-3.0"} {
 		text := sync.OnceValue(func() []byte {
-			raw, err := json.Marshal(a.buildOpenAPIDocument(h.OpenAPI(), version))
+			raw, err := json.Marshal(a.buildOpenAPIDocument(a.generateOpenAPI(), version))
 			panicOnError(err)
 			return raw
 		})

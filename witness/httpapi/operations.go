@@ -3,6 +3,8 @@ package httpapi
 import (
 	"strings"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
@@ -52,6 +54,8 @@ type operation struct {
 	unavailable error
 	// register adds the operation's handler to the router.
 	register registerFunc
+	// responseSchema describes the JSON response. It is set only for the OpenAPI document.
+	responseSchema *huma.Schema
 }
 
 // mayChangeState reports whether an operation is not a GET and requires more than the read

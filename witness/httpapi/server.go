@@ -205,6 +205,8 @@ type API struct {
 	csrfSecret string // csrfSecret is the random input of CSRF tokens.
 
 	schemas huma.Registry
+	// describesResponses is true only for the temporary API of [API.generateOpenAPI].
+	describesResponses bool
 
 	routes map[string]operation // routes is keyed by "METHOD /path".
 
@@ -235,13 +237,13 @@ func New(opts Options) *API {
 	a.etags.seed, a.csrfSecret = maphash.MakeSeed(), rand.Text()
 	a.entryLimiter.Rate = entriesPerSecond
 	a.entryLimiter.Burst = entryBurst
-	a.ensureRoutes = sync.OnceFunc(a.registerOperations)
+	a.ensureRoutes = sync.OnceFunc(func() { a.registerOperations() })
 	return a
 }
 
 // registerOperations configures the huma framework, and adds all operations, the OpenAPI document
-// and the web UI to the router.
-func (a *API) registerOperations() {
+// and the web UI to the router. It returns the framework's description of the operations.
+func (a *API) registerOperations() *huma.OpenAPI {
 	cfg := huma.DefaultConfig("Quorate witness", a.backend.NodeInfo().Version)
 	cfg.DocsPath, cfg.SchemasPath = "", "" // A documentation page would need a CDN.
 	cfg.CreateHooks = nil                  // Responses get no $schema links.
@@ -250,7 +252,7 @@ func (a *API) registerOperations() {
 	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[api.Duration](), reflect.TypeFor[float64]())
 	cfg.OpenAPIPath = "" // registerOpenAPIRoutes serves the document instead.
 	h := humago.New(a.mux, cfg)
-	a.registerOpenAPIRoutes(h)
+	a.registerOpenAPIRoutes()
 	a.registerWebUIRoutes()
 	h.UseMiddleware(a.operationMiddleware)
 	a.schemas = h.OpenAPI().Components.Schemas
@@ -266,11 +268,21 @@ func (a *API) registerOperations() {
 		}
 	}
 	a.mux.HandleFunc("/", a.notFound)
+	return h.OpenAPI()
+}
+
+// generateOpenAPI returns the framework's description of the operations, including the schemas of
+// their responses. It uses a temporary API, so that the schemas can be freed afterwards.
+func (a *API) generateOpenAPI() *huma.OpenAPI {
+	described := New(a.opts)
+	described.describesResponses = true
+	generated := described.registerOperations()
 	// The framework cannot see the types in a stream.
-	a.schemas.Schema(reflect.TypeFor[api.LiveEvent](), true, "")
-	schemas := a.schemas.Map()
+	described.schemas.Schema(reflect.TypeFor[api.LiveEvent](), true, "")
+	schemas := described.schemas.Map()
 	delete(schemas, "ErrorModel") // Clients never see the framework's own error types.
 	delete(schemas, "ErrorDetail")
+	return generated
 }
 
 // ServeHTTP authenticates a request, reads its body within the limits, and passes it to its

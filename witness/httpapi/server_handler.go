@@ -63,14 +63,25 @@ func serveState[I interface{ isConsistent() bool }, O any](
 
 // serveJSON registers a handler whose result is the JSON body of the response. It fills in the
 // metadata of the result.
+//
+// The framework sees the body as a value of any type. Otherwise it would keep several megabytes of
+// response schemas in memory, which only the OpenAPI document needs.
 func serveJSON[I, O any](f func(context.Context, *I) (O, error)) registerFunc {
 	return func(a *API, h huma.API, op *operation, tag string) {
-		serveRaw(func(ctx context.Context, in *I) (*body[O], error) {
+		if a.describesResponses {
+			op.responseSchema = bodySchema(h, reflect.TypeFor[body[O]]())
+		}
+		serveRaw(func(ctx context.Context, in *I) (*body[any], error) {
 			out, err := f(ctx, in)
 			a.fillMeta(&out, a.backend.State())
-			return &body[O]{out}, err
+			return &body[any]{out}, err
 		})(a, h, op, tag)
 	}
+}
+
+// bodySchema registers and returns the schema of the only field of a [body] type.
+func bodySchema(h huma.API, bodyType reflect.Type) *huma.Schema {
+	return huma.SchemaFromField(h.OpenAPI().Components.Schemas, bodyType.Field(0), bodyType.Name()+"Body")
 }
 
 // serveRaw registers a handler that sets the status, the headers or a stream itself, in the way
@@ -141,6 +152,15 @@ func (op *operation) toHumaOperation(h huma.API, tag string) huma.Operation {
 	if op.isWatchable() {
 		params = watchParams(op)
 	}
+	responses := map[string]*huma.Response{"default": {
+		Description: "The request failed. The `code` field identifies the kind of error.",
+		Content:     map[string]*huma.MediaType{problemContentType: {Schema: schema}},
+	}}
+	if op.responseSchema != nil {
+		responses["200"] = &huma.Response{
+			Content: map[string]*huma.MediaType{"application/json": {Schema: op.responseSchema}},
+		}
+	}
 	return huma.Operation{
 		OperationID:     op.id,
 		Method:          method,
@@ -150,10 +170,7 @@ func (op *operation) toHumaOperation(h huma.API, tag string) huma.Operation {
 		Parameters:      params,
 		MaxBodyBytes:    cmp.Or(op.maxBody, maxBody),
 		BodyReadTimeout: -1, // The body is already in memory, and a read deadline would end waiting requests.
-		Responses: map[string]*huma.Response{"default": {
-			Description: "The request failed. The `code` field identifies the kind of error.",
-			Content:     map[string]*huma.MediaType{problemContentType: {Schema: schema}},
-		}},
+		Responses:       responses,
 	}
 }
 
