@@ -309,14 +309,13 @@ func (f *failoverRun) fencePrimary(ctx context.Context, view *adminapi.ClusterOv
 	request.IdempotencyKey = f.options.idempotencyKey()
 	var body adminapi.RequestStatusBody
 	err := a.send(ctx, postCall("/v1/fences", request).asRepeatable(), &body)
-	if ended, ok := errors.AsType[*api.Error](err); ok && ended.Code == api.CodeUnconfirmed {
-		// The power-off failed before the witness responded. The error lacks the outcome, so the
-		// request is marked as pending, which makes awaitRequest fetch it.
-		body.Request = &api.Request{ID: ended.Request, Status: api.StatusPending}
-	} else if err != nil {
+	err = a.fetchEndedRequest(ctx, err, max(f.options.timeout, promptResultWait), &body)
+	if body.Request != nil {
+		f.report.Request = body.Request.ID
+	}
+	if err != nil {
 		return err
 	}
-	f.report.Request = body.Request.ID
 	if err := a.awaitRequest(ctx, f.options.timeout, &body); err != nil {
 		return err
 	}

@@ -84,16 +84,11 @@ func (a *app) approveRequest(c *cobra.Command) action {
 	o.addWaitFlags(c, 3*time.Minute)
 	return func(ctx context.Context, args []string) error {
 		body, err := a.respondToRequest(ctx, args[0], "approve")
-		switch {
-		case err != nil:
+		if err := a.fetchEndedRequest(ctx, err, promptResultWait, body); err != nil {
 			return err
-		case o.wait || body.Request.Status == cluster.StatusDone:
-			return a.awaitAndReportRequest(ctx, o.timeout, body)
 		}
-		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "request %d was approved. Follow its progress with `witnessctl events --follow`\n",
-				body.Request.ID)
-		})
+		return a.reportRequest(ctx, &o, body,
+			"request %d was approved. Follow its progress with `witnessctl events --follow`\n")
 	}
 }
 
@@ -131,8 +126,8 @@ func (a *app) confirmPowerOff(ctx context.Context, host string) error {
 		host, usage)
 	line, err := a.readLine()
 	if err != nil && line == "" {
-		return fmt.Errorf("the power-off was not confirmed, so nothing was changed. Your answer to the prompt could "+
-			"not be read: %w", err)
+		fmt.Fprintln(a.err) // The error must not appear on the line of the prompt.
+		return fmt.Errorf("no host name was entered, so nothing was changed. Reading from the terminal failed: %w", err)
 	}
 	if got := strings.TrimSpace(line); got != host {
 		return fmt.Errorf("the host name does not match, so nothing was changed. You typed %q instead of %q", got, host)
@@ -199,43 +194,22 @@ func (o *requestOptions) idempotencyKey() string {
 	return rand.Text()
 }
 
-// submitRequest posts a request, such as a power-off, and waits for its result unless it is a dry
-// run or `--wait` is off.
+// submitRequest posts a request, such as a power-off, and prints its result or the result of the
+// dry run.
 //
 // The request must contain an idempotency key. The key makes it safe to send the request to another
 // witness if the first one does not respond.
 func (a *app) submitRequest(ctx context.Context, options *requestOptions, target string, request any) error {
 	var body adminapi.RequestStatusBody
-	if err := a.send(ctx, postCall(target, request).asRepeatable(), &body); err != nil {
+	err := a.send(ctx, postCall(target, request).asRepeatable(), &body)
+	if err := a.fetchEndedRequest(ctx, err, promptResultWait, &body); err != nil {
 		return err
 	}
 	if body.Preview != nil {
 		return a.print(body, func(out io.Writer) { writePreview(out, &body) })
 	}
-	if !options.wait && body.Request.Status != cluster.StatusAwaitingApproval {
-		return a.print(body, func(out io.Writer) {
-			fmt.Fprintf(out, "request %d was accepted. Follow it with `witnessctl events --follow`\n", body.Request.ID)
-		})
-	}
-	return a.awaitAndReportRequest(ctx, options.timeout, &body)
-}
-
-// awaitAndReportRequest waits for a request, prints its result, and returns the error that
-// determines the exit code.
-func (a *app) awaitAndReportRequest(
-	ctx context.Context, timeout time.Duration, body *adminapi.RequestStatusBody,
-) error {
-	if err := a.awaitRequest(ctx, timeout, body); err != nil {
-		return err
-	}
-	if err := a.print(body, func(out io.Writer) {
-		if body.Request.Status == cluster.StatusDone {
-			fmt.Fprintf(out, "done: %s\n", body.Request.Message)
-		}
-	}); err != nil {
-		return err
-	}
-	return requestOutcomeError(body, timeout)
+	return a.reportRequest(ctx, options, &body,
+		"request %d was accepted. Follow it with `witnessctl events --follow`\n")
 }
 
 // awaitRequest polls a request and updates body until the request has ended or needs an approval.
