@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,30 +16,27 @@ import (
 
 var testClient = netip.MustParseAddr("192.0.2.1")
 
-// normalizeReply parses a reply into a form in which two replies can be compared. It removes only
-// the differences that name compression causes, which are the letter case of names and the data
-// lengths.
-func normalizeReply(t testing.TB, raw []byte) *dns.Msg {
-	t.Helper()
-	m := mustUnpack(t, raw)
-	for _, section := range [][]dns.RR{m.Answer, m.Ns, m.Extra} {
-		for i, rr := range section {
-			lower, err := dns.NewRR(strings.ToLower(rr.String()))
-			if err == nil && lower != nil && rr.Header().Rrtype != dns.TypeTXT {
-				lower.Header().Rdlength = 0
-				section[i] = lower
-			}
-			section[i].Header().Name = strings.ToLower(section[i].Header().Name)
-			section[i].Header().Rdlength = 0
-		}
+// isSameReply reports whether two replies are equal, except for the differences that name
+// compression causes, which are the letter case of names in records and the data lengths.
+func isSameReply(a, b *dns.Msg) bool {
+	if a.MsgHdr != b.MsgHdr || !slices.Equal(a.Question, b.Question) {
+		return false
 	}
-	return m
+	return slices.EqualFunc(a.Answer, b.Answer, isSameWireRecord) &&
+		slices.EqualFunc(a.Ns, b.Ns, isSameWireRecord) &&
+		slices.EqualFunc(a.Extra, b.Extra, isSameWireRecord)
+}
+
+func isSameWireRecord(a, b dns.RR) bool {
+	if a.Header().Rrtype == dns.TypeOPT { // dns.IsDuplicate never matches OPT records.
+		return reflect.DeepEqual(a, b)
+	}
+	return a.Header().Ttl == b.Header().Ttl && dns.IsDuplicate(a, b)
 }
 
 // compareFast checks that the fast path either gives the same answer as the slow path or declines.
 // It reports whether the fast path answered.
 func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
-	t.Helper()
 	now := batchTime{seconds: 1000, millis: 5}
 	query := bytes.Clone(packet)
 	var q fastQuery
@@ -54,10 +52,9 @@ func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
 	if !bytes.Equal(slow[:headerSize], out[:headerSize]) {
 		t.Fatalf("headers differ: fast %x, slow %x, query %x", out[:headerSize], slow[:headerSize], packet)
 	}
-	// Most replies are already equal, and normalizeReply is expensive.
-	parsed := mustUnpack(t, out[:r.size])
-	if !bytes.Equal(out[:r.size], slow) && !reflect.DeepEqual(parsed, mustUnpack(t, slow)) {
-		if got, want := normalizeReply(t, out[:r.size]), normalizeReply(t, slow); !reflect.DeepEqual(got, want) {
+	got := mustUnpack(t, out[:r.size])
+	if !bytes.Equal(out[:r.size], slow) {
+		if want := mustUnpack(t, slow); !isSameReply(got, want) {
 			t.Fatalf("query %x\nfast %v\nslow %v", packet, got, want)
 		}
 	}
@@ -74,7 +71,6 @@ func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
 // queryFor encodes a query. The bits of variant select its features: 1 sets RD, 2 adds EDNS, 4 sets
 // DO, 8 adds a cookie, 16 and 32 select the UDP size, and 64 sets CD and AD.
 func queryFor(t testing.TB, name string, typ uint16, variant int) []byte {
-	t.Helper()
 	m := new(dns.Msg).SetQuestion(name, typ)
 	m.RecursionDesired = variant&1 != 0
 	if variant&2 != 0 {

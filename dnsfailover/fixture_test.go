@@ -51,14 +51,18 @@ func newQuestion(name string, typ uint16) dns.Question {
 }
 
 func mustPack(t testing.TB, m *dns.Msg) []byte {
-	t.Helper()
-	return must.Get(m.Pack())(t)
+	raw, err := m.Pack()
+	if err != nil {
+		t.Helper() // Helper walks the stack, which is too slow to do for every message.
+		t.Fatal(err)
+	}
+	return raw
 }
 
 func mustUnpack(t testing.TB, raw []byte) *dns.Msg {
-	t.Helper()
 	m := new(dns.Msg)
 	if err := m.Unpack(raw); err != nil {
+		t.Helper()
 		t.Fatalf("the message does not parse: %v: %x", err, raw)
 	}
 	return m

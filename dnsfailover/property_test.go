@@ -190,7 +190,6 @@ func newFenceCheck(clusters []ClusterView) fenceCheck {
 // checkAnswer checks that one answer names no fenced host, and returns the number of addresses in
 // the answer.
 func (c fenceCheck) checkAnswer(t *testing.T, name string, typ uint16, a answer) (addresses int) {
-	t.Helper()
 	for _, rr := range slices.Concat(a.answer, a.additional) {
 		var addr netip.Addr
 		switch rr := rr.(type) {

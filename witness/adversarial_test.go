@@ -37,7 +37,7 @@ import (
 // that the same fields had elsewhere. The test uses reflection, so it covers new commands and
 // fields automatically.
 func FuzzHostileEntries(f *testing.F) {
-	p := newScenarioCorpus(f)
+	p := loadScenarioCorpus(f)
 	seeds := uint64(1) // TestHostileEntries runs the other seeds.
 	if flag.Lookup("test.fuzz").Value.String() != "" {
 		seeds = 50
@@ -53,7 +53,7 @@ var hostileSeeds = flag.Uint64("hostile", 300, "how many seeds TestHostileEntrie
 // TestHostileEntries runs the check of FuzzHostileEntries on fixed seeds. Without the fuzzer's
 // instrumentation, it is a hundred times faster.
 func TestHostileEntries(t *testing.T) {
-	p := newScenarioCorpus(t)
+	p := loadScenarioCorpus(t)
 	memlog.RunSeeds(t, *seedFlag, *hostileSeeds, func(seed uint64) { p.applyHostileEntries(t, randomBytes(seed)) })
 }
 
@@ -65,7 +65,7 @@ func TestHostileEntries(t *testing.T) {
 // compares the state with its earlier hash, and with an untouched equal state, which also covers
 // the lookup tables that snapshots leave out.
 func TestStatesNeverChange(t *testing.T) {
-	p, n := newScenarioCorpus(t), 0
+	p, n := loadScenarioCorpus(t), 0
 	for _, begin := range []func() *witness.State{witness.New, bootstrappedState} {
 		for _, log := range p.logs {
 			s, untouched := begin(), begin()
@@ -115,9 +115,15 @@ func bootstrappedState() *witness.State {
 	return s
 }
 
-// newScenarioCorpus replays all scenarios and the administrative log, and collects their states and
-// field values.
-func newScenarioCorpus(t testing.TB) *scenarioCorpus {
+// cachedScenarioCorpus is filled by the first call of loadScenarioCorpus.
+var cachedScenarioCorpus *scenarioCorpus
+
+// loadScenarioCorpus replays all scenarios and the administrative log, and collects their states
+// and field values. All tests share the result, and must not modify it.
+func loadScenarioCorpus(t testing.TB) *scenarioCorpus {
+	if cachedScenarioCorpus != nil {
+		return cachedScenarioCorpus
+	}
 	p := &scenarioCorpus{logs: append(scenarioLogs(t), administrativeLog()), vocabulary: vocabulary{}}
 	for _, log := range p.logs {
 		s := bootstrappedState()
@@ -129,6 +135,7 @@ func newScenarioCorpus(t testing.TB) *scenarioCorpus {
 		}
 		p.states = append(p.states, states)
 	}
+	cachedScenarioCorpus = p
 	return p
 }
 

@@ -71,13 +71,17 @@ const MaxLeaderlessDelay = 5 * time.Second
 // [Log.Leaderless] at the time of the request. A new leader knows the current value from its first
 // entry on.
 //
-// A blackout always counts as too long, whatever the clocks show. absence describes the outage.
+// A blackout always counts as too long, whatever the clocks show. absence describes an outage that
+// was too long.
 func (s *Log) LeaderlessTooLong(before time.Duration) (absence message.Message, yes bool) {
 	if s.HadBlackoutSince(before) {
 		return message.New("log.blackout"), true
 	}
 	gap := s.Leaderless - before
-	return message.New("log.no-quorum", "gap_seconds", gap), gap > MaxLeaderlessDelay
+	if gap <= MaxLeaderlessDelay {
+		return message.None, false
+	}
+	return message.New("log.no-quorum", "gap_seconds", gap), true
 }
 
 // HadBlackoutSince reports whether all witnesses have been down at the same time since

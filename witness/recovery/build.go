@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -267,7 +268,8 @@ func (b *State) setStepsAndHash(execution *Execution, approvals, steps []StepSpe
 	}
 	// Strings and numbers always encode.
 	raw, _ := json.Marshal([]any{execution.Plan, execution.Mode, execution.Override, targets, execution.Steps})
-	execution.Hash = fmt.Sprintf("%x", sha256.Sum256(raw))
+	sum := sha256.Sum256(raw)
+	execution.Hash = hex.EncodeToString(sum[:])
 }
 
 // fenceApprovalWait returns how long the power-off request of a step may have to wait for approval

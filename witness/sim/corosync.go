@@ -33,7 +33,7 @@ type corosyncCluster struct {
 	nodes        []*qdevice
 	ringSeq      uint64
 	groupsSince  time.Duration // When the network last changed the groups of connected nodes.
-	groups       string
+	groups       [][]uint32    // The result of connectedGroup for each node.
 	formingUntil time.Duration // The nodes are adopting a new ring until this time.
 }
 
@@ -76,21 +76,22 @@ func (c *corosyncCluster) start() {
 // connectedGroup returns the IDs of the nodes that d can reach directly or through other nodes,
 // including d. The IDs are in ascending order, so the first one identifies the group.
 func (c *corosyncCluster) connectedGroup(d *qdevice) []uint32 {
-	seen := map[*qdevice]bool{d: true}
+	seen := make([]bool, len(c.nodes))
+	seen[slices.Index(c.nodes, d)] = true
 	for grown := true; grown; {
 		grown = false
-		for _, a := range c.nodes {
-			for _, b := range c.nodes {
-				if seen[a] && !seen[b] && c.w.net.isConnected(a.place, b.place) {
-					seen[b] = true
+		for i, a := range c.nodes {
+			for j, b := range c.nodes {
+				if seen[i] && !seen[j] && c.w.net.isConnected(a.place, b.place) {
+					seen[j] = true
 					grown = true
 				}
 			}
 		}
 	}
-	var ids []uint32
-	for _, o := range c.nodes {
-		if seen[o] {
+	ids := make([]uint32, 0, len(c.nodes))
+	for i, o := range c.nodes {
+		if seen[i] {
 			ids = append(ids, o.id)
 		}
 	}
@@ -102,18 +103,17 @@ func (c *corosyncCluster) connectedGroup(d *qdevice) []uint32 {
 // by one.
 func (c *corosyncCluster) formRings() {
 	w := c.w
-	groups := ""
-	for _, d := range c.nodes {
-		groups += fmt.Sprint(c.connectedGroup(d))
+	groups := make([][]uint32, len(c.nodes))
+	for i, d := range c.nodes {
+		groups[i] = c.connectedGroup(d)
 	}
-	if groups != c.groups {
+	if !slices.EqualFunc(groups, c.groups, slices.Equal) {
 		c.groups = groups
 		c.groupsSince = w.now
 	}
 	if w.now-c.groupsSince >= time.Second && w.now >= c.formingUntil {
 		done := map[uint32]bool{}
-		for _, d := range c.nodes {
-			group := c.connectedGroup(d)
+		for _, group := range groups {
 			if done[group[0]] {
 				continue
 			}

@@ -64,16 +64,17 @@ type queue struct{ heap []event }
 func isEarlier(a, b *event) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
 
 func (q *queue) push(ev event) {
+	i := len(q.heap)
 	q.heap = append(q.heap, ev)
-	i := len(q.heap) - 1
 	for i > 0 {
-		up := (i - 1) / 2
-		if !isEarlier(&q.heap[i], &q.heap[up]) {
+		parent := (i - 1) / 2
+		if !isEarlier(&ev, &q.heap[parent]) {
 			break
 		}
-		q.heap[i], q.heap[up] = q.heap[up], q.heap[i]
-		i = up
+		q.heap[i] = q.heap[parent]
+		i = parent
 	}
+	q.heap[i] = ev
 }
 
 // pop removes and returns the earliest event. It returns false if the queue is empty.
@@ -82,24 +83,21 @@ func (q *queue) pop() (event, bool) {
 		return event{}, false
 	}
 	top := q.heap[0]
+	// Earlier children move up, until the free position is the right one for the last event.
 	last := len(q.heap) - 1
-	q.heap[0] = q.heap[last]
+	free := 0
+	for child := 1; child < last; child = 2*free + 1 {
+		if child+1 < last && isEarlier(&q.heap[child+1], &q.heap[child]) {
+			child++
+		}
+		if !isEarlier(&q.heap[child], &q.heap[last]) {
+			break
+		}
+		q.heap[free] = q.heap[child]
+		free = child
+	}
+	q.heap[free] = q.heap[last]
 	q.heap[last] = event{}
 	q.heap = q.heap[:last]
-	for i := 0; ; {
-		least := i
-		left := 2*i + 1
-		right := 2*i + 2
-		if left < last && isEarlier(&q.heap[left], &q.heap[least]) {
-			least = left
-		}
-		if right < last && isEarlier(&q.heap[right], &q.heap[least]) {
-			least = right
-		}
-		if least == i {
-			return top, true
-		}
-		q.heap[i], q.heap[least] = q.heap[least], q.heap[i]
-		i = least
-	}
+	return top, true
 }

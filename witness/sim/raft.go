@@ -295,7 +295,7 @@ func (n *witnessNode) copyLogFrom(raftLeader *witnessNode) {
 		return
 	}
 	if i < len(raftLeader.log) || len(n.log) > len(raftLeader.log) {
-		n.log = append(n.log[:i:i], raftLeader.log[i:]...)
+		n.log = append(n.log[:i], raftLeader.log[i:]...)
 	}
 }
 

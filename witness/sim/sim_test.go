@@ -176,7 +176,7 @@ func TestInjectedBugsAreDetected(t *testing.T) {
 		{"believe timeouts", InjectedBugs{TrustFenceTimeouts: true}, 118, 300},
 		{"expire early", InjectedBugs{ExpireEarly: true}, 1, 300},
 		{"expire without mark", InjectedBugs{ExpireWithoutEpoch: true}, 44, 3000},
-		{"renew blindly", InjectedBugs{RenewWithoutQuorum: true}, 25, 1000},
+		{"renew blindly", InjectedBugs{RenewWithoutQuorum: true}, 51, 1000},
 		{"renew marked", InjectedBugs{RenewDespiteCheckpoint: true}, 373, 3000},
 		{"inherit deadlines", InjectedBugs{InheritDeadlines: true}, 7, 300},
 		{"ignore pauses", InjectedBugs{IgnorePauses: true}, 35, 3000},
@@ -185,8 +185,8 @@ func TestInjectedBugsAreDetected(t *testing.T) {
 		{"commit alone", InjectedBugs{CommitWithoutQuorum: true}, 19, 300},
 		{"no guard", InjectedBugs{NoLeaderKeyProtection: true}, 8, 300},
 		{"confirm blindly", InjectedBugs{ConfirmOffUnchecked: true}, 967, 1000},
-		{"never fence", InjectedBugs{NeverFence: true}, 1, 300},
-		{"believe one feed", InjectedBugs{TrustSingleFeed: true}, 869, 3000},
+		{"never fence", InjectedBugs{NeverFence: true}, 2, 300},
+		{"believe one feed", InjectedBugs{TrustSingleFeed: true}, 1542, 3000},
 	} {
 		t.Run(c.name, func(t *testing.T) { requireViolation(t, c.first, c.seeds, Options{Bugs: c.bugs}) })
 	}

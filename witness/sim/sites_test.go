@@ -23,9 +23,9 @@ func TestSiteFailuresNoticeFalseEvidence(t *testing.T) {
 		broken InjectedBugs
 		first  uint64 // The seed that showed the bug last time, which is tried first.
 	}{
-		"the watchdog does not fire":                 {InjectedBugs{NoWatchdog: true}, 14},
+		"the watchdog does not fire":                 {InjectedBugs{NoWatchdog: true}, 26},
 		"a restart of a standby is not visible":      {InjectedBugs{HideRestarts: true}, 567},
-		"the primary drops a standby named in /sync": {InjectedBugs{IgnoreSyncKey: true}, 19},
+		"the primary drops a standby named in /sync": {InjectedBugs{IgnoreSyncKey: true}, 30},
 		"a standby that streams counts as detached":  {InjectedBugs{ReportDetachEarly: true}, 19},
 		"Patroni hangs despite the assumption":       {InjectedBugs{FalseAssumption: true}, 31},
 	} {

@@ -227,7 +227,7 @@ func (p *Profile) buildObjects(outlets []OutletSpec) []mibObject {
 
 // parseOID parses a dotted OID. It returns nil if the text is not a valid OID.
 func parseOID(oid string) []int {
-	var list []int
+	list := make([]int, 0, strings.Count(oid, ".")+1)
 	for label := range strings.SplitSeq(strings.TrimPrefix(strings.TrimSpace(oid), "."), ".") {
 		n, err := strconv.Atoi(label)
 		if err != nil {
@@ -240,9 +240,9 @@ func parseOID(oid string) []int {
 
 // formatOID returns the dotted form of an OID, with a leading dot.
 func formatOID(oid []int) string {
-	var b strings.Builder
+	text := make([]byte, 0, 64)
 	for _, n := range oid {
-		b.WriteString("." + strconv.Itoa(n))
+		text = strconv.AppendInt(append(text, '.'), int64(n), 10)
 	}
-	return b.String()
+	return string(text)
 }

@@ -39,7 +39,8 @@ func (c *Core) chooseCall(now time.Duration) *Call {
 	}
 	call := &Call{Verb: "acquire", Timeout: max(c.ttl/2, 2*time.Second), sent: now}
 	call.Body.LeaseRequest = api.LeaseRequest{Member: c.Member, Session: c.session, Report: c.buildReport(now)}
-	hasNews := reportsDiffer(call.Body.Report, c.lastReport)
+	reportChanged := reportsDiffer(call.Body.Report, c.lastReport)
+	hasNews := reportChanged
 	switch {
 	case t == nil && c.sessionKnown && c.status.Idle:
 		// An idle member keeps its session, but does not want the lease. It is idle if another
@@ -67,7 +68,7 @@ func (c *Core) chooseCall(now time.Duration) *Call {
 	if now < c.nextCallAt && !maySendEarly {
 		return nil
 	}
-	if reportsDiffer(call.Body.Report, c.lastReport) {
+	if reportChanged {
 		// The witnesses ignore a report with a lower Seq as outdated.
 		call.Body.Report.Seq++
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // Conn is one end of an in-memory connection.
@@ -58,11 +60,12 @@ func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
 
 // stream is one direction of a connection.
 //
-// Readers wait only on channels and timers. In a testing/synctest bubble, time advances when all
+// Readers wait only on a condition variable. In a testing/synctest bubble, time advances when all
 // goroutines wait in this way, whereas waiting on a real socket would stop the clock.
 type stream struct {
 	mu      sync.Mutex
-	changed chan struct{} // changed is closed and replaced whenever one of the fields below changes.
+	changed sync.Cond   // changed is signaled when timer fires or one of the fields below changes.
+	timer   *time.Timer // timer fires at the next arrival or the read deadline. It may be nil.
 	buf     []chunk
 	// delay returns the latency of one write. It is nil if there is no delay.
 	delay func() time.Duration
@@ -81,7 +84,11 @@ type chunk struct {
 	arrivesAt time.Time
 }
 
-func newStream() *stream { return &stream{changed: make(chan struct{})} }
+func newStream() *stream {
+	s := &stream{}
+	s.changed.L = &s.mu
+	return s
+}
 
 // scheduleArrival returns and records the arrival time of data that is sent now. The time is never
 // before the previous arrival, so data stays in order. The caller must hold s.mu.
@@ -102,8 +109,7 @@ func (s *stream) update(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
-	close(s.changed)
-	s.changed = make(chan struct{})
+	s.changed.Broadcast()
 }
 
 // setHeld suspends or resumes delivery, when the link is cut or healed.
@@ -136,26 +142,28 @@ func (s *stream) write(b []byte) (n int, err error) {
 
 // read blocks until data arrives, the stream is closed, or the read deadline passes.
 func (s *stream) read(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for {
-		s.mu.Lock()
 		n, wait, err := s.tryRead(b)
-		// Read the channel under the same lock as tryRead, so that no change is missed in between.
-		changed := s.changed
-		s.mu.Unlock()
 		if n > 0 || err != nil {
 			return n, err
 		}
-		if wait < 0 {
-			<-changed
-			continue
+		if wait >= 0 {
+			s.wakeReaderAfter(wait)
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-changed:
-		case <-timer.C:
-		}
-		timer.Stop()
+		s.changed.Wait()
 	}
+}
+
+// wakeReaderAfter sets the timer. The timer is never stopped, because a reader that wakes without a
+// reason just waits again. The caller must hold s.mu.
+func (s *stream) wakeReaderAfter(wait time.Duration) {
+	if s.timer != nil {
+		s.timer.Reset(wait)
+		return
+	}
+	s.timer = panics.AfterFunc(wait, func() { s.update(func() {}) })
 }
 
 // tryRead copies data that has arrived into b, without blocking. If there is none, it returns how

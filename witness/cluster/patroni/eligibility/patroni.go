@@ -137,6 +137,9 @@ func (c *Cluster) SetKey(key string, value []byte) {
 // parseSettings parses the /config key as leniently as Patroni does. Missing or invalid values are
 // zero, except for MaxLag, which gets Patroni's default.
 func parseSettings(value []byte) Settings {
+	if len(value) == 0 {
+		return Settings{MaxLag: DefaultMaxLag}
+	}
 	var doc struct {
 		Pause         looseValue `json:"pause"`
 		Sync          looseValue `json:"synchronous_mode"`

@@ -85,6 +85,9 @@ func (l looseValue) isTrue() bool {
 // parseInt returns the value as an integer and reports whether it is one. It follows parse_int in
 // patroni/utils.py, but does not support units.
 func (l looseValue) parseInt() (int64, bool) {
+	if l.value == nil {
+		return 0, false
+	}
 	n, err := strconv.ParseInt(strings.TrimSpace(l.asText()), 10, 64)
 	return n, err == nil
 }
