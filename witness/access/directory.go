@@ -346,8 +346,9 @@ func (s *Directory) AllowedMembers(caller Caller) map[string][]string {
 	return limits
 }
 
-// ExplainKeyDenial returns a denial that tells the named principal what it needs in order to use a
-// key of the etcd API. It does not check whether access is actually denied.
+// ExplainKeyDenial returns a denial that says what the named principal needs in order to use a key
+// of the etcd API. It does not check whether access is actually denied. The denial is recorded for
+// the operator. The client never sees it, because etcd clients expect etcd's own error text.
 func (s *Directory) ExplainKeyDenial(name, key string) Decision {
 	const rule = "access.keys"
 	if cluster, _ := s.Scopes.ClusterOfKey(key + "/"); cluster != "" {

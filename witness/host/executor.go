@@ -86,7 +86,8 @@ func (v Presence) Available() []string {
 }
 
 // Availability reports whether a witness is alive and not impaired. If not, cause is the cause of
-// the impairment, or "silent".
+// the impairment, or "silent". The result is published as a metric, and the alerts use it to tell a
+// real failure from the one that a drill causes. It does not affect which witness fences a host.
 func (v Presence) Availability(name string) (available bool, cause string) {
 	if impairment := v.findImpairment(name); impairment != nil {
 		return false, impairment.Cause
