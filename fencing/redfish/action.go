@@ -63,8 +63,8 @@ func (d *Device) validateResetAction(
 			"The BMC does not support the reset type On (supported: "+
 			"%s)", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.lastSystem.power == "Off" && allowsOnlyPowerOn(allowed):
-		return "", fmt.Errorf("%w (off). The BMC offers no power-off command while the host is off (available "+
-			"commands: %s)",
+		return "", fmt.Errorf("%w (off). No power-off command was sent, "+
+			"because the BMC offers only power-on commands while the host is off (%s)",
 			fencing.ErrAlreadyInState, strings.Join(allowed, ", "))
 	default:
 		return "", fmt.Errorf("%w: the BMC does not support %s, "+

@@ -219,7 +219,8 @@ func (d *Device) listSystems() ([]string, error) {
 		return nil, fmt.Errorf("%w: the BMC lists no servers (it has no Redfish Systems collection). "+
 			"Check that `url` points to a server's BMC", fencing.ErrPermanent)
 	}
-	members, err := d.listCollection(next, "systems", ". Select one with the setting `system`")
+	members, err := d.listCollection(next, "systems",
+		". Set `system` to the path of the server, such as /redfish/v1/Systems/1")
 	return members, err
 }
 
@@ -230,7 +231,8 @@ func (d *Device) listCollection(next, noun, advice string) ([]string, error) {
 	var members []string
 	for page := 0; next != ""; page++ {
 		if page == maxPages || len(members) > maxSystems {
-			return nil, fmt.Errorf("%w: there are too many %s to search%s", fencing.ErrPermanent, noun, advice)
+			return nil, fmt.Errorf("%w: the Redfish service lists more %s than Quorate can search%s",
+				fencing.ErrPermanent, noun, advice)
 		}
 		pagePath, err := localPath(d.origin, next)
 		if err != nil {

@@ -155,9 +155,10 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
-			"Deleting the file too early could cause split-brain. First wait for the TTL of the lease %s. "+
-			"Then also wait for the stops_service_within time, which the primary's agent logs at startup. "+
-			"Finally, delete %s and start the agent again. Cause: %w",
+			"Do not delete the file yet, or this member could be promoted while the primary is still running. "+
+			"Wait for the lease TTL of cluster %s plus the primary's self-fencing timeout. "+
+			"The primary's agent logs that timeout at startup as stops_service_within. "+
+			"Then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link

@@ -52,7 +52,7 @@ func (tx Tx) applyPrepareCluster(cmd PrepareCluster) {
 	case cmd.Duration < 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the duration must not be negative")
 	case strings.TrimSpace(cmd.Reason) == "" || strings.TrimSpace(cmd.By) == "":
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the request needs an author and a reason for the audit log")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the audit log requires a reason (--reason) and your name (--by)")
 	case old.Spec.Zone == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cluster %s has no DNS zone, so there is no TTL to lower", cmd.Cluster)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -242,9 +243,11 @@ func mapSlice[T, R any](items []T, f func(T) R) []R {
 // its data may be outdated.
 func writeReadOnlyNote(w io.Writer, m *api.Meta) {
 	if m.ReadOnly {
+		// A witness that has never had contact reports an age that can overflow a Duration.
+		age := time.Duration(min(m.Age, math.MaxInt32) * float64(time.Second))
 		fmt.Fprintf(w, "READ-ONLY: %s has had no contact with a quorum of witnesses "+
 			"for %s. This output may be outdated.\n",
-			m.Node, formatSeconds(m.Age))
+			m.Node, textutil.FormatAge(age))
 	}
 }
 

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
 	"github.com/quorate/quorate/internal/escape/escapetest"
@@ -177,3 +179,14 @@ func TestColors(t *testing.T) {
 }
 
 var ansiEscapePattern = regexp.MustCompile(`\x1b\[[0-9;?]*[a-zA-Z]`)
+
+func TestReadOnlyNoteShowsTheTimeWithoutQuorum(t *testing.T) {
+	noContactYet := time.Duration(math.MaxInt64).Seconds()
+	for age, want := range map[float64]string{42: "for 42s.", noContactYet: "for an unknown time."} {
+		var out strings.Builder
+		writeReadOnlyNote(&out, &api.Meta{Node: "w3", ReadOnly: true, Age: age})
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the note for an age of %v seconds does not contain %q: %s", age, want, out.String())
+		}
+	}
+}

@@ -30,7 +30,7 @@ const timePerMiB = 10 * time.Second
 
 // changeOptions holds the flags of a command that changes the configuration.
 type changeOptions struct {
-	// confirmed names the clusters and DNS zones for which a disruptive change is confirmed.
+	// confirmed names the objects, such as clusters, for which a disruptive change is confirmed.
 	confirmed []string
 	// baseVersion, if not 0, is the configuration version that must still be current.
 	baseVersion uint64
@@ -42,7 +42,7 @@ type changeOptions struct {
 func (ch *changeOptions) addFlags(c *cobra.Command) {
 	ch.cmd = c
 	c.Flags().StringSliceVar(&ch.confirmed, "yes", nil,
-		"confirm a disruptive change by naming each affected cluster or DNS zone")
+		"confirm a disruptive change to the named cluster, zone, pool or external record")
 	c.Flags().Uint64Var(&ch.baseVersion, "base-version", 0,
 		"apply only if the configuration is still at this version, as printed by --dry-run")
 	c.Flags().BoolVar(&ch.dryRun, "dry-run", false, "show each change and its effect, and change nothing")
@@ -85,10 +85,19 @@ func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) 
 	return strings.Join(words, " ")
 }
 
-const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it removes DNS names
-that are in use. It is also disruptive if a running cluster would lose its fencing, its
-split-brain protection or the vote of its quorum device. To confirm such a change, type
-the name of the cluster or zone when prompted. In a script, pass it with --yes NAME.
+const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it does any of these:
+
+- It removes a cluster that is in use, or a member that is connected.
+- It turns off fencing for a cluster that is in use, or leaves one of the cluster's hosts
+  with fewer fencing levels.
+- It configures a running Patroni cluster under a name other than its scope, and Patroni
+  would lose access to its etcd keys as a result.
+- It removes or changes the DNS name of a cluster or pool that is in use.
+- It removes static DNS records, or a zone that has records or is signed.
+- It removes an external record that points to an address.
+
+To confirm, type the name of each affected cluster, zone, pool or external record when
+prompted. In a script, pass each name with --yes NAME.
 
 A dry run (--dry-run) lists the changes and prints a command that applies them. That
 command is refused if the configuration has changed since the dry run.

@@ -160,7 +160,7 @@ func (a *app) waitForDrillResult(ctx context.Context, execution uint64) {
 		}
 		retry.Sleep(ctx, 100*time.Millisecond)
 	}
-	fmt.Fprintln(a.err, "The report may not be available yet, because the drill's result is not confirmed as saved.\n"+
+	fmt.Fprintln(a.err, "The report may not be available yet. The witnesses may not have saved the drill's result.\n"+
 		"Check the witnesses with `witnessctl status`, and the result with `witnessctl drill history`.")
 }
 

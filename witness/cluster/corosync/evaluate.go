@@ -82,7 +82,7 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 			"no node of %s is connected to the quorum device, so no node gets the device's vote%s",
 			c.Name, describeLastVote(c))
 	case PhaseWaiting:
-		why := "the connected nodes do not agree on their membership yet"
+		why := "the connected nodes still disagree about which nodes are in each partition"
 		for _, step := range result.Steps {
 			if step.Rule == "vote.stable" && !step.Passed {
 				why = step.Text

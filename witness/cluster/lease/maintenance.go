@@ -55,7 +55,7 @@ func (m SetMaintenance) validateFor(c *cluster.Cluster) *entry.Error {
 			"and %s is not a lease cluster. Use `patronictl pause` for Patroni, "+
 			"or the maintenance-mode property for Pacemaker", c.Name)
 	case strings.TrimSpace(m.By) == "" || strings.TrimSpace(m.Reason) == "":
-		return entry.Errorf(entry.CodeInvalid, "the request needs an author and a reason for the audit log")
+		return entry.Errorf(entry.CodeInvalid, "the audit log requires a reason (--reason) and your name (--by)")
 	}
 	return nil
 }

@@ -36,8 +36,8 @@ func (s *server) findPID() (int, error) {
 		return 0, err
 	}
 	if lock.Pid <= 0 {
-		return 0, errors.New("the agent cannot see the server's process. " +
-			"Run the agent and the server in the same PID namespace")
+		return 0, errors.New("the agent cannot find the process ID of the running MariaDB server. " +
+			"One of them may be in a container. Run the agent and the server in the same PID namespace")
 	}
 	return int(lock.Pid), nil
 }
@@ -206,6 +206,9 @@ const optionsMaxAge = 10 * time.Second
 
 // readOptionFiles returns the options for the server's next start, which may differ from its
 // current settings. It returns a cached result that is younger than maxAge.
+//
+// The agent needs these options to refuse an unsafe start, to report unsafe options in its status,
+// to find the ports of a stopped server, and to tell whether a crash recovery can reuse GTIDs.
 func (s *server) readOptionFiles(ctx context.Context, maxAge time.Duration) (row, error) {
 	s.mu.Lock()
 	file, age := s.cachedOptions, time.Since(s.optionsReadAt)

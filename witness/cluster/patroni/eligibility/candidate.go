@@ -113,6 +113,8 @@ func (c *Cluster) syncKeyApplies(m *Member) bool {
 // `synchronous_mode: quorum`.
 func (c *Cluster) usesQuorumCommit(m *Member) bool { return c.syncKeyApplies(m) && c.Settings.Quorum }
 
+var errNoSynchronousStandby = errors.New("synchronous_mode is on, and no standby is synchronous")
+
 // checkSynchronous returns an error if synchronous mode is on and the /sync key does not name the
 // member. Only the members named there are known to have every acknowledged commit. For quorum
 // commit, checkQuorum applies instead.
@@ -121,7 +123,7 @@ func (c *Cluster) checkSynchronous(m *Member) error {
 		return nil
 	}
 	if len(c.Sync.Standbys) == 0 {
-		return errors.New("synchronous_mode is on, and no standby is synchronous")
+		return errNoSynchronousStandby
 	}
 	return errors.New(
 		"it is not a synchronous standby, and " + strings.Join(c.Sync.Standbys, " and ") + " may have newer data",
@@ -167,6 +169,9 @@ func (c *Cluster) checkQuorum(m *Member) error {
 	}
 	if votes >= c.Sync.Quorum {
 		return nil
+	}
+	if len(c.Sync.Standbys) == 0 {
+		return errNoSynchronousStandby
 	}
 	return fmt.Errorf("it might be missing commits. "+
 		"Patroni cannot check that until more of the synchronous standbys %s are running",

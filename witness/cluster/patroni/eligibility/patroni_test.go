@@ -61,6 +61,21 @@ func TestSwitchoverWaitsForSynchronousStandby(t *testing.T) {
 	}
 }
 
+func TestQuorumCommitWithoutSynchronousStandby(t *testing.T) {
+	var c Cluster
+	c.SetKey("config", []byte(`{"synchronous_mode":"quorum"}`))
+	c.SetKey("leader", []byte("pg1"))
+	c.SetKey("sync", []byte(`{"leader":"pg1","quorum":0,"sync_standby":null}`))
+	c.SetKey("members/pg2", []byte(`{"role":"replica","state":"running","version":"4.1.4"}`))
+	if !c.usesQuorumCommit(c.Member("pg2")) {
+		t.Fatal("quorum commit is not in use")
+	}
+	err := c.CheckEligible(c.Member("pg2"))
+	if err == nil || err.Error() != "synchronous_mode is on, and no standby is synchronous" {
+		t.Errorf("the obstacle is %v", err)
+	}
+}
+
 // TestAnswers compares the health checks that each member passes with the table.
 func TestAnswers(t *testing.T) {
 	for _, row := range readTable(t, "testdata/answers.txt", 9) {
