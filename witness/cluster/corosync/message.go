@@ -1,6 +1,7 @@
 package corosync
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -213,7 +214,7 @@ func applySessionMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *Q
 		}
 	case QnetdConfig:
 		if code := alg.CheckConfig(node.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
-			return QnetdReply{Code: max(code, vote.CodeInvalidConfigList)}
+			return QnetdReply{Code: cmp.Or(code, vote.CodeInvalidConfigList)}
 		}
 		session.ConfigNodes = op.Nodes
 		session.ConfigVersion = op.Version
@@ -302,7 +303,7 @@ func applyNACKAnswer(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *Quoru
 func applyMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *QuorumNode) QnetdReply {
 	session, quorum := node.Session, QuorumOf(c)
 	if code := quorum.Algorithm.CheckMembers(node.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
-		return QnetdReply{Code: max(code, vote.CodeInvalidMembershipList)}
+		return QnetdReply{Code: cmp.Or(code, vote.CodeInvalidMembershipList)}
 	}
 	// Upstream lms decides before it stores the message.
 	before := quorum.Ballot()

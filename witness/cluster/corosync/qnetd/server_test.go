@@ -174,6 +174,20 @@ func TestAlgorithmErrors(t *testing.T) {
 	}
 }
 
+// TestTwoNodeLMSRefusesThreeNodes checks that the error code is the one that corosync-qnetd sends.
+func TestTwoNodeLMSRefusesThreeNodes(t *testing.T) {
+	s, _ := startServer(t, nil)
+	initial := initMessage(1)
+	initial.Algorithm = wire.Algorithm2NodeLMS
+	nodes := []wire.NodeInfo{{NodeID: 1}, {NodeID: 2}, {NodeID: 3}}
+	p := dialServer(t, s).send(preinitMessage(), initial)
+	receiveUntil[wire.InitReply](p)
+	p.send(wire.NodeList{Seq: 3, List: wire.ListInitialConfig, Nodes: nodes})
+	if m := receiveUntil[wire.ServerError](p); m.Code != wire.UnsupportedAlgorithm {
+		t.Errorf("got error %v, want %v", m.Code, wire.UnsupportedAlgorithm)
+	}
+}
+
 // TestOneByteAtATime checks that messages are framed correctly however TCP splits them.
 func TestOneByteAtATime(t *testing.T) {
 	s, _ := startServer(t, nil)
