@@ -37,9 +37,9 @@ What happens depends on the state of the cluster:
   failover in progress  the command only waits for the new primary
   failover blocked      the command prints the cause and the next step
 
-The command is also refused if no replica can be promoted, or if the cluster is in
-maintenance mode. The command does not power off a host that has no working fence device,
-or that also runs another cluster's primary.
+The command is refused if no replica can be promoted, or if the cluster is in maintenance
+mode. The command does not power off a host that has no working fence device, or that also
+runs another cluster's primary.
 
 The command overrides one safety rule, fence.primary, which forbids powering off a running
 primary. The audit log records the override. The command treats the host as off only when
@@ -309,7 +309,12 @@ func (f *failoverRun) fencePrimary(ctx context.Context, view *adminapi.ClusterOv
 	request.IdempotencyKey = f.options.idempotencyKey()
 	var body adminapi.RequestStatusBody
 	err := a.send(ctx, postCall("/v1/fences", request).asRepeatable(), &body)
-	err = a.fetchEndedRequest(ctx, err, max(f.options.timeout, promptResultWait), &body)
+	statusWait := promptResultWait
+	if apiErrorCode(err) == api.CodeUnconfirmed {
+		// Only the status shows whether the host may be off, which decides the next step.
+		statusWait = max(statusWait, f.options.timeout)
+	}
+	err = a.fetchEndedRequest(ctx, err, statusWait, &body)
 	if body.Request != nil {
 		f.report.Request = body.Request.ID
 	}
