@@ -156,7 +156,8 @@ func (b *clusterIndex) signAndCache(z *zoneIndex, i int, n *node) *node {
 }
 
 // allNodes yields every name of the zone in canonical order. It merges the base names, which lie
-// outside clusters, with the names of each cluster.
+// outside clusters, with the names of each cluster. Zone transfers and zone files list their
+// records in this order.
 func (z *zoneIndex) allNodes() iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		names := slices.SortedFunc(maps.Keys(z.nodes), compareNames)
@@ -199,7 +200,8 @@ func (z *zoneIndex) findCluster(c *cluster, i int) *clusterIndex {
 
 // changedClusters returns a pair {old, new} for each clusterIndex that z does not share with the
 // earlier index. The old element is nil for an added cluster, and the new element is nil for a
-// removed one.
+// removed one. Code that compares two versions of a zone, such as for an incremental transfer, can
+// then skip all other clusters.
 func (z *zoneIndex) changedClusters(old *zoneIndex) (pairs [][2]*clusterIndex) {
 	for i, c := range z.spec.clusters {
 		if before := old.findCluster(c, i); before != z.clusterIndexes[i] {

@@ -63,7 +63,8 @@ func hasValidCookieLength(data []byte) bool {
 }
 
 // isValid reports whether the option data contains an unexpired version 1 server cookie that this
-// server issued to client. The time now is in Unix seconds.
+// server issued to client. The time now is in Unix seconds. A valid cookie shows that the client's
+// address is not spoofed, and exempts the query from the rate limit.
 func (c *cookieSigner) isValid(data []byte, client netip.Addr, now uint32) bool {
 	if len(data) != clientCookieSize+serverCookieSize || data[8] != 1 {
 		return false

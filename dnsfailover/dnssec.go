@@ -169,7 +169,8 @@ func (k SigningKey) DS(zone string) (string, error) {
 }
 
 // MatchesDS reports whether a DS record of the parent zone refers to this key. Only SHA-256 and
-// SHA-384 digests match, because not every validator accepts the others (RFC 8624 section 3.3).
+// SHA-384 digests match, because not every validator accepts the others (RFC 8624 section 3.3). A
+// new key-signing key becomes active only when the parent zone publishes such a record.
 func (k SigningKey) MatchesDS(ds *dns.DS) bool {
 	loaded, err := k.loadKey(dns.CanonicalName(ds.Hdr.Name), DefaultNSTTL)
 	if err != nil || ds.DigestType != dns.SHA256 && ds.DigestType != dns.SHA384 {

@@ -204,7 +204,8 @@ func diffRecords(old, new []dns.RR) (removed, added []dns.RR) {
 }
 
 // changesSince returns the changes after serial, in the order of RFC 1995 section 4. The result ok
-// is false if the history does not contain that serial. The receiver may be nil.
+// is false if the history does not contain that serial. The receiver may be nil. The changes are
+// the content of an incremental zone transfer (IXFR).
 func (h *history) changesSince(serial uint32) (rrs []dns.RR, ok bool) {
 	if h == nil {
 		return nil, false

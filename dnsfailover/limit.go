@@ -87,7 +87,8 @@ func (l *limiter) takeToken(key uint64, now uint32) limitVerdict {
 }
 
 // limitKey hashes the client's network (/24 for IPv4, /56 for IPv6) and subject into one key. The
-// subject identifies what was queried, such as the hash of a name.
+// subject identifies what was queried, such as the hash of a name. Replies with the same key count
+// against the same rate limit.
 func limitKey(client netip.Addr, subject uint64) uint64 {
 	h := subject
 	if client.Is4() {

@@ -75,7 +75,8 @@ func placeholderSet(n *node, ttl uint32) *recordSet {
 	return staticSet(&dns.HINFO{Hdr: header, Cpu: "withdrawn"})
 }
 
-// copyRecords returns deep copies of rrs.
+// copyRecords returns deep copies of rrs. A reply can then use another owner name or TTL without
+// modifying the shared records of the zone.
 func copyRecords(rrs []dns.RR) []dns.RR {
 	out := make([]dns.RR, len(rrs))
 	for i, rr := range rrs {

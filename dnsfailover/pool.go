@@ -101,6 +101,7 @@ func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 }
 
 // Names returns every name at which the pool has records, starting with the pool's own name.
+// Validation uses the names to reject a configuration in which two pools share a DNS name.
 func (p *PoolView) Names() []string {
 	out := []string{absoluteName(p.Record, fqdn(p.Zone))}
 	for _, t := range p.AllTargets {

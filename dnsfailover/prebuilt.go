@@ -103,7 +103,8 @@ func (ix *index) buildReply(name string, typ uint16, dnssecOK bool) *prebuiltRep
 }
 
 // packNegative returns the wire format of a negative answer's SOA record without its owner name, or
-// nil if the record cannot be encoded.
+// nil if the record cannot be encoded. The fast path copies these bytes into negative answers, so
+// that it need not encode the record for each query.
 func packNegative(soa dns.RR) []byte {
 	buf := make([]byte, dns.Len(soa)+64)
 	end, err := dns.PackRR(soa, buf, 0, nil, false)

@@ -25,7 +25,8 @@ type dutyCycle struct {
 
 // pauseAfter records work that ran from began until now, and returns how long the caller should
 // pause. The pause is zero until the backlog of pauses exceeds viewBurst, and it is never longer
-// than the work took.
+// than the work took. The server pauses after it publishes a view, so that frequent changes cannot
+// keep it publishing all the time.
 func (d *dutyCycle) pauseAfter(began time.Time) time.Duration {
 	if d.busyUntil.Before(began) {
 		d.busyUntil = began

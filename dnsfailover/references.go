@@ -13,7 +13,8 @@ type Reference struct {
 }
 
 // References returns the CNAME, MX and SRV records in text, which must be free of errors. See
-// [ParseRecords] for the format.
+// [ParseRecords] for the format. Their targets are checked to warn the operator about records that
+// point to a name that does not exist.
 func References(zone ZoneSpec, text string) []Reference {
 	r := newRecordReader(zone)
 	r.readText(text)

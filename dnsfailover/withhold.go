@@ -20,7 +20,8 @@ func (s addrSet) add(addrs []netip.Addr) {
 
 func (s addrSet) has(addr netip.Addr) bool { return s[normalizeAddr(addr)] }
 
-// intersectWith returns the set of those addrs that are in s, or nil if there are none.
+// intersectWith returns the set of those addrs that are in s, or nil if there are none. The view
+// builder uses it to find the withheld addresses that affect one cluster.
 func (s addrSet) intersectWith(addrs []netip.Addr) addrSet {
 	if !slices.ContainsFunc(addrs, s.has) {
 		return nil
@@ -30,7 +31,9 @@ func (s addrSet) intersectWith(addrs []netip.Addr) addrSet {
 	return out
 }
 
-// symmetricDifference returns the addresses that are in exactly one of the two sets.
+// symmetricDifference returns the addresses that are in exactly one of the two sets. The view
+// builder uses it to find the addresses whose withholding has changed, and rebuilds the clusters
+// and zones that contain them.
 func (s addrSet) symmetricDifference(other addrSet) (out []netip.Addr) {
 	for _, pair := range [][2]addrSet{{s, other}, {other, s}} {
 		for addr := range pair[0] {
@@ -44,6 +47,8 @@ func (s addrSet) symmetricDifference(other addrSet) (out []netip.Addr) {
 
 // addrFilter returns a 64-bit Bloom filter of addrs, in which each address sets one bit in each
 // half. Two lists have no address in common if their filters share no bit in one of the halves.
+// When the withheld addresses change, the filter lets the view builder skip unaffected clusters
+// cheaply.
 func addrFilter(addrs []netip.Addr) (bits uint64) {
 	for _, addr := range addrs {
 		sum := crc32.ChecksumIEEE(normalizeAddr(addr).AsSlice())
@@ -53,6 +58,8 @@ func addrFilter(addrs []netip.Addr) (bits uint64) {
 }
 
 // fencedAddrs returns the addresses of the cluster's fenced targets, sorted and without duplicates.
+// These addresses are withheld from all records, so that DNS does not send clients to a fenced
+// host.
 func (c *ClusterView) fencedAddrs() (out []netip.Addr) {
 	for t := range c.allTargets() {
 		if t.Fenced {
@@ -93,7 +100,8 @@ func (z *Zone) withholdAddrs(fenced addrSet) {
 }
 
 // addZone adds every address that withholdAddrs could remove from z. It returns false if a value
-// cannot be parsed.
+// cannot be parsed. The view builder uses the set to decide whether a change of the withheld
+// addresses requires rebuilding the zones.
 func (s addrSet) addZone(z *Zone) bool {
 	ok := true
 	for _, ns := range z.NS {

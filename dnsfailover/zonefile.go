@@ -116,7 +116,8 @@ func describePolicy(policy Policy) string {
 }
 
 // compareNames compares two canonical names in the order of RFC 4034 section 6.1, which is label by
-// label from the right. The result is negative, zero or positive.
+// label from the right. The result is negative, zero or positive. The NSEC records of a signed zone
+// must link its names in this order.
 func compareNames(a, b string) int {
 	for len(a) > 1 && len(b) > 1 {
 		var x, y string

@@ -105,7 +105,8 @@ func (a *attempt) run(ctx context.Context) error {
 }
 
 // reconfirm reads a state that was confirmed earlier once more, and restores and confirms it again
-// if it has changed. It gives up at the time until.
+// if it has changed. It gives up at the time until. The second reading detects an outlet that was
+// switched on again while a slower device of the same level was still switching off.
 func (a *attempt) reconfirm(ctx context.Context, until time.Time) error {
 	ctx, cancel := context.WithDeadlineCause(ctx, until, a.timeoutError(until.Sub(a.evidence.Started)))
 	defer cancel()
@@ -318,7 +319,8 @@ func (a *attempt) sendCommand(ctx context.Context) error {
 }
 
 // recordDeviceTime records how long the device took from the first command to the wanted state,
-// which was just read. The time is zero if no command was sent.
+// which was just read. The time is zero if no command was sent. The evidence uses this time to
+// separate the delay of the device from the overhead of fencing.
 func (a *attempt) recordDeviceTime() {
 	a.evidence.deviceTime = 0
 	if !a.firstCommandAt.IsZero() {

@@ -161,7 +161,9 @@ var ErrNoResponse = errors.New("the device did not respond")
 var ErrNotSent = errors.New("no command was sent")
 
 // WrapNotSent wraps an error that occurred before a command was sent in [ErrNotSent]. It returns
-// nil for nil, and leaves [ErrPermanent], [ErrAlreadyInState] and ErrNotSent unchanged.
+// nil for nil, and leaves [ErrPermanent], [ErrAlreadyInState] and ErrNotSent unchanged. Drivers use
+// it so that a failed preparation, such as a login, does not count as a command that may have been
+// executed.
 func WrapNotSent(err error) error {
 	if err == nil {
 		return nil

@@ -20,7 +20,8 @@ const gpioKeys = "gpio-keys"
 var buttonNames = []string{gpioKeys, "Power Button", "pwr_button"}
 
 // Buttons returns the input devices of the buttons, such as event0. A PC may list its power button
-// twice, and one of the two devices never reports an event.
+// twice, and one of the two devices never reports an event. An appliance therefore watches all of
+// them for a request to shut down.
 func (r Root) Buttons() []string {
 	var out []string
 	for _, dir := range r.listPaths("sys/class/input/event*") {

@@ -7,7 +7,8 @@ import (
 )
 
 // readKernelClock returns whether the kernel considers the clock synchronized, and the offset that
-// it is still correcting; see adjtimex(2). It returns false and 0 if the system call fails.
+// it is still correcting; see adjtimex(2). It returns false and 0 if the system call fails. The
+// hardware report shows both values as the state of the clock.
 func readKernelClock() (synced bool, offset time.Duration) {
 	t := unix.Timex{}
 	state, err := unix.Adjtimex(&t)

@@ -43,7 +43,8 @@ func (r Root) isEmergencyReadOnly(major, minor uint32) bool {
 }
 
 // DiskSpace returns the available and the total bytes of the file system that holds dir. ok is
-// false if they cannot be read.
+// false if they cannot be read. The result is used to size the audit archive, to warn about low
+// disk space, and to refuse an appliance update that would fill the disk.
 func DiskSpace(dir string) (free, all uint64, ok bool) {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil {
@@ -53,7 +54,7 @@ func DiskSpace(dir string) (free, all uint64, ok bool) {
 }
 
 // ResourceLimits returns the number of files that this process may open, and the total memory of
-// the machine in bytes.
+// the machine in bytes. The default limit for etcd connections is derived from both values.
 func ResourceLimits() (files, memory uint64) {
 	var limit unix.Rlimit
 	var info unix.Sysinfo_t

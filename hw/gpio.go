@@ -50,7 +50,8 @@ func (l *GPIOLines) Read(chip string, offset int) (high, driven bool, err error)
 }
 
 // Drive makes a line an output with the given level, and keeps that level while the program runs.
-// chip has the same meaning as in [GPIOLines.Read].
+// chip has the same meaning as in [GPIOLines.Read]. The GPIO fencing driver switches its relay this
+// way.
 func (l *GPIOLines) Drive(chip string, offset int, high bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

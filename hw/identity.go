@@ -13,7 +13,9 @@ import (
 var IdentityFiles = []string{"/sys/class/dmi/id/product_uuid", "/sys/class/dmi/id/board_serial"}
 
 // Identity returns hashes of the identifiers that distinguish this machine from a copy of it, by
-// the name of the identifier. It leaves out those that do not exist or cannot be read.
+// the name of the identifier. It leaves out those that do not exist or cannot be read. If the
+// identifiers change, the witness stops voting until the move is confirmed, so that a copied
+// witness cannot vote as well.
 func (r Root) Identity() map[string][]string {
 	identity := map[string][]string{}
 	add := func(name, value string) {

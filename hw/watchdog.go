@@ -100,7 +100,8 @@ func (r Root) ArmWatchdog(want time.Duration) (*ArmedWatchdog, error) {
 }
 
 // ArmNamedWatchdog is like [Root.ArmWatchdog], but arms only the watchdog with the given name in
-// /dev, such as watchdog0.
+// /dev, such as watchdog0. Self-fencing uses it to arm exactly the watchdog that is set in
+// agent.yaml.
 func (r Root) ArmNamedWatchdog(name string, want time.Duration) (*ArmedWatchdog, error) {
 	armed, err := r.openWatchdog(
 		Watchdog{Name: name, Identity: cmp.Or(r.readText("sys/class/watchdog", name, "identity"), name)}, want,

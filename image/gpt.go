@@ -21,7 +21,8 @@ var (
 	TypeLinux = GUID{0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4}
 )
 
-// GUIDFromName derives a GUID from a text. The same text always gives the same GUID.
+// GUIDFromName derives a GUID from a text. The same text always gives the same GUID. Disk images
+// use such GUIDs instead of random ones, so that they are reproducible.
 func GUIDFromName(text string) GUID {
 	sum := sha256.Sum256([]byte(text))
 	g := GUID(sum[:16])

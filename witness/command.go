@@ -178,7 +178,9 @@ func (c *AttributedCommand) UnmarshalJSON(raw []byte) error {
 }
 
 // IsAttributable reports whether a command is given on behalf of an operator or a client that waits
-// for the result. It looks inside an [AttributedCommand].
+// for the result. It looks inside an [AttributedCommand]. The leader verifies its quorum before it
+// appends such a command, which could otherwise be executed long after its author has stopped
+// waiting.
 func IsAttributable(c entry.Command) bool {
 	if a, ok := c.(AttributedCommand); ok {
 		c = a.Cmd

@@ -280,7 +280,8 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	return v.Errors
 }
 
-// WitnessSite returns the configured site of a witness, or "".
+// WitnessSite returns the configured site of a witness, or "". The site determines which witnesses
+// would be lost together with a database host.
 func (c *Config) WitnessSite(name string) string {
 	for i := range c.Witnesses {
 		if c.Witnesses[i].Name == name {

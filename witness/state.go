@@ -121,7 +121,8 @@ func CheckInvariants(prev, next *State) []string {
 }
 
 // SealedValues returns every value in the state that is encrypted with a data key. The result may
-// also contain values that are not encrypted.
+// also contain values that are not encrypted. An old data key is kept as long as one of these
+// values needs it, so a value that is missing here could become impossible to decrypt.
 func (s *State) SealedValues() (texts []string) {
 	for _, settings := range s.Config.Settings() {
 		texts = slices.AppendSeq(texts, maps.Values(settings))

@@ -58,7 +58,8 @@ func (c *clients) runRemote(ctx context.Context) {
 }
 
 // runLocal writes to one member without a network, as an application on the same host would. It
-// returns the number of commits that it has tried.
+// returns the number of commits that it has tried. The demo uses these commits to show that a
+// primary that is cut off acknowledges no writes, even from its own host.
 func (c *clients) runLocal(ctx context.Context, m *member) (tried int) {
 	for ; ctx.Err() == nil; retry.Sleep(ctx, writeInterval) {
 		commit := ack{row: c.nextRow.Add(1), member: m.name, sent: time.Now()}

@@ -20,7 +20,8 @@ type blackhole struct {
 }
 
 // newBlackhole drops the packets of every socket in this process that uses one of the addresses. It
-// returns the blackhole even with an error, so that the caller can remove it.
+// returns the blackhole even with an error, so that the caller can remove it. The demo uses the
+// blackhole to cut a site off from the network.
 func newBlackhole(addresses []netip.Addr) (*blackhole, error) {
 	b := &blackhole{}
 	// The second pass catches connections that were accepted during the first.

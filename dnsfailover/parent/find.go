@@ -12,7 +12,7 @@ import (
 
 // findParentServers looks up every address of every name server of the parent of zone. It returns
 // an error if a name server has no address, or if there are more than maxServers names or
-// addresses.
+// addresses. These servers are queried for the zone's DS records if no servers are configured.
 func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, error) {
 	resolvers, err := a.Resolvers()
 	if err != nil || len(resolvers) == 0 {

@@ -44,7 +44,8 @@ const (
 	maxServers = 64
 )
 
-// SystemResolvers returns the ip:port addresses of the resolvers in /etc/resolv.conf.
+// SystemResolvers returns the ip:port addresses of the resolvers in /etc/resolv.conf. They are used
+// to find the name servers of a parent zone, and by DNS checks that configure no resolvers.
 func SystemResolvers() ([]string, error) {
 	conf, err := dns.ClientConfigFromFile("/etc/resolv.conf")
 	if err != nil {
@@ -80,7 +81,9 @@ func (a *Client) CheckDSPublished(
 
 // CheckDSRemoved returns a nil error if every name server of the parent of zone reports that zone
 // has no DS record. Otherwise the error describes each server that did not confirm this. servers
-// has the same meaning as in [Client.CheckDSPublished].
+// has the same meaning as in [Client.CheckDSPublished]. When DNSSEC is disabled, the zone must stay
+// signed until the DS records are gone, because validating resolvers would otherwise reject its
+// answers.
 func (a *Client) CheckDSRemoved(ctx context.Context, zone string, servers []string) (Response, error) {
 	return a.checkAllServers(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {

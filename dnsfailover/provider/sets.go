@@ -18,6 +18,7 @@ type rrset struct {
 }
 
 // groupIntoRRsets groups records by name and type, in the order of their first appearance.
+// PowerDNS, Route 53 and the RFC 2136 driver change whole record sets rather than single records.
 func groupIntoRRsets(records []libdns.Record) []rrset {
 	var out []rrset
 	indexByKey := map[[2]string]int{}

@@ -67,7 +67,8 @@ func newSecretMasker(options map[string]string) secretMasker {
 
 func (m secretMasker) maskSecrets(text string) string { return m.replacer.Replace(text) }
 
-// summarizeOutput joins the last three non-blank lines of an agent's output into one line.
+// summarizeOutput joins the last three non-blank lines of an agent's output into one line. The line
+// tells the operator what the agent reported, for example in the error of a failed action.
 func summarizeOutput(output string) string {
 	lines := strings.FieldsFunc(output, func(r rune) bool { return r == '\n' || r == '\r' })
 	lines = slices.DeleteFunc(lines, func(l string) bool { return strings.TrimSpace(l) == "" })

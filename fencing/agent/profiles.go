@@ -150,7 +150,8 @@ var knownAgents = map[string]agentProfile{
 }
 
 // lookupProfile returns the profile of the named agent, or a default profile with riskUnassessed if
-// the agent is unknown.
+// the agent is unknown. The profile provides the agent's default settings, and determines whether
+// the agent is rejected as unsupported.
 func lookupProfile(name string) agentProfile {
 	if t, ok := knownAgents[name]; ok {
 		return t

@@ -187,7 +187,8 @@ func (c *verifyingConn) verifyDatagram(datagram []byte) bool {
 }
 
 // deriveSessionKeys computes the session keys from the password and the random numbers of both
-// sides. role is the role byte that was sent in RAKP message 1.
+// sides. role is the role byte that was sent in RAKP message 1. The connection needs the keys to
+// verify the BMC's datagrams before the IPMI library parses them.
 func (c *verifyingConn) deriveSessionKeys(role byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -307,7 +307,8 @@ func (m *model) forObjectID(objectID string) *model {
 }
 
 // bestMatchingModels returns the built-in models that match a sysObjectID most specifically. There
-// may be none, or several that share the sysObjectID.
+// may be none, or several that share the sysObjectID. The result is used to verify the configured
+// model, and to suggest the right one if it is wrong.
 func bestMatchingModels(objectID string) []*model {
 	best := 0
 	var found []*model

@@ -169,7 +169,7 @@ func (m *model) outletForStatusOID(oid string) (outlet, bool) {
 
 // formatOutletRanges formats outlets in the given order as ranges, such as "1 to 8, 1.1.1 to
 // 1.1.16". Leading components that have their default value are omitted. At most six ranges are
-// listed.
+// listed. The error for a missing outlet uses this text to show which outlets the PDU has.
 func (m *model) formatOutletRanges(list []outlet) string {
 	name := func(o outlet) string {
 		var text []string

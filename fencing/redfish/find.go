@@ -166,7 +166,8 @@ func describeSystems(all []listedSystem) string {
 }
 
 // readAllSystems returns all systems of the BMC that can be read in time, including the one to
-// fence. It returns nil if the BMC has only one system, or if the systems cannot be listed.
+// fence. It returns nil if the BMC has only one system, or if the systems cannot be listed. The
+// readiness check uses the list to warn if the configured identifiers also match another system.
 func (d *Device) readAllSystems() []listedSystem {
 	members, err := d.listSystems()
 	if err != nil || len(members) < 2 {

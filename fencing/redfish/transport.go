@@ -62,7 +62,8 @@ func newTransport(c Config, origin *url.URL, config *tls.Config) *transport {
 }
 
 // certFingerprint returns the SHA-256 hash of the BMC's most recent certificate, in the format of
-// the setting cert_sha256.
+// the setting cert_sha256. Warnings show the hash, so that the operator can copy it to pin the
+// certificate.
 func (w *transport) certFingerprint() string {
 	leaf := w.cert.Load()
 	if leaf == nil {

@@ -52,6 +52,8 @@ type failureStore struct {
 	denied map[systemKey]bool
 }
 
+// setDeniedWhileOn records whether the BMC refused to report its uptime while the host was on, so
+// that the same refusal does not delay the acceptance of a later Off reading.
 func (f *failureStore) setDeniedWhileOn(c Config, isDenied bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -68,7 +70,8 @@ func (f *failureStore) wasDeniedWhileOn(c Config) bool {
 	return f.denied[newSystemKey(c)]
 }
 
-// record adds a failure to the series of a system, and returns that series.
+// record adds a failure to the series of a system, and returns that series. An Off reading is
+// accepted without the BMC's uptime once the series counts as permanent.
 func (f *failureStore) record(c Config) failureSeries {
 	f.mu.Lock()
 	defer f.mu.Unlock()

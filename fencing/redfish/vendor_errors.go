@@ -50,7 +50,8 @@ func (d *Device) powerOffError(command string, r response, wasOff bool) error {
 
 // allowsOnlyPowerOn reports whether the allowed reset types include On, and none that is meant for
 // a running machine. A BMC that lists only the types that fit the current state returns such a list
-// while the machine is off.
+// while the machine is off. If that BMC also reports Off, the missing power-off command means that
+// the host is already off, and not that the BMC cannot fence it.
 func allowsOnlyPowerOn(allowed []string) bool {
 	powerOnTypes := []string{"On", "ForceOn", "PushPowerButton"}
 	for _, resetType := range allowed {

@@ -101,7 +101,8 @@ func (p protocol) lookupOutput(data []byte, path []string, output int) json.RawM
 }
 
 // parseIdentity returns the normalized MAC address or serial number from an identify response, or
-// "" if the response has none.
+// "" if the response has none. The driver compares the result with the setting `identity`, so that
+// it does not switch the wrong relay.
 func (p protocol) parseIdentity(data []byte) string {
 	var text string
 	if json.Unmarshal(findJSONPath(data, p.identityPath, p.firstOutput, p.firstOutput), &text) != nil {

@@ -84,7 +84,9 @@ func isTokenIPv4Only(token string) bool {
 }
 
 // listenAddress returns the local address on which a witnessd configuration listens for peers. The
-// result is invalid if the configuration does not require a specific address.
+// result is invalid if the configuration does not require a specific address. The appliance uses
+// the result to keep the witness at its address when it configures the network, and to detect that
+// the address must be changed.
 func listenAddress(config []byte) netip.Addr {
 	var c listenConfig
 	_ = yaml.Unmarshal(config, &c) // An invalid configuration gives no address.

@@ -32,7 +32,8 @@ func findHypervisorClock(class string) string {
 
 // hypervisorClockOffset returns the offset to add to the system clock so that it matches the
 // hypervisor's clock. It returns an error if that clock is before floor, the earliest possible
-// time.
+// time. Clock synchronization falls back on this offset if the default time servers have never
+// responded.
 func hypervisorClockOffset(floor time.Time) (time.Duration, error) {
 	f, err := os.Open(findHypervisorClock("/sys/class/ptp"))
 	if err != nil {

@@ -48,7 +48,8 @@ func (s *machineSettings) selectLink() (netlink.Link, error) {
 }
 
 // nextInterfaceName returns the name of the Ethernet interface that follows name in sorted order,
-// or "" if there is none.
+// or "" if there is none. A machine without a static address tries that interface next, in case the
+// current one is connected to the wrong network.
 func nextInterfaceName(name string) string {
 	ifaces, _ := ethernetInterfaces()
 	if i := slices.IndexFunc(ifaces, func(l netlink.Link) bool { return l.Attrs().Name > name }); i >= 0 {

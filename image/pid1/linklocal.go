@@ -21,7 +21,8 @@ const linkLocalDelay = 15 * time.Second
 
 // clearNetwork removes the bonds, VLANs, gateways and addresses that earlier settings have created,
 // including those from the setup page. It keeps loopback addresses, and the IPv6 addresses that the
-// kernel configures automatically.
+// kernel configures automatically. The network can then be configured again without remains of the
+// old configuration.
 func clearNetwork() error {
 	links, err := netlink.LinkList()
 	if err != nil {

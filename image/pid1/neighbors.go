@@ -97,7 +97,8 @@ func (n *neighborConn) sendQuery(own, a netip.Addr) error {
 }
 
 // sendAnnouncement makes the neighbor caches of all machines map the address to this interface (RFC
-// 5227, section 2.3, and RFC 4861, section 7.2.6).
+// 5227, section 2.3, and RFC 4861, section 7.2.6). The appliance uses it to claim its address, and
+// to defend the address against another machine.
 func (n *neighborConn) sendAnnouncement(a netip.Addr) error {
 	if a.Is4() {
 		return n.sendARP(a, zeroMAC, a)
@@ -207,7 +208,8 @@ func (n *neighborConn) findResponder(
 }
 
 // checkReachable returns nil if a machine with one of the addresses responds on link. There must be
-// at least one address, and all must be of the same IP family.
+// at least one address, and all must be of the same IP family. The result is used to diagnose why a
+// witness is isolated, and to test a new gateway before a settings change is confirmed.
 func checkReachable(ctx context.Context, link netlink.Link, own netip.Addr, addresses ...netip.Addr) error {
 	n, err := listenToNeighbors(link, addresses[0])
 	if err != nil {

@@ -65,7 +65,8 @@ func readWitnessDir(dir string) (map[string][]byte, error) {
 }
 
 // isConfigUpdate reports whether from contains only a configuration file, and that file is for the
-// same witness as the configuration in the directory to.
+// same witness as the configuration in the directory to. Only such a directory may be imported from
+// the boot partition on a machine that is already a witness.
 func isConfigUpdate(from, to string) bool {
 	files, err := readWitnessDir(from)
 	current, currentErr := readWitnessFile(to, witnessConfigName)

@@ -43,7 +43,8 @@ func (sup *supervisor) currentUnhealthyTimeout() time.Duration {
 }
 
 // loadRebootCount reads the number of earlier automatic reboots from file, and copies it to
-// publishedFile for the witness.
+// publishedFile for the witness. The count lengthens the time for which the witness may be
+// unhealthy before the next automatic reboot.
 func (sup *supervisor) loadRebootCount(file, publishedFile string) {
 	raw, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {

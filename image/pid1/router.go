@@ -70,7 +70,8 @@ type routerConn struct {
 	iface *netlink.LinkAttrs
 }
 
-// listenToRouters opens an ICMPv6 socket that receives only Router Advertisements.
+// listenToRouters opens an ICMPv6 socket that receives only Router Advertisements. The appliance
+// uses it to find a router when it configures IPv6.
 func listenToRouters(link netlink.Link) (*routerConn, error) {
 	conn, err := net.ListenPacket("ip6:ipv6-icmp", "::")
 	if err != nil {

@@ -163,7 +163,8 @@ func replaceAddress(config []byte, from, to netip.Addr) []byte {
 }
 
 // currentNetwork returns the network settings that are in effect, which are empty while the network
-// is not up, and the address on which the witness listens.
+// is not up, and the address on which the witness listens. They are shown as the discovered
+// settings, and are the starting point of a settings change.
 func (r *witnessRuntime) currentNetwork() (*settings.Settings, netip.Addr) {
 	raw, _ := readWitnessFile(configDir, witnessConfigName) // Without a configuration, there is no address.
 	active := &settings.Settings{}
@@ -177,7 +178,8 @@ func (r *witnessRuntime) currentNetwork() (*settings.Settings, netip.Addr) {
 }
 
 // checkAddressesFree probes the network for the addresses in next that this machine does not have
-// yet, and returns an error if one is in use.
+// yet, and returns an error if one is in use. A settings change that would cause an address
+// conflict is thus refused before it takes effect.
 func (r *witnessRuntime) checkAddressesFree(ctx context.Context, next *settings.Settings) error {
 	active := r.current.uplink.Load()
 	if active == nil || r.current.Differs(next, "interface", "bond", "vlan") {
@@ -195,7 +197,7 @@ func (r *witnessRuntime) checkAddressesFree(ctx context.Context, next *settings.
 
 // verifySettings tests the gateways, time servers, DNS servers and syslog server of the current
 // settings, each only if it differs from before. It returns an error for each setting that does not
-// work, or if the network is not up.
+// work, or if the network is not up. A settings change cannot be confirmed until these tests pass.
 func (r *witnessRuntime) verifySettings(ctx context.Context, before *settings.Settings) error {
 	s := r.current
 	active := r.current.uplink.Load()

@@ -26,7 +26,8 @@ const trialTime = 10 * time.Minute
 const bootCountPathVariable = "/sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
 
 // runningTrialFile returns the file of the running version on the boot partition if that version is
-// on trial, and otherwise "".
+// on trial, and otherwise "". On a UEFI machine, the result shows whether an upgrade still needs
+// confirmation, and which file to rename to confirm it.
 func runningTrialFile() string {
 	raw, err := os.ReadFile(bootCountPathVariable)
 	if err != nil {

@@ -126,7 +126,7 @@ func (s *Settings) Differs(next *Settings, names ...string) bool {
 }
 
 // Diff describes the settings that have a different value in next, or returns "" if there are none.
-// It omits the join token.
+// It omits the join token. The text describes a settings change in logs and events.
 func (s *Settings) Diff(next *Settings) string {
 	before, after := s.ToMap(), next.ToMap()
 	var parts []string

@@ -8,7 +8,8 @@ import "io"
 const fatReleaseOffset = 16 * 512
 
 // readFATRelease returns the sector with the os-release(5) text of a FAT32 file system. It returns
-// nil if r cannot be read or is not such a file system.
+// nil if r cannot be read or is not such a file system. [ReadRelease] uses it to recognize an
+// update for a Raspberry Pi and to read its version.
 func readFATRelease(r io.ReaderAt) []byte {
 	head := make([]byte, fatReleaseOffset+512)
 	if _, err := r.ReadAt(head, 0); err != nil {

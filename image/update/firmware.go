@@ -19,7 +19,8 @@ var x509ListGUID = []byte{
 
 // CheckBootable returns nil if the signatures of an EFI file contain a certificate from db, the
 // firmware's database of trusted signers. Otherwise it returns [ErrUnsigned]. It does not check
-// whether the file was modified after signing, because [Open] does that.
+// whether the file was modified after signing, because [Open] does that. With Secure Boot on, the
+// appliance uses this check to refuse an update that its firmware would not boot.
 func CheckBootable(efi io.ReaderAt, db []byte) error {
 	signatures := readSignatureTable(efi)
 	for _, cert := range parseSignatureLists(db) {

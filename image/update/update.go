@@ -120,6 +120,7 @@ func (r *Release) parseOSRelease(text []byte) error {
 }
 
 // ParseKey parses a private key in the PEM format that `openssl genpkey -algorithm ed25519` writes.
+// The key is used to sign updates when an image is built.
 func ParseKey(text []byte) (ed25519.PrivateKey, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {

@@ -32,7 +32,8 @@ func (l *Limiter) Lookup(remote string) *Conn {
 }
 
 // IsIdentified reports whether the connection is in the authenticated pool, where
-// [Limiter.Identify] puts it.
+// [Limiter.Identify] puts it. Servers check it to avoid identifying a connection again for every
+// request.
 func (c *Conn) IsIdentified() bool {
 	if c == nil {
 		return false

@@ -69,7 +69,8 @@ func (t *Transport) RoundTrip(r *http.Request) (response *http.Response, err err
 }
 
 // Probe connects and completes the TLS handshake as a request would, but sends no request. For an
-// http URL behind a proxy, it reaches only the proxy.
+// http URL behind a proxy, it reaches only the proxy. It tests a destination, such as a webhook,
+// without triggering anything there.
 func (t *Transport) Probe(ctx context.Context, target *url.URL) error {
 	port := target.Port()
 	if port == "" {

@@ -60,7 +60,8 @@ func SetLogger(log *slog.Logger) {
 	registry.log = log
 }
 
-// Recent returns the functions that have panicked after a time, sorted by name.
+// Recent returns the functions that have panicked after a time, sorted by name. The witness reports
+// them in its local status, so that a recovered panic raises an alert.
 func Recent(after time.Time) []Record {
 	registry.Lock()
 	defer registry.Unlock()

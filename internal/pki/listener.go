@@ -113,7 +113,8 @@ func (l *Listener) Close() error {
 const ReasonClosedByPeer = "closed by peer"
 
 // HandshakeFailureReason classifies the error of a failed handshake. The result is one of a small,
-// fixed set of short phrases.
+// fixed set of short phrases. It is used to count rejected connections by reason, and to diagnose
+// why another witness is unreachable.
 func HandshakeFailureReason(err error) string {
 	var invalid x509.CertificateInvalidError
 	switch {

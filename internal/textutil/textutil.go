@@ -155,7 +155,8 @@ func SortedKeys[V any](m map[string]V) []string {
 }
 
 // LargestOwner returns the owner that has the most items in all. In a tie, it returns the owner
-// that reached that count first. It returns "" if there are no items.
+// that reached that count first. It returns "" if there are no items. A full history evicts an item
+// of this owner, so that one busy owner cannot push out the records of the others.
 func LargestOwner[T any](all []T, owner func(T) string) (most string) {
 	count := map[string]int{}
 	for _, item := range all {
@@ -167,7 +168,9 @@ func LargestOwner[T any](all []T, owner func(T) string) (most string) {
 	return most
 }
 
-// OfLargestOwners returns, in their order, the items of the owners that have the most items.
+// OfLargestOwners returns, in their order, the items of the owners that have the most items. A full
+// history evicts one of these items, so that one busy owner cannot push out the records of the
+// others.
 func OfLargestOwners[T any](all []T, owner func(T) string) (items []T) {
 	count, most := map[string]int{}, 0
 	for _, item := range all {

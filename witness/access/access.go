@@ -151,7 +151,8 @@ func (g Grant) Allows(p Permission) bool {
 	return role == RoleAdmin || slices.Contains(rolePermissions[role], p)
 }
 
-// isUnscoped reports whether the grant applies to all clusters and hosts.
+// isUnscoped reports whether the grant applies to all clusters and hosts. Only such a grant makes a
+// principal a full admin, or lets a caller learn that a host does not exist.
 func (g Grant) isUnscoped() bool {
 	if strings.HasPrefix(g.Role, clusterRolePrefix) {
 		return false
@@ -257,7 +258,8 @@ func ParseGrant(text string) (Grant, error) {
 }
 
 // RolesWithPermission returns the roles that include a permission and can be granted to users. The
-// admin role comes first, and the others are sorted.
+// admin role comes first, and the others are sorted. Error messages and the OpenAPI document use
+// the list to tell users which role they need.
 func RolesWithPermission(p Permission) []string {
 	out := []string{RoleAdmin}
 	for _, role := range textutil.SortedKeys(rolePermissions) {

@@ -322,7 +322,8 @@ func (s *Directory) WritableKeyPrefixes(caller Caller) (prefixes []string, all b
 
 // AllowedMembers returns, for each cluster in which a caller may act only as certain members, the
 // names of those members. A cluster is omitted if the caller may act as any member there, which is
-// tested with the special name AnyMember.
+// tested with the special name AnyMember. The etcd API attaches the result to transactions, so that
+// the state machine can check for which member a client acts.
 func (s *Directory) AllowedMembers(caller Caller) map[string][]string {
 	var limits map[string][]string
 	grants, tokenGrants, _ := s.lookupGrants(caller)

@@ -15,7 +15,8 @@ const AllClusters = "*"
 
 // EffectivePermissions returns, for each permission that the caller has, the subset of clusters for
 // which [Directory.Authorize] allows that permission. If the permission applies to everything, the
-// list contains only [AllClusters].
+// list contains only [AllClusters]. The web UI receives the result with the session, to determine
+// which actions the user may perform.
 func (s *Directory) EffectivePermissions(caller Caller, clusters []string) map[Permission][]string {
 	representative := s.findEquivalentClusters(caller, clusters)
 	result := map[Permission][]string{}

@@ -129,6 +129,7 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 
 // CheckHealth sends an empty event to the loop of each lease that is still running. It returns an
 // error if a loop does not accept the event before ctx is done, which means that the loop hangs.
+// The agent uses it as the health check for its notifications to systemd.
 func (a *Agent) CheckHealth(ctx context.Context) error {
 	for _, h := range a.handlers {
 		select {

@@ -64,7 +64,8 @@ func (h *leaseHandler) initCore(guarantee selffence.Guarantee, config core.Confi
 }
 
 // pendingReleases returns the release that no witness has confirmed, if there is one. Call it only
-// after run has returned.
+// after run has returned. The exiting agent passes the release to a detached process, which keeps
+// sending it.
 func (h *leaseHandler) pendingReleases() []pendingRelease {
 	call := h.core.PendingRelease(selffence.Now())
 	if call == nil {

@@ -74,7 +74,7 @@ type releaseJob struct {
 }
 
 // startReleaser starts cmd, which must call [ServeReleaser], as a detached process and logs the
-// outcome.
+// outcome. That process keeps sending the unconfirmed lease releases after the agent has exited.
 func (j *releaseJob) startReleaser(cmd *exec.Cmd, log *slog.Logger) {
 	if err := j.spawnReleaser(cmd); err != nil {
 		log.Error("the agent is exiting without releasing its lease. The witnesses may treat this host as "+
@@ -86,7 +86,8 @@ func (j *releaseJob) startReleaser(cmd *exec.Cmd, log *slog.Logger) {
 }
 
 // releaserWouldBeKilled reports whether all processes of this one's container or systemd unit are
-// likely to be killed when it exits.
+// likely to be killed when it exits. In that case, `witness-agent exec` waits for the releaser, so
+// that the lease release is not lost.
 func releaserWouldBeKilled() bool {
 	if os.Getpid() == 1 || os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid()) {
 		return true

@@ -16,7 +16,8 @@ import (
 type Position map[string]uint64
 
 // Covers reports whether p has all the data that q has, which means that p is not behind q in any
-// history.
+// history. Positions are compared this way to decide, for example, whether a replica has caught up
+// or can be promoted without losing writes.
 func (p Position) Covers(q Position) bool {
 	for history, n := range q {
 		if p[history] < n {

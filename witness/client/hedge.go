@@ -142,7 +142,8 @@ func IsAuthError(err error) bool {
 }
 
 // AllErrorsMatch reports whether matches returns true for the error of every witness that err
-// joins. If err is not a joined error, matches is applied to err itself.
+// joins. If err is not a joined error, matches is applied to err itself. Callers use it to treat an
+// error, such as rejected credentials, as final only if all witnesses agree.
 func AllErrorsMatch(err error, matches func(error) bool) bool {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {

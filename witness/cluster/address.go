@@ -141,7 +141,8 @@ func (s *Registry) CheckKnownAddress(c *Cluster, member, address string) *entry.
 }
 
 // RememberAddress records in a copied cluster that a member has called from a configured address,
-// and reports whether that changed the cluster.
+// and reports whether that changed the cluster. [Registry.CheckKnownAddress] then refuses calls in
+// the member's name from unknown addresses.
 func (s *Registry) RememberAddress(c *Cluster, member, address string) bool {
 	own := hostOf(c.Spec, member)
 	alreadyKnown := c.MemberAddresses[member] == address

@@ -35,6 +35,8 @@ func (s *Registry) AffectedClusters(name, host string) iter.Seq[*Cluster] {
 }
 
 // AffectedClusterNames returns the names of the clusters that [Registry.AffectedClusters] returns.
+// Access control checks permissions against these clusters, and recovery plans and drills use them
+// to find what an action would disturb.
 func (s *Registry) AffectedClusterNames(name, host string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for c := range s.AffectedClusters(name, host) {

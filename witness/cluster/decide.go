@@ -317,7 +317,8 @@ func (v View) isExecutorGone(action *Action) bool {
 
 // AbandonedActions returns the pending actions that are overdue and were not reassigned, because
 // [Registry.CheckDecision] refuses a replacement or because their request has expired. The delay of
-// abandonTime lets an executor that returns with the quorum still report its result.
+// abandonTime lets an executor that returns with the quorum still report its result. The Raft
+// leader ends these actions with an unknown result, so that they do not stay pending forever.
 func (v View) AbandonedActions() []*Action {
 	var out []*Action
 	for _, a := range v.State.PendingActions() {

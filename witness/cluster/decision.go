@@ -253,7 +253,7 @@ func (tx Tx) applyActionResult(result ActionResult) {
 	// Safety rule 2 depends on this check: no member is promoted while the old primary may still
 	// commit. The executor is not trusted, because it may run another version, and its observation
 	// may be older than the state. A doubtful result becomes OutcomeUnknown, which releases no
-	// primary and is retried.
+	// primary. The power-off is retried if a failover waits for it.
 	if result.Outcome == OutcomeConfirmed && act.Kind == ActionFenceOff {
 		doubt := tx.State.describeInvalidEvidence(act.Host, result.EvidenceKind)
 		switch {

@@ -151,7 +151,8 @@ type SurvivingLevel struct {
 
 // SurvivingFenceLevel returns the first fencing level of a lost host that still works after the
 // failure, and whose evidence the cluster accepts. A device that no witness has checked yet is
-// taken to work.
+// taken to work. Health assessments and forecasts use it to predict whether the host could still be
+// powered off automatically.
 func (v View) SurvivingFenceLevel(c *Cluster, failure *Failure, name string) (off SurvivingLevel, possible bool) {
 	s, spec := v.State, v.State.HostSpec(name)
 	if spec == nil || !c.Spec.usesFenceDevices() {

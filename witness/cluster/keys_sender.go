@@ -81,7 +81,9 @@ func isFromPrimary(c *Cluster, member, from string, ev *kv.Event) bool {
 }
 
 // recordAddresses stores the source address of the members that have written keys. For a primary
-// it keeps the first address of an epoch, unless a configured address follows.
+// it keeps the first address of an epoch, unless a configured address follows. The addresses are
+// used to refuse writes in a member's name from another machine, and to notice a primary that does
+// not run on the host that would be fenced.
 func (tx Tx) recordAddresses(from string, events []kv.Event) {
 	for i := range events {
 		name, rest := tx.State.ClusterOfKey(string(events[i].KV.Key))
@@ -105,7 +107,8 @@ func (tx Tx) recordAddresses(from string, events []kv.Event) {
 }
 
 // LeaseOwner returns the Patroni member to which an etcd lease belongs, and its cluster. It returns
-// nil if the lease is not that of a configured member.
+// nil if the lease is not that of a configured member. The etcd API uses it to refuse renewals by
+// other clients, which could keep the lease of a failed primary alive.
 func (s *Registry) LeaseOwner(id int64) (*Cluster, *MemberSpec) {
 	lease, ok := s.KV.Lease(id)
 	if !ok {

@@ -47,7 +47,8 @@ func (s *Registry) IsInClusterQuota(key []byte) bool {
 func (s *Registry) ReservedLeases() int { return 4 * len(s.Placements) }
 
 // QuotaUsage returns the fullest quota of a cluster, and its usage from 0 to 1. The key is one of
-// Patroni's keys, or "" for the quota that the cluster's other keys share.
+// Patroni's keys, or "" for the quota that the cluster's other keys share. The usage is exported as
+// a metric, and raises an alert when the quota is nearly used up.
 func (s *Registry) QuotaUsage(c *Cluster) (key string, used float64) {
 	var largestSize, others int64
 	if c.Traits().SinglePrimary {

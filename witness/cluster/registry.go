@@ -187,7 +187,9 @@ func (s *Registry) hasClusterBelow(prefix string) bool {
 	return s.clusterByPrefix[prefix] != "" || s.ancestorPrefixes[prefix]
 }
 
-// QnetdCluster returns the cluster that has the given corosync cluster_name, or nil.
+// QnetdCluster returns the cluster that has the given corosync cluster_name, or nil. The qnetd
+// server uses it to find a client's cluster, and to reject clients of clusters that are not
+// configured.
 func (s *Registry) QnetdCluster(name string) *Cluster {
 	own, ok := s.clusterByQnetdName[name]
 	if !ok {

@@ -47,7 +47,8 @@ func (s *Registry) IsReleasing(lease int64) bool {
 }
 
 // releasedLeases returns the leases of the protected leader keys that a transaction would delete. A
-// leader key is protected if its cluster uses fencing.
+// leader key is protected if its cluster uses fencing. The renewal of these leases is blocked
+// before the keys are deleted, so that a late deletion cannot cause a second primary.
 func (s *Registry) releasedLeases(events []kv.Event) (leases []int64) {
 	for i := range events {
 		if events[i].Type != kv.Delete {

@@ -42,7 +42,8 @@ func (s *Registry) FindByIdempotencyKey(request *Request) *Request {
 }
 
 // isRepeatOf reports whether r asks for the same thing as old. The timeout may differ, because a
-// client may send the time that it has left.
+// client may send the time that it has left. A request that reuses an idempotency key for something
+// else is refused as a conflict.
 func (r *Request) isRepeatOf(old *Request) bool {
 	sameTarget := old.Host == r.Host && old.Cluster == r.Cluster && old.To == r.To
 	if old.Kind != r.Kind || !sameTarget {

@@ -252,7 +252,8 @@ func (q *RequestEvaluator) passesPolicy() bool {
 }
 
 // isFrozenWhileWaiting reports whether a freeze began after a power-off was decided, but before its
-// device received a command.
+// device received a command. The Raft leader then evaluates the request again, so that the freeze
+// can still stop it.
 func (v View) isFrozenWhileWaiting(request *Request) bool {
 	if request.Status != StatusRunning || request.Effect() != api.EffectPending {
 		return false

@@ -159,7 +159,8 @@ func (s *Registry) DNSChangesSince(since DNSCheckpoint) (clusters []string, host
 	return clusters, hosts, false
 }
 
-// MarkDNSChanged records that the current entry changes the DNS answers for a cluster.
+// MarkDNSChanged records that the current entry changes the DNS answers for a cluster. Without
+// this, the DNS server would keep serving its cached answers.
 func (tx Tx) MarkDNSChanged(cluster string) {
 	tx.State.DNSIndex = tx.Entry.Index
 	// An entry that changes the configuration counts as a change of all clusters anyway.

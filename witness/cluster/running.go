@@ -132,7 +132,8 @@ func (tx Tx) observeProbeAnswer(from string, observation host.Observation) {
 const InFlightTime = 2 * time.Second
 
 // IsBelievedOff reports whether a call from a host would contradict the state, because the host is
-// recorded as off or a confirmation for it is waiting.
+// recorded as off or a confirmation for it is waiting. A sign of life from such a host must be
+// recorded, and its expired lease must not be reinstated.
 func (s *Registry) IsBelievedOff(hostName string, now entry.Time) bool {
 	for id := range s.openRequests.All() {
 		if r := s.Request(id); r.Kind == RequestConfirmOff && r.Host == hostName {

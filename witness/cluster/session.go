@@ -51,6 +51,7 @@ func (tx Tx) StepDown(c *Cluster, reason string, failed bool) {
 }
 
 // CanReinstate reports whether the lease of a primary has expired and no power-off has been tried.
+// Only then may a primary that kept serving in failsafe mode get its lease back.
 func (s *Registry) CanReinstate(c *Cluster) bool {
 	pending := c.PendingFence
 	if pending == nil || pending.Cause != causeExpired {

@@ -73,7 +73,9 @@ func (s *Registry) ColocationGroup(c *Cluster) []*Cluster {
 	return all
 }
 
-// PendingPowerOff returns the pending power-off of a host, or nil.
+// PendingPowerOff returns the pending power-off of a host, or nil. Callers use it, for example, to
+// avoid a second power-off, and to refuse a promotion or a fencing token for a member that is about
+// to lose power.
 func (s *Registry) PendingPowerOff(host string) *Action {
 	for id := range s.pendingActions.All() {
 		if a := s.Action(id); a.Host == host && a.Kind == ActionFenceOff {

@@ -17,7 +17,8 @@ const RuleSpare = "fence.spare"
 
 // NotSpareReason explains why a host is not a spare, or returns message.None if it is one. A host
 // is not a spare if it runs a primary, a corosync node, or a member of a cluster that has no
-// primary.
+// primary. Drills choose only spare hosts to power off, and a request with SpareOnly does not start
+// if its host is no longer one.
 func (s *Registry) NotSpareReason(host string) message.Message {
 	for c, member := range s.MembersOnHost(host) {
 		if !c.Traits().SinglePrimary || c.Primary == member || c.Primary == "" {

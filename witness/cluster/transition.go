@@ -235,7 +235,8 @@ func (tx Tx) EndTransition(c *Cluster, state, to string) {
 const PhasePromotionFailed = "promotion-failed"
 
 // FailedPromotion returns the PhasePromotionFailed phase of a switchover that began after the given
-// Raft index, or nil.
+// Raft index, or nil. A recovery plan uses it to fail a step that waits for the cluster to become
+// writable.
 func (c *Cluster) FailedPromotion(after uint64) *Phase {
 	for _, transition := range c.Transitions {
 		isWanted := transition.ID > after && transition.Kind == TransitionSwitchover

@@ -28,7 +28,8 @@ const maxUnconfigured = 100
 
 // UnconfiguredClusters returns up to 100 unconfigured Patroni clusters that have a leader, in the
 // order of their keys. It visits one key below each "/<namespace>/<scope>/" prefix, and then skips
-// to the next prefix.
+// to the next prefix. The result is used to alert operators to these clusters, and to warn before
+// one is configured under a name other than its scope.
 func (s *Registry) UnconfiguredClusters() []UnconfiguredCluster {
 	var out []UnconfiguredCluster
 	for from, hops := "/", 0; hops < 10*maxUnconfigured && len(out) < maxUnconfigured; hops++ {

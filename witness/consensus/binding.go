@@ -300,7 +300,8 @@ func (b *peerTable) recordBinding(name, disk string, claimed binding) (raised bo
 	return true, nil
 }
 
-// latestProcesses returns the latest known process of each peer.
+// latestProcesses returns the latest known process of each peer. Hellos pass them on, so that other
+// witnesses can detect two running copies of a peer.
 func (b *peerTable) latestProcesses() map[string]lastSeen {
 	b.mu.Lock()
 	defer b.mu.Unlock()

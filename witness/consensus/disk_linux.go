@@ -15,6 +15,7 @@ func mountedReadOnly(dir string) bool {
 }
 
 // freeSpace returns the number of available bytes on the file system of dir. It causes no disk I/O.
+// A witness uses it to report itself as impaired before its Raft log runs out of space.
 func freeSpace(dir string) (free uint64, known bool) {
 	var fs unix.Statfs_t
 	if dir == "" || unix.Statfs(dir, &fs) != nil {

@@ -92,7 +92,8 @@ func openPeerTable(dir string) (*peerTable, error) {
 }
 
 // KnownPeers returns the host:port of the other witnesses by name, as last saved by the witness
-// with this data directory. That witness may be running.
+// with this data directory. That witness may be running. `witnessd doctor` uses the result to check
+// the current peers instead of the initial ones.
 func KnownPeers(dir string) (map[string]string, error) {
 	b, err := openPeerTable(dir)
 	if err != nil {

@@ -109,7 +109,7 @@ func RequestSkip(dataDir string, request SkipRequest) error {
 }
 
 // HasCrashed reports whether the witness in the data directory has crashed at a Raft log entry and
-// has not got past it.
+// has not got past it. `witnessd skip-entry` requires --force on a witness that has not crashed.
 func HasCrashed(dataDir string) (bool, error) {
 	record, err := readExistingBootRecord(dataDir)
 	if err != nil {

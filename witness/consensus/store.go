@@ -98,7 +98,8 @@ func (w *writeTimer) startWrite() (end func()) {
 	}
 }
 
-// takeSlowest returns the duration of the slowest write that has completed since the last call.
+// takeSlowest returns the duration of the slowest write that has completed since the last call. It
+// is the basis of the warning about a slow disk.
 func (w *writeTimer) takeSlowest() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -107,7 +108,8 @@ func (w *writeTimer) takeSlowest() time.Duration {
 	return took
 }
 
-// oldestPendingAge returns the age of the oldest write in progress, or 0 if there is none.
+// oldestPendingAge returns the age of the oldest write in progress, or 0 if there is none. The disk
+// monitor and the health check use it to detect a write that hangs.
 func (w *writeTimer) oldestPendingAge() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()

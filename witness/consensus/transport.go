@@ -256,7 +256,8 @@ func (p *transport) serve() {
 	}
 }
 
-// hostOf returns the host of an address, or the whole address if it has no port.
+// hostOf returns the host of an address, or the whole address if it has no port. It gives the host
+// from which a peer connects, which can show that the peer has moved.
 func hostOf(a net.Addr) string {
 	host, _, err := net.SplitHostPort(a.String())
 	if err != nil {

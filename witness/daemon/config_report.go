@@ -40,7 +40,8 @@ func (c *Config) localCredentials() []drift.LocalCredential {
 }
 
 // secretFiles returns the sorted paths of the files that contain a secret. They include the
-// configuration file if it has an inline secret. Some of the files may not exist.
+// configuration file if it has an inline secret. Some of the files may not exist. Their permissions
+// are checked at startup and by `witnessd doctor`.
 func (c *Config) secretFiles() []string {
 	files := []string{c.DNS.TLS.Key, c.Qnetd.Key}
 	dirs := []string{c.DataDir}
@@ -113,7 +114,8 @@ func (c *Config) dnsKeysFingerprint() string {
 	return drift.Fingerprint(strings.Join(all, "\n"))
 }
 
-// certificateExpiries returns when the server certificates of this witness expire.
+// certificateExpiries returns when the server certificates of this witness expire. The drift report
+// and `witnessd doctor` use the dates to warn before a certificate expires.
 func (c *Config) certificateExpiries() []drift.CertificateExpiry {
 	files := map[string]string{"dns.tls.cert": c.DNS.TLS.Cert, "qnetd.cert": c.Qnetd.Cert}
 	if c.identity != nil {
@@ -126,7 +128,8 @@ func (c *Config) certificateExpiries() []drift.CertificateExpiry {
 }
 
 // listenPorts returns every address on which the witness listens, with the name of its setting. The
-// address of a disabled service is empty.
+// address of a disabled service is empty. The validation of the configuration and `witnessd doctor`
+// both check the addresses in this list.
 func (c *Config) listenPorts() []doctor.Port {
 	tcp := func(setting, addr string) doctor.Port {
 		return doctor.Port{Setting: setting, Network: "tcp", Addr: addr}

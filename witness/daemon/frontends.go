@@ -233,7 +233,8 @@ func (p *components) registerLimiter(port string, limiter *connlimit.Limiter) {
 // up to 96 KiB.
 func defaultEtcdConnLimit(files, memory uint64) int { return int(min(files/4*3, memory/2/(96<<10))) }
 
-// quotaUsage returns how much of its limits each enabled port uses, ordered by port name.
+// quotaUsage returns how much of its limits each enabled port uses, ordered by port name. Alerts,
+// metrics and the HTTP API use it to show that a port is close to a limit.
 func (p *components) quotaUsage() (out []connlimit.Usage) {
 	add := func(port string, usages []connlimit.Usage) {
 		for _, u := range usages {

@@ -134,7 +134,8 @@ func (b *backend) driftPeers() (out []drift.Peer) {
 	return out
 }
 
-// apiURLs returns the URLs of the HTTP APIs of all witnesses.
+// apiURLs returns the URLs of the HTTP APIs of all witnesses. Invitations include them, so that the
+// invited machine knows where to enroll.
 func (b *backend) apiURLs() (out []string) {
 	for _, m := range b.Witnesses() {
 		if url := m.Meta["http"]; url != "" {
@@ -192,7 +193,8 @@ func (c enrollmentAdapter) AddWitness(ctx context.Context, name, peer string) er
 }
 
 // ProbeWitness returns an error if the peer address does not accept a connection. With TLS, the
-// server must also present a certificate for the given witness name.
+// server must also present a certificate for the given witness name. An enrolled witness is added
+// to the Raft cluster only after it passes this probe.
 func (c enrollmentAdapter) ProbeWitness(ctx context.Context, name, peer string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()

@@ -18,7 +18,8 @@ import (
 )
 
 // FileFingerprint returns the [Fingerprint] of a file's content. It returns "" for an empty path,
-// and "unreadable" if the file cannot be read.
+// and "unreadable" if the file cannot be read. Witnesses use it to compare their key files without
+// revealing the keys.
 func FileFingerprint(path string) string {
 	if path == "" {
 		return ""
@@ -39,6 +40,7 @@ func Fingerprint(text string) string {
 
 // listOpenPorts returns the sorted ports of this machine that other machines can reach, such as
 // "tcp/8080". It reads the socket tables that proc(5) describes, and skips those that do not exist.
+// The list is compared between witnesses, to find a port that is open on only some of them.
 func listOpenPorts() []string {
 	// These are the hexadecimal socket states of a TCP and of a UDP server.
 	const listening, unconnected = "0A", "07"
@@ -87,7 +89,8 @@ func isLoopback(hexAddr string) bool {
 var ipAddressPattern = regexp.MustCompile(`\b\d{1,3}(\.\d{1,3}){3}\b|\b[0-9a-f]*:[0-9a-f:]+\b`)
 
 // firewallFingerprint returns the line count and a fingerprint of the nftables rules, without their
-// addresses. It returns "" if there are no rules, or if this process may not read them.
+// addresses. It returns "" if there are no rules, or if this process may not read them. The result
+// is compared between witnesses, to find one whose firewall differs.
 func firewallFingerprint(ctx context.Context) string {
 	out, err := exec.CommandContext(ctx, "nft", "--stateless", "list", "ruleset").Output()
 	if err != nil || len(out) == 0 {

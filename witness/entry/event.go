@@ -95,7 +95,8 @@ func (e Event) HashInput() []byte {
 func (s *Log) HeadHash() string { return s.head }
 
 // HashBefore returns the hash of the event that precedes the event seq. It returns false if that
-// hash is not known, for example because seq is older than the oldest retained event.
+// hash is not known, for example because seq is older than the oldest retained event. The hash lets
+// the audit archive and signed checkpoints be matched with the hash chain in the state.
 func (s *Log) HashBefore(seq uint64) (string, bool) {
 	if ev, ok := s.events.Get(seq - 1); ok {
 		return ev.Hash, ev.Hash != ""

@@ -17,7 +17,8 @@ const MaxKeyText = 1000
 func IsSealed(value string) bool { return strings.HasPrefix(value, SealedPrefix) }
 
 // SealedVersion returns the version of the data key with which value is encrypted, or 0 if value is
-// not a sealed secret.
+// not a sealed secret. The version selects the key for decryption, and shows which secrets must be
+// encrypted again after a key rotation.
 func SealedVersion(value string) uint64 {
 	text, ok := strings.CutPrefix(value, SealedPrefix)
 	if !ok {

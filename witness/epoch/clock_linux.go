@@ -13,7 +13,8 @@ const clockBoottime = 7 // clockBoottime is CLOCK_BOOTTIME. See clock_gettime(2)
 
 // readBootClock returns the ID of the current boot and the time since that boot, including
 // suspended time. It does not use /proc/uptime, because some containers show a different clock
-// there.
+// there. A [Receipt] measures the age of its token on this clock, so that a change of the wall
+// clock cannot extend the token's validity.
 func readBootClock() (boot string, now time.Duration, err error) {
 	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -78,7 +78,8 @@ var accessByMethod = map[string]accessLevel{
 func accessLevelOf(fullMethod string) accessLevel { return accessByMethod[path.Base(fullMethod)] }
 
 // Endpoints lists everything that the etcd port serves: the full names of the gRPC methods, and the
-// paths of the plain HTTP endpoints, such as /health.
+// paths of the plain HTTP endpoints, such as /health. The security tests use the list to make sure
+// that they cover every endpoint.
 func Endpoints() (methods, pages []string) {
 	a := new(api)
 	for service, info := range newGRPCServer(a, nil).GetServiceInfo() {

@@ -114,7 +114,8 @@ func (l *leaderMonitor) lostSignal() <-chan struct{} {
 	return l.lostCh
 }
 
-// isLost reports whether there has been no leader for leaderGrace.
+// isLost reports whether there has been no leader for leaderGrace. The witness then rejects reads
+// and watches, so that clients try another witness.
 func (l *leaderMonitor) isLost() bool {
 	select {
 	case <-l.lostSignal():

@@ -41,7 +41,8 @@ func (s *sessions) listHosts() []SessionInfo {
 
 // SessionChanges returns the IP addresses that opened their first connection (true) or closed their
 // last one (false) since the previous call. The first call returns the state of all current client
-// hosts.
+// hosts. The prober reports them, because lost connections are one of the signals that a host is
+// down.
 func (s *Server) SessionChanges() map[string]bool {
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()

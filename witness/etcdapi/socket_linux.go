@@ -8,7 +8,8 @@ import (
 )
 
 // setSendTimeout makes the kernel close the connection when sent data stays unacknowledged for d
-// (TCP_USER_TIMEOUT, RFC 5482).
+// (TCP_USER_TIMEOUT, RFC 5482). TCP sends no keepalive probes while data is unacknowledged, so a
+// dead client would otherwise go unnoticed for much longer.
 func setSendTimeout(conn *net.TCPConn, d time.Duration) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {

@@ -59,7 +59,9 @@ const (
 // Text describes the impairment in one sentence that starts with the name of the witness.
 func (i *Impairment) Text() string { return i.Witness + " " + i.Reason }
 
-// IsDeliberate reports whether the witness runs and has itself stopped taking part, for safety.
+// IsDeliberate reports whether the witness runs and has itself stopped taking part, for safety. The
+// report of a lost quorum names such witnesses, because they still respond and an operator could
+// not guess the cause.
 func (i *Impairment) IsDeliberate() bool {
 	switch i.Cause {
 	case ImpairedRolledBack, ImpairedMovedOrCopied, ImpairedDiverged, ImpairedDisputed, ImpairedSkippingEntry:

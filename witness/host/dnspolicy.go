@@ -104,7 +104,8 @@ func (l *LossCollector) Add(what, format string, args ...any) {
 }
 
 // UnconfirmedLosses returns the names of the losses that are not listed in confirmed, without
-// duplicates. A trailing dot in a confirmed name is ignored.
+// duplicates. A trailing dot in a confirmed name is ignored. A configuration change is refused as
+// long as any name remains.
 func UnconfirmedLosses(losses []Loss, confirmed []string) []string {
 	var out []string
 	skip := make(map[string]bool, len(confirmed))

@@ -99,7 +99,8 @@ func (v Presence) Availability(name string) (available bool, cause string) {
 }
 
 // Unavailable returns the names of the voters that are unreachable for an unknown reason, and the
-// impairments of the voters that are impaired.
+// impairments of the voters that are impaired. The health of the witness cluster counts both groups
+// as missing from the quorum.
 func (v Presence) Unavailable() (silent []string, impaired []health.Impairment) {
 	for _, name := range v.Voters {
 		switch impairment := v.findImpairment(name); {

@@ -141,7 +141,8 @@ func readyWitnessesMessage(witnesses []string) message.Message {
 }
 
 // MedianPowerOffTime returns the median duration of the host's most recent confirmed power-offs, or
-// 0 if there were none.
+// 0 if there were none. Forecasts use it to estimate how long a failover would take, and operators
+// see it in the API and the metrics.
 func (h *HostState) MedianPowerOffTime() time.Duration {
 	if len(h.PowerOffDurations) == 0 {
 		return 0

@@ -116,7 +116,9 @@ func (s *Inventory) ReadyWitnesses(host string) []string {
 }
 
 // NoWitnessCanFence reports whether every witness that has checked the host's devices found an
-// unusable device in every fencing level. It returns false if no witness has checked them.
+// unusable device in every fencing level. It returns false if no witness has checked them. It
+// separates a host that is known to be unfenceable, which raises an alert, from one that has only
+// not been checked yet.
 func (s *Inventory) NoWitnessCanFence(host string) bool {
 	reporters := s.PathWitnesses(host)
 	for _, w := range reporters {

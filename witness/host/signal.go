@@ -206,7 +206,8 @@ func CheckUnreachable(v View, host string, since entry.Time) (ok, all bool, f he
 
 // CheckSessionsLost reports whether the host has lost its own connections to at least one witness,
 // and is not connected to any live witness. A report of a connection does not count if the
-// reporting witness is gone.
+// reporting witness is gone. Failover rules use this as a second signal, independent of the probes,
+// that a host is down.
 func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	var down, up int
 	awaited := v.awaitedWitnesses(host)
@@ -239,7 +240,8 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 }
 
 // WasRecentlyUnreachable reports whether any witness cannot connect to the host, or could not until
-// less than signalMaxAge ago.
+// less than signalMaxAge ago. Fast failover does not count on a candidate on such a host, because
+// after a network outage a healthy primary may just be the last host to return.
 func (s *Inventory) WasRecentlyUnreachable(now entry.Time, host string) bool {
 	for _, sig := range s.Host(host).Signals {
 		if sig.Kind != SignalReach {

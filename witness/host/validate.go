@@ -253,7 +253,8 @@ func (d *Device) PowerTargets() []string {
 
 // switchesSameTarget reports whether two configurations of a device switch the same target with the
 // same driver and model. Other changes, such as a new password, do not matter. If the target cannot
-// be derived from the settings, all settings must be equal.
+// be derived from the settings, all settings must be equal. A device keeps its trust record across
+// a configuration change only if this is true.
 func switchesSameTarget(old, current *Device) bool {
 	if old == nil || current == nil {
 		return false

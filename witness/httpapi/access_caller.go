@@ -253,7 +253,8 @@ func (sig author) attachTo(r cluster.Request) cluster.Request {
 }
 
 // OperationIDs maps each route, written as "METHOD /path", to the ID of its operation. See
-// docs/reference/permissions.md.
+// docs/reference/permissions.md. The security tests use the map to make sure that they cover every
+// route.
 func (a *API) OperationIDs() map[string]string {
 	a.ensureRoutes()
 	ids := map[string]string{}

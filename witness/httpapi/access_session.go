@@ -201,7 +201,7 @@ func (a *API) isTrustedHostName(host string) bool {
 
 // hasCredentialLapsed authenticates the request again. It reports whether the caller's session or
 // certificate is no longer valid, or now belongs to another principal. It returns false for other
-// credentials.
+// credentials. This keeps a long-running request, such as a stream, from outliving its credential.
 func (a *API) hasCredentialLapsed(c *caller) bool {
 	if c.identity.SessionHash == "" && c.identity.AuthMethod != access.AuthCertificate {
 		return false

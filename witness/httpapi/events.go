@@ -92,7 +92,8 @@ func parseResumeSeq(location, last string, fallback int64) (int64, error) {
 }
 
 // rewriteFollowRequest turns a request for /v1/events with follow=1 into a request for
-// /v1/events/stream with the remaining parameters. It returns any other request unchanged.
+// /v1/events/stream with the remaining parameters. It returns any other request unchanged. This
+// lets one URL serve both the list and the stream, which are separate operations.
 func rewriteFollowRequest(r *http.Request) *http.Request {
 	if r.URL.Path != "/v1/events" || !r.URL.Query().Has("follow") {
 		return r

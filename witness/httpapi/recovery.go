@@ -41,7 +41,8 @@ func (a *API) recoveryView(s *witness.State) recovery.View {
 }
 
 // configChecks returns Options.ConfigChecks, extended by a check that the approvers whom the plans
-// name exist in s.
+// name exist in s. Validating and changing the configuration both use these checks, so that a plan
+// with an unknown approver is rejected.
 func (a *API) configChecks(s *witness.State) manifest.Checks {
 	out := a.opts.ConfigChecks
 	out.Settings = func(cfg *witness.Config) (errs []host.ValidationError) {

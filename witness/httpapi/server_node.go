@@ -34,7 +34,8 @@ func (n *NodeInfo) TimeWithoutQuorum() time.Duration {
 }
 
 // firstUnhealthyPeer returns the name of another voting witness that is down or unhealthy, or "" if
-// there is none.
+// there is none. While there is such a witness, a risky change of the appliance settings is refused
+// unless it is forced, because disconnecting this witness too could cost the quorum.
 func (n *NodeInfo) firstUnhealthyPeer() string {
 	for _, m := range n.Witnesses {
 		if m.Name != n.Name && m.Voter && !m.IsHealthy() {
@@ -45,7 +46,8 @@ func (n *NodeInfo) firstUnhealthyPeer() string {
 }
 
 // othersHaveQuorum reports whether the other healthy voters form a majority without this witness.
-// It also returns true if there is only one voter.
+// It also returns true if there is only one voter. An appliance may change its address only if the
+// result is true, because it is disconnected during the change.
 func (n *NodeInfo) othersHaveQuorum() bool {
 	voters, others := 0, 0
 	for _, m := range n.Witnesses {
@@ -60,7 +62,9 @@ func (n *NodeInfo) othersHaveQuorum() bool {
 	return voters <= 1 || 2*others > voters
 }
 
-// witnessWithIP returns the name of the witness whose peer address has this IP address, or "".
+// witnessWithIP returns the name of the witness whose peer address has this IP address, or "". The
+// result keeps an appliance from taking the address of another witness, and shows whether its new
+// address has been accepted.
 func (n *NodeInfo) witnessWithIP(ip string) string {
 	for _, m := range n.Witnesses {
 		if host, _, err := net.SplitHostPort(m.Peer); err == nil && host == ip {

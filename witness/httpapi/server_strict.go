@@ -40,7 +40,8 @@ type addErrorFunc func(location string, err error)
 
 // findFormatErrors returns the errors in the form of a request that the framework does not detect:
 // unknown, duplicate, empty or oversized parameters, headers and JSON fields. Each item has the
-// form "location: message".
+// form "location: message". A request with such errors is rejected, so that a misspelled parameter
+// is not silently ignored.
 func (a *API) findFormatErrors(op *huma.Operation, r *http.Request) (out []string) {
 	add := func(location string, err error) {
 		if err != nil && len(out) < maxFormatErrors {

@@ -38,7 +38,8 @@ type healthSnapshotCache struct {
 }
 
 // getHealthSnapshot returns the cached snapshot, or computes a new one if the cache is stale or
-// refresh is set.
+// refresh is set. The cache saves evaluating the health of all clusters for each request for the
+// overview.
 func (a *API) getHealthSnapshot(ctx context.Context, refresh bool) *healthSnapshot {
 	cache := &a.healthCache
 	cache.mu.Lock()

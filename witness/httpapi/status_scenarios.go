@@ -19,7 +19,8 @@ const (
 )
 
 // forecastScenarios returns the simulated failure scenarios of the first running clusters in
-// healths, up to limit. It stops early if ctx ends.
+// healths, up to limit. It stops early if ctx ends. The status and the topology map include them to
+// show what would happen after a failure.
 func (a *API) forecastScenarios(
 	ctx context.Context, v witness.View, healths []health.Health, limit int,
 ) []adminapi.ClusterScenarios {

@@ -238,7 +238,7 @@ type Precondition struct {
 
 // checkVersion returns an error with status 412 if If-Match is set and does not name the current
 // version v (RFC 9110, section 13.1.1). It accepts the quoted version, or a whole ETag of the form
-// "VERSION-HASH".
+// "VERSION-HASH". This keeps a client from overwriting a change that it has not seen.
 func (p Precondition) checkVersion(v uint64, exists bool) error {
 	if p.IfMatch == "" || exists && p.IfMatch == "*" {
 		return nil

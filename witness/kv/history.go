@@ -76,7 +76,8 @@ func (s *Store) Compact(rev int64) (*Store, error) {
 }
 
 // TrimHistory compacts as few revisions as necessary to leave a history of at most size bytes. It
-// always keeps the newest revision, even if that revision alone is larger.
+// always keeps the newest revision, even if that revision alone is larger. The state machine uses
+// it to bound the memory of the history between regular compactions.
 func (s *Store) TrimHistory(size int64) *Store {
 	remaining, oldestKept := s.historySize, s.compacted
 	for rev, evs := range s.log.revisionsFrom(s.compacted) {

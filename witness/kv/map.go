@@ -65,7 +65,8 @@ func (m Map[K, V]) Delete(k K) Map[K, V] {
 	return Map[K, V]{removeEntry(m.root, k)}
 }
 
-// Rank returns how many keys are smaller than k.
+// Rank returns how many keys are smaller than k. The difference of two ranks gives the number of
+// keys in a range without visiting them.
 func (m Map[K, V]) Rank(k K) int {
 	r, n := 0, m.root
 	for n != nil {

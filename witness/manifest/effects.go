@@ -204,7 +204,8 @@ var changeEffects = map[string]string{
 }
 
 // describeEffect returns the description of the operation op (Added, Removed or Changed) on the
-// path key. It falls back to the nearest ancestor that has a description, and finally to "".
+// path key. It falls back to the nearest ancestor that has a description, and finally to "". A
+// configuration diff includes the description to tell the operator what a change will do.
 func describeEffect(op, key string) string {
 	switch op {
 	case Added:

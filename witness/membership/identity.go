@@ -150,7 +150,8 @@ func (s *Roster) CA() *CA { return s.authority }
 func (s *Roster) Invitation(hash string) *Invitation { i, _ := s.invites.Get(hash); return i }
 
 // PendingEnrollments returns the enrollments of the witnesses that have used an invitation and are
-// not members yet. It omits removed witnesses, and enrollments whose window has passed.
+// not members yet. It omits removed witnesses, and enrollments whose window has passed. These are
+// the witnesses that the certificate manager still tries to add to the witness cluster.
 func (s *Roster) PendingEnrollments() []Enroll {
 	var out []Enroll
 	for _, invitation := range s.invites.All() {
@@ -452,7 +453,8 @@ func (c *Certificate) ExpiryMessage() message.Message {
 		"kind", c.Kind, "name", c.Name, "expires_at", until, "days", c.WarningDays)
 }
 
-// RenewalRemedies returns the steps with which an operator renews this kind of certificate.
+// RenewalRemedies returns the steps with which an operator renews this kind of certificate. The
+// alert for an expiring certificate shows them as its next steps.
 func (c *Certificate) RenewalRemedies() []api.Remedy {
 	if c.Kind == "principal" {
 		return []api.Remedy{

@@ -29,7 +29,8 @@ type WitnessInfo struct {
 func (m *WitnessInfo) IsHealthy() bool { return m.Alive && m.Impaired == nil }
 
 // ApplianceNames returns the names of the witnesses that run the appliance image, which has no
-// shell.
+// shell. Status output and alerts use the names to replace suggested shell commands that could not
+// run on those witnesses.
 func ApplianceNames(members []WitnessInfo) (names []string) {
 	for i := range members {
 		if members[i].Appliance {
@@ -63,7 +64,9 @@ func (m *WitnessInfo) Spec(declared []WitnessSpec) WitnessSpec {
 func (m *WitnessInfo) EffectiveSite(declared []WitnessSpec) string { return m.Spec(declared).Site }
 
 // VoterPlacementRisks returns the [PlacementRisks] of the voting witnesses in members, based on
-// their configuration, their measured round trips and their impairments.
+// their configuration, their measured round trips and their impairments. The placement check lists
+// all of them, and the fatal ones also raise an alert and appear as single points of failure in the
+// topology map.
 func VoterPlacementRisks(members []WitnessInfo, declared []WitnessSpec, heartbeat time.Duration) []PlacementRisk {
 	var specs []WitnessSpec
 	var impaired []string

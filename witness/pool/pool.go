@@ -109,7 +109,8 @@ var overrideStates = []string{
 	entry.OverrideRelease, entry.OverrideClear,
 }
 
-// overrideOf returns the latest unexpired override of a target, or nil.
+// overrideOf returns the latest unexpired override of a target, or nil. An override that marks the
+// target as up or down takes precedence over its health checks.
 func (p *Pool) overrideOf(target string, now entry.Time) *entry.Override {
 	for i := len(p.Overrides) - 1; i >= 0; i-- {
 		if override := &p.Overrides[i]; override.Target == target && !override.IsExpired(now) {
@@ -196,7 +197,8 @@ func (tx Tx) Configure(specs []PoolSpec) {
 
 // PoolAddresses returns the addresses of the chosen targets of the named pool, and the fallback
 // addresses that its when_empty policy uses if there are none. Targets on fenced hosts are omitted.
-// Both results are nil for an unknown pool.
+// Both results are nil for an unknown pool. The external records that follow the pool publish these
+// addresses at their DNS providers.
 func (s *Table) PoolAddresses(name string) (current, fallback []string) {
 	p := s.Pool(name)
 	if p == nil {
@@ -227,7 +229,8 @@ func (s *Table) PoolAddresses(name string) (current, fallback []string) {
 }
 
 // AddPoolRemovals adds a loss for each pool that has chosen targets and whose DNS name the next
-// configuration would remove or change.
+// configuration would remove or change. An operator must confirm such a loss, because clients could
+// no longer resolve the name.
 func (s *Table) AddPoolRemovals(losses *host.LossCollector, next []PoolSpec) {
 	dnsNames := make(map[string]string, len(next))
 	for i := range next {

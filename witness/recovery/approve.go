@@ -234,7 +234,9 @@ func (b *State) checkEnoughApprovers(step *StepSpec, execution *Execution) []hea
 }
 
 // UnknownApprovers returns an error for each approver in the plans that is not a role, a configured
-// user, or a login of an identity provider. It returns nothing if no principals are configured.
+// user, or a login of an identity provider. It returns nothing if no principals are configured. A
+// configuration with such an approver is rejected, so that the mistake is found before an execution
+// waits for that approver.
 func (b *State) UnknownApprovers(plans []PlanSpec) (out []host.ValidationError) {
 	users, anyoneMayApprove := b.approvers.EligibleApprovers(nil)
 	for i, p := range plans {
@@ -256,7 +258,8 @@ func (b *State) UnknownApprovers(plans []PlanSpec) (out []host.ValidationError) 
 }
 
 // UnsatisfiableApprovals returns an error for each approval step of the configured plans for which
-// the existing principals include too few approvers.
+// the existing principals include too few approvers. Configuration validation shows these as
+// warnings, because an execution could not get past such a step.
 func (b *State) UnsatisfiableApprovals(cfg Config) (out []host.ValidationError) {
 	for i, p := range cfg.RecoveryConfig().Plans {
 		e := &Execution{}
@@ -274,7 +277,8 @@ func (b *State) UnsatisfiableApprovals(cfg Config) (out []host.ValidationError) 
 	return out
 }
 
-// PendingApprovalSteps returns the IDs of the steps that are waiting for an approval.
+// PendingApprovalSteps returns the IDs of the steps that are waiting for an approval. These steps
+// raise the alert for a pending approval, and are offered to the approvers.
 func (e *Execution) PendingApprovalSteps() (ids []string) {
 	for _, s := range e.Steps {
 		if s.Kind == StepApprove && s.State == Running {

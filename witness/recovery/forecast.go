@@ -115,7 +115,8 @@ func recordedOutages(c *cluster.Cluster, ofFailovers bool) (outages []time.Durat
 }
 
 // WaitReasons describes what each running or ready step of an execution is waiting for. The keys
-// are step IDs.
+// are step IDs. The API returns the reasons with the execution, so that an operator can see why it
+// is not advancing.
 func (v View) WaitReasons(execution *Execution) map[string]string {
 	reasons := map[string]string{}
 	blocked := execution.blockedByPause()

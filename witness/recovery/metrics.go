@@ -98,7 +98,8 @@ func coveredTime(intervals []interval, from entry.Time) (total time.Duration) {
 }
 
 // UnmeasuredReasons returns a message for each cluster whose primary has changed without a
-// measurement that shows whether its RTO and RPO were met.
+// measurement that shows whether its RTO and RPO were met. Any such message keeps a completed drill
+// from counting as passed.
 func (e *Execution) UnmeasuredReasons() (reasons []message.Message) {
 	for _, target := range e.Targets {
 		hasMoved := e.Mode == ModeAfterFailover || e.HasChangedPrimary(target.Cluster)

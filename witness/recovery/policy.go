@@ -45,7 +45,8 @@ func (b *State) RuleClusters(overrides []string) (names []string) {
 }
 
 // overrideErrors returns a validation error for each override that names no rule which applies to
-// the execution.
+// the execution. Such an execution is rejected, so that a misspelled override is not silently
+// ignored.
 func (b *State) overrideErrors(e *Execution) []string {
 	known := slices.Concat(b.RuleIDs(), cluster.OverridableRules, checkRules)
 	if slices.ContainsFunc(e.Targets, func(a ClusterTarget) bool { return b.canAcceptLoss(a.Cluster) }) {

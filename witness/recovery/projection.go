@@ -233,7 +233,8 @@ func (w *projection) hasSuccessor(c *cluster.Cluster, host string) bool {
 }
 
 // isAtSite reports whether the primary of a cluster is certain to be running at a site. status
-// describes the cluster, and follows its name in a message.
+// describes the cluster, and follows its name in a message. The result decides whether the cluster
+// meets a rule with the condition [ConditionAtSite].
 func (w *projection) isAtSite(c *cluster.Cluster, site string) (ok bool, status string) {
 	primary := w.projectedPrimary(c)
 	if primary == "" {

@@ -179,7 +179,8 @@ func (b *State) ClustersAffectedBy(e *Execution) []string {
 
 // currentPrimaries returns the value for Execution.ExpectedEpochs that accepts the present
 // situation. For each affected cluster with a single primary, it has the epoch, and whether the
-// primary is working or has failed.
+// primary is working or has failed. The value is recorded when an execution or its rollback starts,
+// so that an unexpected change of primary stops the execution.
 func (b *State) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 	for _, name := range b.ClustersAffectedBy(e) {
 		if c := b.clusters.Cluster(name); c != nil && c.Traits().SinglePrimary {

@@ -12,7 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
-// FreezeFindings returns a refusal for each change freeze that applies to a cluster at a time.
+// FreezeFindings returns a refusal for each change freeze that applies to a cluster at a time. The
+// refusals block direct switchovers, and the disruptive steps of executions that do not override
+// the freeze.
 func (d Specs) FreezeFindings(name string, now time.Time) (out []health.Finding) {
 	for _, freeze := range d.Freezes {
 		if len(freeze.Clusters) > 0 && !slices.Contains(freeze.Clusters, name) {

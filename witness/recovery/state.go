@@ -92,7 +92,7 @@ func (b *State) OpenExecutionFor(cluster string) (found *Execution) {
 }
 
 // ExecutionByKey returns the execution that a principal has started with an idempotency key, or
-// nil.
+// nil. A retried request uses it to get the original execution instead of starting a second one.
 func (b *State) ExecutionByKey(principal, key string) *Execution {
 	for _, e := range b.executions.All() {
 		if key != "" && e.IdempotencyKey == key && e.Who.Principal == principal {

@@ -132,7 +132,7 @@ func announcedPort(c *cluster.Cluster, member string) uint16 {
 }
 
 // AgentTasks returns the running steps of a cluster that are assigned to the agent on a host and
-// have not timed out.
+// have not timed out. The agent fetches them through the API to learn what it must run.
 func (b *State) AgentTasks(name, host string, elapsed entry.Time) (out []StepInput) {
 	for _, e := range b.OpenExecutions() {
 		for _, s := range e.Steps {

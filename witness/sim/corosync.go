@@ -159,7 +159,8 @@ func (c *corosyncCluster) checkSingleQuorateRing() {
 	}
 }
 
-// isSettled reports whether all nodes are in one ring and have the vote.
+// isSettled reports whether all nodes are in one ring and have the vote. A run counts as recovered
+// from its faults only if this is true for every corosync cluster.
 func (c *corosyncCluster) isSettled() bool {
 	for _, d := range c.nodes {
 		if d.countedVote != vote.ACK || len(d.members) != len(c.nodes) {

@@ -38,7 +38,9 @@ func (a *agent) now() time.Duration {
 	return a.w.now + a.w.now/1000*time.Duration(c.drift) + c.offset
 }
 
-// timeUntil returns how much simulated time passes until the agent's clock shows the time at.
+// timeUntil returns how much simulated time passes until the agent's clock shows the time at. The
+// agent's wake-ups and self-fencing deadlines are times on its own clock, but must be scheduled in
+// simulated time.
 func (a *agent) timeUntil(at time.Duration) time.Duration {
 	drift := time.Duration(a.host.clock.drift)
 	if drift == 0 {

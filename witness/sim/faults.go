@@ -378,7 +378,7 @@ func (w *world) revokeLease() {
 }
 
 // repairAll disables new faults and repairs the existing ones. From then on, operators power on the
-// hosts that are off.
+// hosts that are off. The run can then check that every cluster recovers.
 func (w *world) repairAll() {
 	w.tracef("everything is healed")
 	w.faultsDisabled = true

@@ -161,7 +161,8 @@ func (w *world) checkPowerOffJustified(state *witness.State, h *machine, r *clus
 }
 
 // servicesSettled reports whether each service accepts writes on the host that the witnesses name,
-// and no running host is still being falsely reported as off (see fakePowerOff).
+// and no running host is still being falsely reported as off (see fakePowerOff). A run counts as
+// recovered from its faults only if this is true.
 func (w *world) servicesSettled() bool {
 	for _, s := range w.services {
 		c, writer := w.state.Cluster(s.name), s.findWriter()

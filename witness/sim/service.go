@@ -45,7 +45,8 @@ type service struct {
 	plannedExit *machine
 }
 
-// findWriter returns the machine on which the service accepts writes, or nil.
+// findWriter returns the machine on which the service accepts writes, or nil. The checks use it to
+// learn where the primary really runs, whatever the witnesses believe.
 func (s *service) findWriter() *machine {
 	for _, a := range s.agents {
 		if a.role == driver.RolePrimary {

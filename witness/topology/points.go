@@ -57,7 +57,9 @@ type Analysis struct {
 	unrestrictedScenes map[string]func() scene
 }
 
-// Analyze computes the analysis of a configuration, which must be valid.
+// Analyze computes the analysis of a configuration, which must be valid. The analysis holds the
+// parts of the topology map that depend only on the configuration, so that they can be reused until
+// it changes.
 func Analyze(cfg *witness.Config) *Analysis {
 	v := &Analysis{
 		Config:             cfg.Indexed(),

@@ -63,7 +63,8 @@ func (s *Zones) DynamicRecordsByKey(zone string) []DynamicRecords {
 }
 
 // DynamicRecordsText returns the records that all TSIG keys have written into a zone, as zone file
-// text (RFC 1035).
+// text (RFC 1035). These records are served together with the configured ones, and the next dynamic
+// update is applied to them.
 func (s *Zones) DynamicRecordsText(zone string) string {
 	var texts []string
 	for _, w := range s.DynamicRecordsByKey(zone) {

@@ -297,7 +297,8 @@ func retireReplacedKeys(keys []ZoneKey, next *ZoneKey, now entry.Time, after tim
 }
 
 // DueZoneKeySteps returns the key transitions that depend only on time and are due at now.
-// Transitions that depend on the parent zone are not included.
+// Transitions that depend on the parent zone are not included. The Raft leader proposes them, so
+// that key rollovers advance without an operator.
 func (s *Zones) DueZoneKeySteps(now entry.Time) []AdvanceZoneKey {
 	var out []AdvanceZoneKey
 	// Some steps remove all keys of a zone at once, so the zone needs only one of them.

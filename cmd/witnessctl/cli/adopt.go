@@ -225,7 +225,8 @@ func haveSameHosts(a, b *cluster.ClusterSpec) bool {
 }
 
 // writeAdopted prints the configuration of a discovered cluster as YAML, with its notes as
-// comments.
+// comments. A dry run shows this output, so that the operator can review the configuration before
+// it is applied.
 func writeAdopted(w io.Writer, found *adopt.Cluster) {
 	for _, note := range found.Notes {
 		fmt.Fprintf(w, "# %s\n", escape.Line(note))

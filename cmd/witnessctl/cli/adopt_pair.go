@@ -425,7 +425,8 @@ func (p *pairAdoption) writeSuccess(w io.Writer) {
 	}
 }
 
-// shortName returns the first label of a host name, or "" for an IP address.
+// shortName returns the first label of a host name, or "" for an IP address. The result is the name
+// of a host in an adopted pair.
 func shortName(host string) string {
 	if net.ParseIP(host) != nil {
 		return ""

@@ -8,7 +8,8 @@ import (
 )
 
 // enableSingleKeyInput makes each key press on the terminal f readable immediately and without
-// echo, until restore is called. Ctrl-C still interrupts the program.
+// echo, until restore is called. Ctrl-C still interrupts the program. The full-screen view of
+// `status --watch` needs this mode to react to keys without Enter.
 func enableSingleKeyInput(f io.Reader) (restore func(), err error) {
 	file, ok := f.(*os.File)
 	if !ok {

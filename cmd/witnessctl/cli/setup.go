@@ -151,7 +151,8 @@ func (w *witnessSetup) writeConfig() error {
 type FirstWitness struct{ Name, Address, Site, Cluster, Dir, DataDir string }
 
 // WriteConfig creates Dir, writes the witnessd.yaml that `witnessctl init` would write, and returns
-// the path of that file. It returns an error if a name is invalid or the file cannot be written.
+// the path of that file. It returns an error if a name is invalid or the file cannot be written. An
+// appliance that is restored from a backup gets its configuration this way.
 func (f *FirstWitness) WriteConfig() (string, error) {
 	nameErr := pki.CheckName("witness name", f.Name)
 	clusterErr := pki.CheckName("cluster", f.Cluster)

@@ -118,6 +118,8 @@ func (p *PDU) MarkOutlet(outlet string, value int) {
 }
 
 // RemoveUnit removes a unit from a chain of PDUs. The table rows of the following units move up.
+// Tests use it to verify that the driver does not switch another outlet that has moved into the old
+// row.
 func (p *PDU) RemoveUnit(unit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -129,7 +131,8 @@ func (p *PDU) RemoveUnit(unit int) {
 }
 
 // PoweredOutlets returns the sorted names of the outlets that really have power. It first applies
-// all pending switches, even those that are not yet due.
+// all pending switches, even those that are not yet due. Tests use the result to verify that a
+// confirmed power-off cut the right outlets and no others.
 func (p *PDU) PoweredOutlets() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

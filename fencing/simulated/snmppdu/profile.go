@@ -137,7 +137,8 @@ func (p *Profile) OutletNames() []string {
 	return list
 }
 
-// RootOID returns the root of the smallest subtree that contains all objects of the product.
+// RootOID returns the root of the smallest subtree that contains all objects of the product. Tests
+// configure snmpd to pass the requests for this subtree to the simulated PDU.
 func (p *Profile) RootOID() string {
 	var root []int
 	for i, o := range p.buildObjects(p.Outlets) {

@@ -34,7 +34,8 @@ const (
 	maxFragmentBytes = 500
 )
 
-// IssuerHost returns the host of the identity provider, or "" without one.
+// IssuerHost returns the host of the identity provider, or "" without one. The API reports the host
+// as a sign-in method, and refuses SSO requests if it is empty.
 func (g *Authenticator) IssuerHost() string {
 	if g.opts.OIDC == nil {
 		return ""

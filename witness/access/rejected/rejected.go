@@ -69,7 +69,7 @@ func (c *Tracker) Remember(port, client, from, reason string) {
 }
 
 // Recent returns the clients that this witness has rejected within the retention time, in sorted
-// order. It forgets older ones.
+// order. It forgets older ones. The drift report lists these clients for the operator.
 func (c *Tracker) Recent() []drift.RejectedClient {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -28,7 +28,9 @@ func (r *Reachability) Record(member string, failed bool) {
 	r.failures[member]++
 }
 
-// Unreachable returns the sorted names of the members that cannot be reached.
+// Unreachable returns the sorted names of the members that cannot be reached. A primary reports
+// them in [Status.Unreachable], because a member cannot detect that its own firewall blocks
+// connections.
 func (r *Reachability) Unreachable() (members []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

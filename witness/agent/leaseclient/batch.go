@@ -46,7 +46,8 @@ type batch struct {
 }
 
 // recordLease records a call for the named lease. It returns the time at which the client first
-// used a second lease, and whether it has done so.
+// used a second lease, and whether it has done so. Only a client with several leases sends its
+// calls in batches.
 func (b *batcher) recordLease(name string) (time.Time, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -85,7 +85,8 @@ func (c *Client) Call(
 
 // EpochToken returns a signed token that names the member as the holder of the lease in the given
 // epoch. The epoch is a counter that increases with every promotion. EpochToken fails if the member
-// does not hold the lease in that epoch.
+// does not hold the lease in that epoch. The agent passes the token to hooks and scripts as a
+// fencing token.
 func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint64) (string, error) {
 	var body api.EpochTokenBody
 	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
@@ -101,7 +102,8 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 }
 
 // AloneHolder returns the lease holder if a quorum of witnesses knows that the holder acknowledges
-// writes without a replica, so that all replicas are behind. Otherwise it returns "".
+// writes without a replica, so that all replicas are behind. Otherwise it returns "". The DRBD
+// fence-peer handler uses the result to decide whether to mark the local data as outdated.
 func (c *Client) AloneHolder(ctx context.Context, name string) (string, error) {
 	var body struct{ Cluster api.Cluster }
 	err := c.doJSON(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)

@@ -80,7 +80,8 @@ func readFile(path string) (file, error) {
 }
 
 // saveFiles records the present state of every file that a plan changes: those that it writes
-// (p.files), and those that its actions or the agent change (p.touched).
+// (p.files), and those that its actions or the agent change (p.touched). A rollback of the adoption
+// restores the files from this record.
 func (j *journal) saveFiles(p *plan) error {
 	paths := p.touched
 	for _, f := range p.files {

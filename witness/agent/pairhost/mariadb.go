@@ -280,7 +280,8 @@ func (s *mariadbServer) runDriverChecks(
 }
 
 // checkPeer logs in to the other server with the replication account, and checks that the account
-// may read the replication status.
+// may read the replication status. The adoption thus finds out in advance whether this host could
+// replicate from the other server.
 func (s *mariadbServer) checkPeer(ctx context.Context) error {
 	config := mysql.NewConfig()
 	config.Net = "tcp"
@@ -298,7 +299,8 @@ func (s *mariadbServer) checkPeer(ctx context.Context) error {
 }
 
 // saveState records the server's settings and, on a replica, its replication connection in the
-// journal. It records every variable that can be set, because the agent changes some of them too.
+// journal. It records every variable that can be set, because the agent changes some of them too. A
+// rollback of the adoption restores the server from this record.
 func (s *mariadbServer) saveState(ctx context.Context, j *journal) (err error) {
 	if j.Settings, err = s.readSettings(ctx); err != nil || len(s.links) == 0 {
 		return err

@@ -179,7 +179,8 @@ func (s *redisServer) describeServer(_ context.Context, _ *pairproto.Findings) (
 	return server, nil
 }
 
-// checkPeer logs in to the other server with this server's login.
+// checkPeer logs in to the other server with this server's login. The adoption thus finds out in
+// advance whether this host could replicate from the other server.
 func (s *redisServer) checkPeer(ctx context.Context) error {
 	peer := &s.request.Peer
 	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []pairproto.Login{s.login},
@@ -190,7 +191,8 @@ func (s *redisServer) checkPeer(ctx context.Context) error {
 	return conn.Close()
 }
 
-// saveState records the server's settings in the journal.
+// saveState records the server's settings in the journal. A rollback of the adoption restores the
+// settings from this record.
 func (s *redisServer) saveState(_ context.Context, j *journal) error {
 	j.Settings = maps.Clone(s.settings)
 	// A rollback restores the replication source with REPLICAOF instead.

@@ -41,7 +41,8 @@ func (b *Barman) validationErrors() (errs []string) {
 }
 
 // LatestBackup returns the ID and the end time of the newest backup that can be restored. A backup
-// that still waits for its WAL does not count. It returns an error if there is no such backup.
+// that still waits for its WAL does not count. It returns an error if there is no such backup. The
+// agent reports this backup to the witnesses.
 func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
 	argv := []string{"barman", "--format=json"}
 	if b.ConfigFile != "" {

@@ -120,7 +120,8 @@ func (j *journal) recordProcessGroup(key string, group int) error {
 }
 
 // findOrphanedGroup returns the process group that a killed agent left running for a step. It
-// returns 0 if there is none, or if the group's ID now belongs to another process.
+// returns 0 if there is none, or if the group's ID now belongs to another process. The next agent
+// kills that group, because nothing enforces the step's timeout anymore.
 func (j *journal) findOrphanedGroup(key string) (group int) {
 	raw, _ := os.ReadFile(j.filePath(key, ".group"))
 	var identity string

@@ -232,7 +232,8 @@ func (c *Checker) runAttempt(ctx context.Context, spec *alert.Check) (result ale
 
 // RunOnce runs each of the checks once, in parallel, and returns the results by name. The checks
 // need not be configured. It skips lag and backup checks, which contact no service, and omits
-// checks that have no verdict.
+// checks that have no verdict. It lets an operator test the checks of a manifest before applying
+// it.
 func (c *Checker) RunOnce(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult {
 	out := map[string]alert.CheckResult{}
 	var mu sync.Mutex

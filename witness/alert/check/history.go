@@ -35,7 +35,8 @@ type lagSlots struct {
 
 // recordLag records how far each running standby is behind requiredPosition, the replication
 // position at which a member counts as caught up. It skips members that report no position (0), and
-// drops the history of members that are no longer configured.
+// drops the history of members that are no longer configured. The API serves these records as the
+// cluster's lag history.
 func (h *lagHistory) recordLag(now time.Time, c *cluster.Cluster, requiredPosition int64) {
 	slot := h.advanceTo(now.Unix())
 	h.standbys = slices.DeleteFunc(h.standbys, func(s lagSlots) bool { return c.Spec.Member(s.member) == nil })

@@ -185,7 +185,8 @@ func (c *Checker) updateLag(v witness.View) {
 }
 
 // ForEachLag calls each with a lower bound for the lag of every monitored standby. The callback
-// runs under the checker's lock, and must not call the checker.
+// runs under the checker's lock, and must not call the checker. The values feed the replication lag
+// metrics and baselines.
 func (c *Checker) ForEachLag(each func(cluster, member string, bytes int64, delay time.Duration)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

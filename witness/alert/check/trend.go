@@ -74,7 +74,8 @@ func (s *growthTracker) addSample(now entry.Time, value int64) {
 
 // timeToReach estimates when the value will exceed limit, from the slowest growth between the
 // completed steps. soon is true if the value has grown in every step, and the estimate is within
-// forecastHorizon. A limit of zero is never reached.
+// forecastHorizon. A limit of zero is never reached. The estimate is used to warn of rising lag
+// before it reaches its limit.
 func (s *growthTracker) timeToReach(limit float64) (timeLeft time.Duration, soon bool) {
 	growth := s.minima[1] - s.minima[0]
 	for i := 2; i < trendSteps; i++ {
@@ -88,7 +89,8 @@ func (s *growthTracker) timeToReach(limit float64) (timeLeft time.Duration, soon
 }
 
 // recordPrimaryPosition adds a mark if the primary has advanced, and deletes the marks up to
-// reached, the position that all standbys have reached. It keeps at most maxMarks marks.
+// reached, the position that all standbys have reached. It keeps at most maxMarks marks. A
+// standby's lag in time is derived from the age of the oldest mark that it has not reached.
 func (t *lagTrend) recordPrimaryPosition(now entry.Time, position, reached int64) {
 	if n := len(t.marks); n == 0 || position > t.marks[n-1].position {
 		t.marks = append(t.marks, positionMark{position, now})

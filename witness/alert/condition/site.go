@@ -18,7 +18,8 @@ type hostIndex struct {
 }
 
 // indexHosts builds the index for the configured hosts. A cluster member's host without a site is
-// left out.
+// left out. The index is used to detect that a whole site is down, and to find the hosts that
+// belong to no cluster.
 func indexHosts(s *witness.State) hostIndex {
 	index := hostIndex{bySite: map[string][]string{}}
 	for i := range s.Config.Hosts {

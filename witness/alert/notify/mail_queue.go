@@ -105,7 +105,8 @@ func (q *mailQueue) finishRetry(to *mail.Address, m *message, err error) {
 	b.pause = 0
 }
 
-// lastFailures returns the last error of each recipient that has queued mails.
+// lastFailures returns the last error of each recipient that has queued mails. These errors raise
+// the alert for a failing receiver even if other recipients get their mail.
 func (q *mailQueue) lastFailures() (out []string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

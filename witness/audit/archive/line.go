@@ -82,6 +82,7 @@ func (e *Trailer) isSignedBy(public ed25519.PublicKey) bool {
 }
 
 // SigningKeys returns the active and retired public keys of all witnesses. The result is never nil.
+// An export includes these keys, so that its signatures can be checked without access to a witness.
 func SigningKeys(s *witness.State) []Key {
 	out := []Key{}
 	for _, signer := range s.Signers() {

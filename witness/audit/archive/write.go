@@ -226,7 +226,7 @@ func (a *Archive) Prune(now time.Time) (upTo uint64, err error) {
 
 // IsNearPruning reports whether the event after seq will soon be deleted. This is the case if the
 // event is in the oldest quarter of the files, and the archive has exceeded three quarters of its
-// size limit or age limit.
+// size limit or age limit. A stalled syslog collector is then reported as at risk of losing events.
 func (a *Archive) IsNearPruning(seq uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -59,7 +59,8 @@ func (c *Cluster) SetSiteFailover(choice SiteFailover) {
 }
 
 // ConfiguredFailover returns the choice that the policy of a cluster records. It returns "" for
-// the default policy, under which Patroni's own settings decide.
+// the default policy, under which Patroni's own settings decide. A repeated adoption uses it to
+// keep the earlier choice without asking the operator again.
 func ConfiguredFailover(spec *cluster.ClusterSpec) SiteFailover {
 	switch {
 	case spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:

@@ -205,7 +205,8 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 
 // NodeSelfFencing reports whether SBD is armed on a node at the cluster time now, and how long the
 // reset takes. A node that is already outside the partition with the vote is assessed for the
-// moment at which it dropped out.
+// moment at which it dropped out. The API and the cluster's health show the result, and forecasts
+// use it to decide whether a failover waits for the reset.
 func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now entry.Time) api.SelfFencing {
 	if ring, absent := QuorumOf(c).ringWithout(id); absent {
 		now = ring.At

@@ -308,6 +308,9 @@ func checkHasReceivedWrites(c *cluster.Cluster, candidate, other *Replica) error
 // Invariant: in ModeSync, the position of every replica that may have acknowledged a write is
 // known, and none is ahead of the new primary. One acknowledgment is enough for the primary, so
 // ignoring a single replica could lose a write that a client was told is committed.
+//
+// While the primary still has a live lease, the position only has to be known. The other replica
+// may be ahead then, because both replicas are still receiving writes.
 func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) error {
 	state := StateOf(c)
 	if !state.mayHaveAcknowledged(other) {

@@ -332,6 +332,8 @@ func (c Conflict) IsCurrent(now entry.Time) bool {
 }
 
 // bindSession stores the origin of a session that has just begun, or that needs rebinding.
+// [MemberUpdate.CheckOrigin] compares later calls with it, so that another machine cannot renew the
+// session.
 func bindSession(tx cluster.Tx, update *MemberUpdate) {
 	c := tx.CopyCluster(update.Lease)
 	own := editState(c).ensureReplica(update.Member)

@@ -302,7 +302,8 @@ func (r *State) ensureReplica(member string) *Replica {
 
 // raiseHighWaterMark merges a position into the high-water mark. The new mark has exactly the
 // histories of p, each with the higher of the two numbers. The caller must have checked that p
-// continues the member's known data; see countsForHighWaterMark.
+// continues the member's known data; see countsForHighWaterMark. The promotion rules use the mark
+// to refuse a candidate that lacks data which a member has reported before.
 func (m *Replica) raiseHighWaterMark(p api.Position) {
 	high := maps.Clone(p)
 	for history := range high {

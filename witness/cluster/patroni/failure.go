@@ -25,7 +25,8 @@ func (Kind) CheckSuccessor(view cluster.View, c *cluster.Cluster, failure *clust
 }
 
 // SynchronousStandbys returns the standbys that Patroni's /sync key names, or nil if commits do not
-// wait for a standby with the current settings.
+// wait for a standby with the current settings. Forecasts and the check of standby placement use
+// them to tell whether a failure could lose acknowledged commits.
 func (Kind) SynchronousStandbys(s *cluster.Registry, c *cluster.Cluster) []string {
 	keys := readKeys(s, c, "config", "sync")
 	if checkSyncSettings(keys.Settings) != nil {

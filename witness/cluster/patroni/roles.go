@@ -83,7 +83,8 @@ func awaitsRaceWinner(s *cluster.Registry, c *cluster.Cluster) bool {
 }
 
 // listCandidates returns the names of the members that may take over from a lost primary, and a
-// sentence that explains why the other members may not.
+// sentence that explains why the other members may not. The health and the verdict of a cluster
+// without a primary show both to the operator.
 func listCandidates(view cluster.View, c *cluster.Cluster) (eligible []string, ineligible string) {
 	race := newLeaderRace(view.State, c)
 	for i := range c.Members {

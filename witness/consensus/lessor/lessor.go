@@ -304,7 +304,8 @@ func (l *Lessor) Info(now time.Time, s *witness.State, id int64) (left, since ti
 }
 
 // LastRenewal returns how long ago a client last renewed a lease. It returns false if no client has
-// done so under this leadership.
+// done so under this leadership. The leader needs an actual renewal to confirm the watchdog of a
+// Patroni primary.
 func (l *Lessor) LastRenewal(now time.Time, id int64) (time.Duration, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,7 +22,8 @@ const (
 )
 
 // Exists reports whether a data directory has a Raft log. A log whose creation was interrupted does
-// not count, because it never stored a vote or an entry.
+// not count, because it never stored a vote or an entry. The result keeps a witness that has lost
+// its log from starting and voting twice, and keeps a restore from overwriting a log.
 func Exists(dataDir string) (bool, error) {
 	_, err := os.Stat(filepath.Join(dataDir, logDirName))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -132,7 +132,8 @@ func (f *Fencer) listenForHost(ctx context.Context, name string) func(context.Co
 }
 
 // skippedLinger reports whether every device of the level that confirmed the power-off skipped its
-// linger time.
+// linger time. Such a power-off was confirmed quickly, so the check for signs of life that follows
+// uses the short window.
 func skippedLinger(res *fencing.Result) bool {
 	for i := range res.Evidence.Devices {
 		if d := &res.Evidence.Devices[i]; d.Level == res.Evidence.Level && !d.SkippedLinger {

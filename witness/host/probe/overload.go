@@ -121,7 +121,8 @@ func (h *OverloadTracker) RecordError(err error) (local bool) {
 }
 
 // ShortageSince describes the last resource shortage of this machine if it happened at or after
-// since. Otherwise, or if the tracker is nil, it returns "".
+// since. Otherwise, or if the tracker is nil, it returns "". Fencing does not rely on a host's
+// silence during a shortage, because this witness may have missed the signs of life.
 func (h *OverloadTracker) ShortageSince(since time.Time) string {
 	if h == nil {
 		return ""
@@ -141,7 +142,7 @@ func (l incident) reasonSince(t time.Time) string {
 
 // takeRejectedHosts returns and forgets the hosts that were rejected since the last call.
 // anyHostAffected is true if an incident that names no host, and so may affect any host, happened
-// at or after since.
+// at or after since. The reporter uses the result to decide which hosts to evaluate again.
 func (h *OverloadTracker) takeRejectedHosts(since time.Time) (hosts []string, anyHostAffected bool) {
 	if h == nil {
 		return nil, false

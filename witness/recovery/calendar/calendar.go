@@ -96,6 +96,8 @@ func parseSyntax(text string) (Window, error) {
 }
 
 // CheckZone returns an error if a valid window names a zone that this process does not know.
+// Configuration validation calls it outside the state machine, because witnesses can have different
+// time zone data.
 func CheckZone(text string) error {
 	if w, err := Parse(text); err == nil && !w.HasKnownZone() {
 		return fmt.Errorf("unknown time zone %s (tzdata %s). "+

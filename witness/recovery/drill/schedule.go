@@ -271,7 +271,8 @@ func (c availability) firstStartRange(t time.Time) (from, until time.Time) {
 }
 
 // checkNotBlocked returns an error whose text names a blackout window or change freeze that a drill
-// starting at t would overlap. It ignores the allowed windows.
+// starting at t would overlap. It ignores the allowed windows. The error is the reason for which
+// the start of the drill is refused.
 func (c availability) checkNotBlocked(t time.Time) error {
 	for i, w := range c.blocked {
 		single := availability{blocked: []calendar.Window{w}, reserved: c.reserved}

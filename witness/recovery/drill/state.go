@@ -153,7 +153,7 @@ func (d *State) Notes(reportID uint64) []Note {
 
 // UnacceptedFailures returns the latest result of each configured drill if that result needs
 // attention and no user has accepted it. Skipped runs are ignored, so that a skip does not clear a
-// failure.
+// failure. Each of these results raises the alert for a failed drill, and is exported as a metric.
 func (d *State) UnacceptedFailures() (out []*Result) {
 	last := map[string]*Result{}
 	for _, r := range d.results.All() {
@@ -202,7 +202,8 @@ type Trend struct {
 
 // TrendOf summarizes the results of one drill, which must be ordered oldest first. The metric is
 // the recovery time if any result has measured it, the time to acknowledge for an alert drill, and
-// otherwise the automated time.
+// otherwise the automated time. Reports use the summary to show how the results have developed over
+// time.
 func TrendOf(results []*Result) Trend {
 	trend := Trend{Outcomes: map[string]int{}, Metric: "automated time"}
 	// metricOf returns the value of the metric in a result, and whether that value is valid.

@@ -193,7 +193,8 @@ func (a api) readStatistic(ctx context.Context, s server, column string) (string
 	return "", err
 }
 
-// countSessions returns the total number of open sessions on the given servers.
+// countSessions returns the total number of open sessions on the given servers. A drain uses the
+// number to decide when to stop waiting for clients.
 func (a api) countSessions(ctx context.Context, servers []server) (n int, err error) {
 	for _, s := range servers {
 		text, err := a.readStatistic(ctx, s, "scur")
@@ -228,7 +229,8 @@ var (
 )
 
 // listSessions returns the sessions with the addresses to which they are connected. A session keeps
-// its address when a resolver changes the address of its server.
+// its address when a resolver changes the address of its server. The driver uses the list to end
+// the sessions on members other than the primary, and to tell which sessions are still in use.
 func (a api) listSessions(ctx context.Context) (all []*session, err error) {
 	const readShutdown = 0x40000 // This is CO_FL_SOCK_RD_SH in HAProxy's connection-t.h.
 	s := &session{}

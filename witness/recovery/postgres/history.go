@@ -95,7 +95,7 @@ func hasJustFollowed(s, primary *server, branch timelineEnd) bool {
 
 // findPromotionPoint returns the WAL position at which the history of the current primary left the
 // timeline of the old primary. ok is false if the current primary does not descend from that
-// timeline.
+// timeline. The step "verify" uses the position to report the WAL that only the old primary has.
 func findPromotionPoint(current, old *server) (at uint64, ok bool) {
 	oldHistory := parseHistory(old.History)
 	currentHistory := parseHistory(current.History)

@@ -122,7 +122,8 @@ func (s *server) alwaysWaitsFor(connection *sender) bool {
 }
 
 // bestCandidate returns the eligible member with the least lag. If no member is eligible, it
-// returns the first one, and if there is no member besides the primary, it returns "".
+// returns the first one, and if there is no member besides the primary, it returns "". A check step
+// that names no target examines this member.
 func (v *survey) bestCandidate() string {
 	if len(v.others) == 0 {
 		return ""
@@ -137,7 +138,8 @@ func (v *survey) bestCandidate() string {
 }
 
 // slotsAtRisk describes each of the primary's logical failover slots that would be missing or
-// unusable on the standby s after its promotion.
+// unusable on the standby s after its promotion. A check step reports these slots before the
+// promotion, because logical replication could not continue from them.
 func slotsAtRisk(primary, s *server) (out []string) {
 	for _, want := range primary.Slots {
 		i := slices.IndexFunc(s.Slots, func(o slot) bool { return o.Name == want.Name })

@@ -219,7 +219,8 @@ func (d *Driver) recentSurvey() *survey {
 }
 
 // IsReadOnly reports whether a member was recently seen with default_transaction_read_only. It
-// never blocks, so what was seen before a promotion counts until the next survey.
+// never blocks, so what was seen before a promotion counts until the next survey. A plan step that
+// waits for a writable primary keeps waiting while this is true for the primary.
 func (d *Driver) IsReadOnly(member string) bool {
 	v := d.recentSurvey()
 	if v == nil {
@@ -231,7 +232,8 @@ func (d *Driver) IsReadOnly(member string) bool {
 
 // StandbyLags returns the lag of each member other than the primary. It never blocks. It returns
 // nil unless the members were queried recently, in this epoch, and this witness has seen the
-// primary.
+// primary. Plans prefer these measurements to the members' own reports when they choose and check
+// the member to promote.
 func (d *Driver) StandbyLags() (out []recovery.StandbyLag) {
 	v := d.recentSurvey()
 	if v == nil || v.primary == nil {

@@ -91,6 +91,7 @@ func (c *Counter) RunStep(ctx context.Context, input recovery.StepInput) recover
 
 // WriteAndRead logs in as a new client would, increments a counter and reads it back. The name must
 // not be that of a witness. It returns the name or address that it used, also with an error.
+// Database health checks use it to test that a client can commit a write.
 func (c *Counter) WriteAndRead(ctx context.Context, name string) (through string, err error) {
 	through = c.DescribeTarget()
 	raw, err := c.DialPrimary(ctx)

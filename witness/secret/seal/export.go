@@ -62,7 +62,8 @@ func keyOfVersion(keys map[uint64][]byte, version uint64) (*key, error) {
 }
 
 // VerifySecrets checks that every sealed secret of a configuration can be decrypted with the data
-// keys of a backup. It returns the number of secrets, including those in plaintext.
+// keys of a backup. It returns the number of secrets, including those in plaintext. Verifying a
+// backup includes this check, so that unusable secrets are found before a restore needs them.
 func VerifySecrets(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 	n := 0
 	for scope, settings := range cfg.Settings() {
@@ -83,7 +84,8 @@ func VerifySecrets(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 	return n, nil
 }
 
-// OpenText decrypts a text from [KeyManager.SealText] with the data keys of a backup.
+// OpenText decrypts a text from [KeyManager.SealText] with the data keys of a backup. Restoring or
+// verifying a backup uses it to open the keys of the CA without a running witness.
 func OpenText(keys map[uint64][]byte, scope, text string) (string, error) {
 	dataKey, err := keyOfVersion(keys, entry.SealedVersion(text))
 	if err != nil {

@@ -32,7 +32,8 @@ func (k *KeyManager) OpenText(scope, text string) (string, error) {
 }
 
 // DeriveKey returns a key of 32 bytes for one purpose. It is the same on all witnesses, and changes
-// with the data key.
+// with the data key. The rotated gossip key and the secret for lease failsafe mode are derived this
+// way, so that they need not be stored.
 func (k *KeyManager) DeriveKey(purpose string) ([]byte, error) {
 	s := k.node.State()
 	dataKey, err := k.dataKey(s, s.DataKeyVersion())

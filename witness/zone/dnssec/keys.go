@@ -115,7 +115,8 @@ func (z *KeyManager) SigningKeys(s *witness.State, name string) (keys []dnsfailo
 }
 
 // Reseal proposes a re-encrypted copy of each key that is not encrypted with the current data key.
-// It logs the first failure and stops there.
+// It logs the first failure and stops there. An old data key cannot be dropped after a rotation
+// until no DNSSEC key is encrypted with it.
 func (z *KeyManager) Reseal(_ context.Context, v witness.View, propose func(entry.Command)) {
 	for _, k := range v.State.ZoneKeys() {
 		if entry.SealedVersion(k.Private) == v.State.DataKeyVersion() {

@@ -10,7 +10,7 @@ import (
 
 // RecordReason returns the text and the Raft log index of the latest decision that determined the
 // records of a cluster, or of a pool if role is "pool". The index is 0 if that decision is no
-// longer stored.
+// longer stored. A DNS trace shows them to explain why a name has its current answer.
 func RecordReason(s *witness.State, name, role string) (reason string, index uint64) {
 	if role == "pool" {
 		if p := s.Pool(name); p != nil {

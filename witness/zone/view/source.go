@@ -71,7 +71,8 @@ func (d *Source) Changed() <-chan struct{} { return d.Node.Changed() }
 // QuorumContactAge returns how long this witness has had no contact with a quorum.
 func (d *Source) QuorumContactAge() time.Duration { return d.ContactAge() }
 
-// ZoneText returns a zone as RFC 1035 text, as this witness serves it.
+// ZoneText returns a zone as RFC 1035 text, as this witness serves it. The API returns this text
+// when an operator requests the zone file.
 func (d *Source) ZoneText(zone string) (string, error) {
 	var b strings.Builder
 	if err := d.View().WriteZone(&b, zone); err != nil {

@@ -36,7 +36,8 @@ func Validate(cfg *witness.Config) []host.ValidationError {
 }
 
 // ValidateRecords returns only the errors in the static records. Unlike [Validate], it accepts a
-// configuration that has other errors.
+// configuration that has other errors. This lets the errors in records be reported together with
+// those other errors.
 func ValidateRecords(cfg *witness.Config) []host.ValidationError {
 	var errs []host.ValidationError
 	for i := range cfg.Zones {

@@ -231,6 +231,7 @@ func (g *clientAccess) recordResult(err error) {
 
 // checkCanBlockClients returns an error if the agent cannot block clients on this machine: the last
 // attempt failed, nftables is unavailable, or the rules would not apply to the server's network.
+// The error becomes a warning that privileged users can write to a replica despite read_only.
 func (s *server) checkCanBlockClients() error {
 	if failure := s.access.failure.Load(); failure != nil {
 		return errors.New(*failure)

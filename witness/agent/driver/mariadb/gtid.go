@@ -120,7 +120,8 @@ func formatExtraGTIDs(mine, theirs api.Position) string {
 
 // inheritedHistories returns the entries of the primary's position (theirs) whose data a valid
 // replica has although its own GTIDs (mine) do not show it. A restored backup contains the rows
-// that earlier primaries wrote, but records only the last GTID.
+// that earlier primaries wrote, but records only the last GTID. The replica adds these entries to
+// its reported position, so that it does not appear to lack that data.
 func inheritedHistories(mine, theirs api.Position) api.Position {
 	older := api.Position{}
 	for history, seq := range theirs {

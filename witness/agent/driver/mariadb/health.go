@@ -133,7 +133,7 @@ func (s *server) probeCommit(ctx context.Context) error {
 }
 
 // checkCommit returns an error if the last test commit in the current server process failed or
-// hangs.
+// hangs. Such an error makes the server ineligible to be the primary.
 func (s *server) checkCommit(st serverState) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,7 +151,8 @@ func (s *server) checkCommit(st serverState) error {
 }
 
 // checkGlobalLock returns an error if a lock has blocked the test commits for at least
-// commitTimeout.
+// commitTimeout. The text becomes [driver.Status.WritesBlocked], which lowers the status of the
+// cluster but causes no failover.
 func (s *server) checkGlobalLock(st serverState) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

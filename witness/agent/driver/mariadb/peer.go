@@ -238,7 +238,7 @@ func isDialError(err error) bool {
 }
 
 // stableErrorText returns the text of an error without the source port, which changes with every
-// attempt.
+// attempt. A failure that repeats thus produces the same status message every time.
 func stableErrorText(err error) string {
 	var op *net.OpError
 	if errors.As(err, &op) {

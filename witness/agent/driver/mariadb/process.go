@@ -43,7 +43,8 @@ func (s *server) findPID() (int, error) {
 }
 
 // instanceID returns a string that identifies one run of the server process. It combines the boot
-// ID, the process ID and the start time. It returns "" if the process has just ended.
+// ID, the process ID and the start time. It returns "" if the process has just ended. The agent
+// compares these IDs to detect a restart of the server.
 func instanceID(pid int) string {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))

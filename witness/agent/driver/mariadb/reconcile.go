@@ -198,7 +198,8 @@ func (c Config) runsEvents(st serverState) bool {
 }
 
 // enableEvents enables the replicated events. It names each definer, because ALTER EVENT would
-// otherwise make the agent's privileged account the definer.
+// otherwise make the agent's privileged account the definer. Replication leaves scheduled events
+// disabled on a replica, so they would not run after a promotion without this step.
 func (s *server) enableEvents(ctx context.Context, st serverState) error {
 	if !s.runsEvents(st) {
 		return nil

@@ -89,7 +89,8 @@ func (markers markerFiles) announceStart() (*os.File, error) {
 	return f, syscall.Flock(int(f.Fd()), syscall.LOCK_SH)
 }
 
-// isStartWaiting reports whether a start action holds the lock that announceStart takes.
+// isStartWaiting reports whether a start action holds the lock that announceStart takes. Without a
+// ticket, a member asks for the lease only while such an action is waiting.
 func (markers markerFiles) isStartWaiting() bool {
 	f, err := os.Open(markers.markerPath(markerWanted))
 	if err != nil {

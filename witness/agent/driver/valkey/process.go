@@ -250,7 +250,8 @@ type threadActivity struct {
 }
 
 // sampleActivity reads the scheduler's data for the connected server from /proc. It returns nil if
-// the server's process is unknown or gone.
+// the server's process is unknown or gone. When a query times out, two samples distinguish a busy
+// server from one that hangs.
 func (c *client) sampleActivity() *threadActivity {
 	conn := c.conn.Load()
 	if conn == nil {

@@ -121,7 +121,8 @@ func wasShutDownAsPrimary(log, runningPID string) bool {
 }
 
 // lastLoadFailure returns the last error with which the server has refused to load its data, or ""
-// if it has started successfully since.
+// if it has started successfully since. Start uses it to detect a server that keeps restarting
+// because it cannot load its data.
 func lastLoadFailure(log string) string {
 	sinceLastStart := log[max(0, strings.LastIndex(log, startSucceeded)):]
 	failures := loadFailure.FindAllString(sinceLastStart, -1)

@@ -186,7 +186,8 @@ func (st serverState) isWritable() bool { return st.isPrimary() || st.info["slav
 func (st serverState) hasBacklog() bool { return st.info["repl_backlog_active"] == "1" }
 
 // isEmpty reports whether the server has no keys. INFO has a "dbN" entry for each database with
-// keys.
+// keys. The driver uses the result to detect a replica that has lost its data, and a server that
+// has nothing to lose by following a primary.
 func (st serverState) isEmpty() bool {
 	for name := range st.info {
 		if strings.HasPrefix(name, "db") {
@@ -207,7 +208,8 @@ func (st serverState) sourceAddress() string {
 }
 
 // isApplyBlocked reports whether a replica has received commands that it may not execute yet,
-// because it is paused. A command that has only arrived in part does not count.
+// because it is paused. A command that has only arrived in part does not count. A promotion waits
+// until the replica has applied those commands.
 func (st serverState) isApplyBlocked() bool {
 	if st.source != nil {
 		return strings.Contains(st.source["flags"], "b")

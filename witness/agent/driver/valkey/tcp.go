@@ -13,7 +13,8 @@ import (
 )
 
 // findTCPListener returns the process that listens on the port of an address, or 0 if none does.
-// It asks the kernel, so it also finds a server that hangs.
+// It asks the kernel, so it also finds a server that hangs. The driver identifies the server's
+// process this way if no Unix socket is configured.
 func findTCPListener(address string) (int, error) {
 	const stateListen = "0A"
 	local, err := net.ResolveTCPAddr("tcp", address)

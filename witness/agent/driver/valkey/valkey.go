@@ -42,7 +42,8 @@ type Config struct {
 	DiscardDivergedData bool `yaml:"discard_diverged_data"`
 }
 
-// commandName returns the name under which the server knows a command.
+// commandName returns the name under which the server knows a command. The client sends every
+// command under this name, so that the agent works with a server that uses rename-command.
 func (c *Config) commandName(original string) string {
 	for name, renamed := range c.RenameCommands {
 		if strings.EqualFold(name, original) {

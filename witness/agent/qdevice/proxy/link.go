@@ -122,7 +122,8 @@ func (c *Core) seekWitness(suspected *link) {
 	c.sendUpstream(l, init)
 }
 
-// closeUnusedLinks closes every link except the live one.
+// closeUnusedLinks closes every link except the live one. This ends the search for another witness
+// once the live link is no longer suspect.
 func (c *Core) closeUnusedLinks() {
 	for _, l := range slices.Clone(c.links) {
 		if l.state != linkLive {

@@ -161,7 +161,8 @@ func (e *element) activeNodes() (out []string) {
 }
 
 // memberForNode returns the name of the configured member that has the same corosync node ID as the
-// Pacemaker node, or "" if there is none.
+// Pacemaker node, or "" if there is none. A move uses it to verify that it runs on the target
+// member, and to name the member that the resources leave.
 func (e *element) memberForNode(node string, members []api.TaskMember) string {
 	for _, n := range e.findByTag("node") {
 		for _, m := range members {

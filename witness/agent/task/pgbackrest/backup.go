@@ -177,7 +177,8 @@ func (c *Config) fetchLatestBackup(ctx context.Context) (*backup, error) {
 	return b, nil
 }
 
-// LatestBackup returns the label and the end time of the newest backup of any type.
+// LatestBackup returns the label and the end time of the newest backup of any type. The agent
+// reports this backup to the witnesses.
 func (c *Config) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
 	b, err := c.fetchLatestBackup(ctx)
 	if err != nil {

@@ -162,7 +162,8 @@ func (b *backup) segmentBytes() uint64 {
 
 // lastParentSegment returns the name of the last WAL segment from which a timeline inherited data
 // from its parent. history is the content of that timeline's history file, whose last line names
-// the parent and the LSN of the fork.
+// the parent and the LSN of the fork. For a restored copy, this is the last segment that was
+// replayed, which shows whether the recovery stopped before the end of the archive.
 func (b *backup) lastParentSegment(history string) string {
 	var timeline uint64
 	var end string

@@ -60,7 +60,8 @@ type Learner struct {
 	lastPolledAt time.Time
 }
 
-// RecordConnectTime records how long a host took to accept the connection of a probe.
+// RecordConnectTime records how long a host took to accept the connection of a probe. The times
+// feed the host's latency baseline, so that unusually slow connections are reported as an anomaly.
 func (l *Learner) RecordConnectTime(host string, took time.Duration) {
 	l.quickMu.Lock()
 	defer l.quickMu.Unlock()

@@ -91,7 +91,8 @@ func currentLeaseTiming(c *cluster.Cluster) baseline.LeaseTiming {
 
 // candidateLeaseTimings returns alternative lease timings to evaluate for a cluster. Recent Patroni
 // versions reject a ttl under 20, and all versions require that loop_wait + 2*retry_timeout ≤ ttl.
-// A renewal interval of at most a quarter of the TTL allows for that.
+// A renewal interval of at most a quarter of the TTL allows for that. The baseline report compares
+// each with the measured renewal delays, to help operators choose a TTL.
 func candidateLeaseTimings(c *cluster.Cluster) (out []baseline.LeaseTiming) {
 	// On these clusters, an agent on each host renews the lease, three times per TTL.
 	if c.Traits().AgentSessions {

@@ -8,7 +8,8 @@ var HealthCheckPaths = []string{
 
 // PassesHealthCheck reports whether a member would answer a health check of Patroni's REST API with
 // status 200. path is one of [HealthCheckPaths]. The rules are those of do_GET in patroni/api.py,
-// which ignores the tags that prevent a promotion.
+// which ignores the tags that prevent a promotion. This lets the witnesses answer role checks in
+// place of Patroni.
 func (c *Cluster) PassesHealthCheck(m *Member, path string) bool {
 	// A member that was just promoted may still report the role "replica" for a moment.
 	isLeader := m.Name == c.Leader && !c.LeaderDown

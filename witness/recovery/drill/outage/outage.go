@@ -60,7 +60,8 @@ type AbortQueue interface {
 
 // HandleRPC answers [RPCMethod]. req is the decimal ID of the drill's execution. The response is
 // "no" if the execution has been aborted or has ended, "leaderless" if this witness has no quorum,
-// and otherwise "yes".
+// and otherwise "yes". The witness that a drill has taken offline uses the response to decide
+// whether to return early.
 func (l *OutageSimulator) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, error) {
 	id, _ := strconv.ParseUint(string(req), 10, 64) // An invalid ID becomes 0, which names no execution.
 	v := l.Node.View()
