@@ -129,8 +129,8 @@ func TestBuildOmitsInvalidEntries(t *testing.T) {
 		{Name: "odd", Zone: "example.test", PrimaryPolicy: RolePolicy{WhenEmpty: "sometimes", WhenStale: PolicyFixed}},
 	})
 	wantErrors(t, err,
-		`zone "bad zone" is not served`, "broken.example.test. A is not served",
-		"primary.pg.example.test. A is not served",
+		`zone "bad zone" cannot be served`, "broken.example.test. A cannot be served",
+		"primary.pg.example.test. A cannot be served",
 		`member "node.with.dots" gets no DNS name`, `name "replica" is reserved`, `cluster "pg" of zone `+
 			`example.test. appears twice`,
 		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `unknown value "sometimes". `+
@@ -206,8 +206,8 @@ func TestBuildReportsAllErrors(t *testing.T) {
 				rr("old", dns.TypeDNAME, "new"), rr("x.old", dns.TypeA, "192.0.2.1"),
 			}}},
 			[]string{
-				"sub.a.test. TXT is not served: the name is delegated",
-				"x.y.sub.a.test. MX is not served: sub.a.test. is delegated",
+				"sub.a.test. TXT cannot be served: the name is delegated",
+				"x.y.sub.a.test. MX cannot be served: sub.a.test. is delegated",
 				"below old.a.test., which has a DNAME",
 			},
 		},
@@ -235,7 +235,7 @@ func TestBuildReportsAllErrors(t *testing.T) {
 			{Name: "g", Type: dns.TypeA, Managed: true, Values: []string{"192.0.2.1"}},
 			rr("huge", dns.TypeTXT, strings.Repeat(`"`+strings.Repeat("x", 255)+`" `, 253)),
 		}}}, []string{
-			"x.a.test. A is not served: the record has no values",
+			"x.a.test. A cannot be served: the record has no values",
 			"outside the zone",
 			"contains the character ' '",
 			"SOA and NS records at the apex",

@@ -60,7 +60,7 @@ func (ix *index) addApexSize(z *zoneIndex) {
 func compileZone(spec *Zone, old *zoneIndex) (*zoneIndex, error) {
 	z := &zoneIndex{apex: fqdn(spec.Name), spec: spec}
 	if err := checkName(z.apex, false); err != nil {
-		return nil, fmt.Errorf("zone %q is not served: %w", spec.Name, err)
+		return nil, fmt.Errorf("zone %q cannot be served: %w", spec.Name, err)
 	}
 	var err error
 	if old != nil && signIdentically(old.spec, spec) {

@@ -194,7 +194,7 @@ func apexSets(z *Zone) []*RRset {
 func (z *zoneIndex) addSet(rs *RRset) error {
 	name := fqdn(rs.Name)
 	if !isWithin(name, z.apex) {
-		return fmt.Errorf("zone %s: record %s %s is outside the zone and is not served",
+		return fmt.Errorf("zone %s: record %s %s is outside the zone and cannot be served",
 			z.apex, name, typeName(rs.Type))
 	}
 	n := z.ensureNode(name)

@@ -18,7 +18,8 @@ type staticRecords struct {
 	displaced map[int]bool
 }
 
-// newStaticRecords indexes the records of zone that are not generated from the state.
+// newStaticRecords indexes the records of zone that are not generated from the state. The index is
+// used to find the records that conflict with those of a pool.
 func newStaticRecords(zone *Zone) *staticRecords {
 	s := &staticRecords{zone: zone, byName: map[string][]int{}, displaced: map[int]bool{}}
 	for i := range zone.Records {
@@ -43,7 +44,9 @@ func (s *staticRecords) displaceConflicts(pool string, sets []RRset) error {
 				collides := name == set.Name && typesConflict
 				if !s.displaced[at] && (collides || rs.Delegates(set.Name)) {
 					s.displaced[at] = true
-					errs = append(errs, fmt.Errorf("record %s %s is not served because the name belongs to pool %s",
+					errs = append(errs, fmt.Errorf("record %s %s conflicts with DNS pool %s. "+
+						"A pool generates the records for its name from health checks. "+
+						"Remove the record, or give the pool another DNS name",
 						rs.Name, typeName(rs.Type), pool))
 				}
 			}

@@ -280,9 +280,9 @@ func TestPoolErrors(t *testing.T) {
 		{"x", with("WHAT", "1 a"), "Use a record type"},
 		{"x", with("CNAME", "b"), "CNAME cannot coexist"},
 		{"x", with("MX", "mail"), "target a: invalid MX record in `dns_records`: value \"mail\""},
-		{"mail", a, "record mail.example.test. A is not served because the name belongs to pool p"},
-		{"www", a, "record www.example.test. CNAME is not served"},
-		{"x.sub", a, "sub.example.test. NS is not served"},
+		{"mail", a, "record mail.example.test. A conflicts with DNS pool p"},
+		{"www", a, "record www.example.test. CNAME conflicts with DNS pool"},
+		{"x.sub", a, "sub.example.test. NS conflicts with DNS pool"},
 	} {
 		var got []string
 		for _, f := range CheckPools(benchZones()[0], []PoolView{

@@ -47,7 +47,7 @@ func staticSets(zone *Zone, records []RRset) ([]RRset, []error) {
 	var errs []error
 	report := func(rs *RRset, err error) {
 		errs = append(errs,
-			fmt.Errorf("zone %s: record %s %s is not served: %w", zone.Name, rs.Name, typeName(rs.Type), err))
+			fmt.Errorf("zone %s: record %s %s cannot be served: %w", zone.Name, rs.Name, typeName(rs.Type), err))
 	}
 	types := make(typesByName, len(records))
 	for i := range records {

@@ -268,7 +268,7 @@ func TestTransferConfigErrors(t *testing.T) {
 		},
 		Notify: []Secondary{{}, {Addr: netip.MustParseAddrPort("192.0.2.1:53"), Key: "nobody"}},
 	}})
-	wantErrors(t, err, "short.", "md5.", "twice. is configured twice", "bad name", "secondary 1 has no address",
+	wantErrors(t, err, "short.", "md5.", `"twice." is configured twice`, "bad name", "secondary 1 has no address",
 		`key "nobody"`)
 }
 

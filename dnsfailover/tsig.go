@@ -48,7 +48,7 @@ func newKeyring(keys []TSIGKey) (keyring, error) {
 			errs = append(errs, fmt.Errorf("TSIG key %s: the secret must be at least 16 bytes, encoded in base64. "+
 				"Generate one with `tsig-keygen` or `keymgr -t`", k.Name))
 		case ring[k.Name].Name != "":
-			errs = append(errs, fmt.Errorf("TSIG key %s is configured twice", k.Name))
+			errs = append(errs, fmt.Errorf("TSIG key %q is configured twice", k.Name))
 		}
 		ring[k.Name] = k
 	}

@@ -77,7 +77,8 @@ func (c *cluster) buildNodes(only string) (map[string]*node, error) {
 }
 
 // allAddrs returns every address that the cluster's records could contain, including fallback
-// addresses and address hints in extra records.
+// addresses and address hints in extra records. The view builder compares them with the addresses
+// of fenced hosts to decide which addresses the cluster must withhold.
 func (c *cluster) allAddrs() []netip.Addr {
 	out := append(append(make([]netip.Addr, 0, 8), c.view.PrimaryPolicy.Fallback...), c.view.ReplicaPolicy.Fallback...)
 	for t := range c.view.allTargets() {
@@ -98,7 +99,8 @@ func (c *cluster) allAddrs() []netip.Addr {
 }
 
 // clone returns a copy of c whose targets are copied into a single allocation. The addresses and
-// records of the targets remain shared.
+// records of the targets remain shared. The view builder keeps such a copy, so that the caller can
+// reuse its lists of targets.
 func (c ClusterView) clone() ClusterView {
 	n := 0
 	for range c.allTargets() {
@@ -176,7 +178,7 @@ func (z *Zone) dropReservedRecords() error {
 			}
 		}
 		if c != nil {
-			err := fmt.Errorf("record %s %s is not served. "+
+			err := fmt.Errorf("record %s %s cannot be served. "+
 				"The names below %s are reserved for the records that Quorate generates for a cluster",
 				rs.Name, typeName(rs.Type), c.domainName())
 			errs = append(errs, err)

@@ -27,9 +27,9 @@ func TestObject(t *testing.T) {
 
 func TestCloseReturnsAnEarlierError(t *testing.T) {
 	for name, add := range map[string]func(*Object){
-		"fields of a number":     func(o *Object) { o.Fields(1) },
-		"unsupported element":    func(o *Object) { Array(o, "a", slices.Values([]any{func() {}, 1})) },
-		"value that has a fault": func(o *Object) { o.Field("a", func(io.Writer) error { return errors.New("failed") }) },
+		"number":              func(o *Object) { o.Fields(1) },
+		"unsupported element": func(o *Object) { Array(o, "a", slices.Values([]any{func() {}, 1})) },
+		"failed value":        func(o *Object) { o.Field("a", func(io.Writer) error { return errors.New("failed") }) },
 	} {
 		o := NewObject(io.Discard)
 		add(o)

@@ -147,8 +147,8 @@ var witnessKinds = []Kind{
 		IfIgnored: "the witness counts toward the quorum again after it has recovered its state from the " +
 			"other witnesses",
 		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
-			"witnesses. This prevents it from voting twice in one Raft election, because a rollback can erase the " +
-			"record of its first vote.",
+			"witnesses. A rollback can erase the record of a vote, so the witness could otherwise vote twice in " +
+			"the same Raft election.",
 		LikelyCauses: "The witness's machine or data directory was restored from a snapshot.",
 		Clears:       "when the witness has recovered its state from the other witnesses",
 		Steps: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
@@ -238,8 +238,8 @@ var witnessKinds = []Kind{
 		Severity:  Info,
 		Title:     "a single failure could break the witness quorum",
 		IfIgnored: "a single failure, such as a site outage, could stop all failovers",
-		Impact: "Several witnesses depend on the same site or component. If it fails, the witnesses lose quorum and " +
-			"no cluster can fail over.",
+		Impact: "Several witnesses depend on the same site or component. If that site or component fails, the " +
+			"witnesses lose quorum and no cluster can fail over.",
 		LikelyCauses: "The witnesses share a site, an uplink, a hypervisor or a power feed.",
 		Clears:       "when the quorum would survive any single failure",
 		Steps: "Run `witnessctl witness check` to list all placement risks.\n" +
@@ -254,8 +254,8 @@ var witnessKinds = []Kind{
 			"cannot see which addresses your clients use, so this alert appears even if you have updated them " +
 			"all.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears: "after one day. If the old address is in the `--server` list of witnessctl, the condition " +
-			"clears when you correct that list",
+		Clears: "after one day. If witnessctl itself still uses the old address, the condition " +
+			"clears when you correct the address in `--server`",
 		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents and any DNS " +
 			"forwarders.",
 	},
@@ -387,7 +387,7 @@ var witnessKinds = []Kind{
 		Impact:    "A client may see different behavior, depending on which witness it connects to.",
 		LikelyCauses: "The witnesses differ in software version, open ports or firewall rules. " +
 			"This alert is also raised if " +
-			"a witness does not report these details.",
+			"a witness does not report its version, open ports or firewall rules.",
 		Clears: "within a minute after all witnesses report the same version, open ports and firewall rules",
 		Steps: "Run `witnessctl doctor` to list the differences.\n" +
 			"If the software versions differ, upgrade the witnesses that run the older version. If the open ports " +

@@ -83,8 +83,8 @@ var checkKinds = []Kind{
 		Escalates:   true,
 		Title:       "replication lag is too high",
 		IfIgnored:   "a failover would not promote the lagging replica, or would lose more data than the RPO allows",
-		Impact: "A failover would not promote the lagging replica, or would lose more data than the recovery " +
-			"point objective (RPO) allows.",
+		Impact: "The lagging replica may not be eligible for promotion in a failover. If it is promoted, the " +
+			"cluster may lose more data than the recovery point objective (RPO) allows.",
 		LikelyCauses: "Replication is broken, a WAL segment is missing, the replica's disk or network is slow, or a " +
 			"batch job is writing heavily.",
 		Clears: "when the lag is within its limits again",

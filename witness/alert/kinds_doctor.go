@@ -8,8 +8,8 @@ var DoctorKinds = []Kind{
 		Severity:  Warning,
 		Title:     "a witness is unreachable from this client",
 		IfIgnored: "witnessctl uses the other witnesses",
-		Impact: "witnessctl cannot reach one of the witnesses in its `--server` list from this machine. It " +
-			"uses the other witnesses instead.",
+		Impact: "witnessctl cannot reach one of the witnesses in its `--server` list from this machine. " +
+			"Commands are sent to the other witnesses instead.",
 		LikelyCauses: "The witness is stopped, the network blocks the connection, or the address is wrong.",
 		Clears:       "when the witness responds",
 		Steps:        "Start the witness, or correct `--server`.",

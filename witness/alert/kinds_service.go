@@ -64,11 +64,9 @@ var serviceKinds = []Kind{
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
 		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
 			"as a site outage, the failover may need an operator or may risk split-brain.",
-		LikelyCauses: "Automatic failover might not work if the primary's BMC or whole site fails. " +
-			"An untested fence device " +
-			"also raises this alert. The alert is also raised if the configuration allows a failover without proof " +
-			"that the old " +
-			"primary has stopped.",
+		LikelyCauses: "The cluster is not fully protected against a failure of the primary's BMC or whole site, " +
+			"or a fence device is untested. This alert is also raised if the configuration allows a failover " +
+			"without proof that the old primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -101,8 +99,8 @@ var serviceKinds = []Kind{
 		Impact: "A failure of the primary's site can lose acknowledged commits, because no other site is guaranteed " +
 			"to have them.",
 		LikelyCauses: "No standby at another site is synchronous. " +
-			"If all members of the cluster are at one site, this alert " +
-			"has only the severity `info`.",
+			"If all members of the cluster are at one site, the severity of this alert " +
+			"is `info` instead of `warning`.",
 		Clears: "when a standby at another site is synchronous",
 		Steps: "If you use Patroni, make it choose a synchronous standby at another site. To do so, set the `nosync` " +
 			"tag on every standby at the primary's site. Alternatively, set `synchronous_node_count` higher than " +
@@ -181,8 +179,8 @@ var serviceKinds = []Kind{
 		Title:       "the etcd keys of a cluster are close to their quota",
 		IfIgnored:   "etcd writes that exceed the quota are rejected",
 		Impact: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that " +
-			"exceed the quota. Each of Patroni's keys has its own size quota. If clients other than Patroni write " +
-			"keys under the cluster's etcd prefix, all of those keys share one quota.",
+			"exceed the quota. Each of Patroni's keys has its own size quota. All other keys under the cluster's " +
+			"etcd prefix share one separate quota.",
 		LikelyCauses: "One of Patroni's keys, such as `history`, has grown large. Alternatively, a client other than " +
 			"Patroni writes under the cluster's prefix.",
 		Clears: "when usage falls below 75%",
@@ -200,7 +198,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a host cannot be fenced",
-		IfIgnored:   "if the host fails while it runs a primary, the failover needs an operator",
+		IfIgnored:   "the failover needs an operator if the host fails while it runs a primary",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
 		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +
@@ -264,8 +262,8 @@ var serviceKinds = []Kind{
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover takes longer than with a tested fence device",
 		Impact: "Quorate has not verified that the fence device controls the right host. As a precaution, " +
-			"Quorate powers off the old primary and also waits for the old primary's lease (its time-limited right " +
-			"to be primary) to expire. This wait slows the failover.",
+			"a failover does not rely on the power-off alone. Quorate also waits until the old primary's lease " +
+			"(its time-limited right to be primary) has expired. This wait slows the failover.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +
@@ -326,8 +324,8 @@ var serviceKinds = []Kind{
 		Title:       "a drill is overdue",
 		IfIgnored:   "the witness that is the Raft leader records the drill as missed",
 		Impact:      "A drill (a test of a recovery procedure) has not run on schedule.",
-		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, the drill is not due " +
-			"yet, but the clock of the witness that raised this alert is ahead of the other witnesses' clocks.",
+		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, the witness that " +
+			"raised this alert has a clock that is ahead, so it considers the drill overdue too early.",
 		Clears: "when the drill has run or has been recorded as missed",
 		Steps:  "Run `witnessctl doctor` to check that the witnesses have a quorum and that their clocks agree.",
 	},
@@ -344,7 +342,7 @@ var serviceKinds = []Kind{
 		Impact: "Clients cannot find a healthy address for the pool's DNS name. The pool's `when_empty` setting " +
 			"determines what the witnesses return instead.",
 		LikelyCauses: "All targets have failed, or the health check is misconfigured.",
-		Clears:       "when all targets are up",
+		Clears:       "when all targets are up. While only some are up, the problem is reported as `pool-degraded`",
 		Steps: "Run `witnessctl dns trace NAME` to see the health check results from each witness.\n" +
 			"Fix the targets or the health check.",
 	},
@@ -450,7 +448,8 @@ var serviceKinds = []Kind{
 		IfIgnored:    "the problems that caused the unacknowledged alerts may recur",
 		Impact:       "Real problems may have been overlooked, or noisy alerts may be hiding important alerts.",
 		LikelyCauses: "The alerts did not reach an operator, or they did not require any action.",
-		Clears:       "automatically on the fifth day of the month",
+		Clears: "on the fifth day of the month (UTC), even if you do nothing. This alert is a monthly " +
+			"reminder that is active only during the first four days of a month",
 		Steps: "Run `witnessctl alert review` to list the unacknowledged alerts.\n" +
 			"Fix the causes of these alerts, or lower their severity with `alerts.severities`.",
 	},

@@ -322,9 +322,10 @@ func (n *Node) haltDiverged(reason string) {
 	defer n.guard.mu.Unlock()
 	n.guard.record.DivergenceReason = reason
 	if err := n.guard.record.save(); err != nil {
-		n.opts.Log.Error("do not restart this witness. Remove it with `witnessctl witness remove`. "+
-			"The witness has stopped serving because its data differs from the other witnesses. "+
-			"It could not mark its data as wrong on disk, so it might serve that data after a restart",
+		n.opts.Log.Error("this witness has stopped serving, "+
+			"because its data differs from that of the other witnesses. "+
+			"It could not record this on disk, so after a restart it might serve the wrong data. "+
+			"Do not restart it. Remove it with `witnessctl witness remove`",
 			"err", err)
 	}
 }

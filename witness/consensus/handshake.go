@@ -64,7 +64,9 @@ func writeHandshake(w io.Writer, kind byte, g handshake) error {
 		return err
 	}
 	if len(raw) > maxHandshake {
-		return fmt.Errorf("the handshake message between two witnesses has %d bytes, but the limit is %d",
+		return fmt.Errorf("this witness cannot send its handshake message, which has %d bytes (the limit is %d). "+
+			"Check for a very long cluster name, witness name or advertised address. "+
+			"If there is none, report this as a bug",
 			len(raw), maxHandshake)
 	}
 	buf := []byte{kind}
@@ -87,7 +89,8 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	}
 	size := binary.BigEndian.Uint16(head[1:])
 	if size > maxHandshake {
-		return 0, g, fmt.Errorf("the handshake message between two witnesses has %d bytes, but the limit is %d",
+		return 0, g, fmt.Errorf("the other side announced a handshake message of %d bytes, but the limit is %d. "+
+			"Witnesses do not send such messages. Check that only witnesses use the peer address and port",
 			size, maxHandshake)
 	}
 	raw := make([]byte, size)

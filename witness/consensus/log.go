@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -94,6 +95,9 @@ func (l hcLogger) Log(level hclog.Level, msg string, args ...any) {
 	}
 	if suppressed > 0 {
 		args = append(args, "repeated", suppressed)
+	}
+	if strings.HasSuffix(msg, " to") { // Raft leaves it to an attribute to complete the sentence.
+		msg += " another witness"
 	}
 	l.log.Log(context.Background(), slogLevel, "raft: "+msg, args...)
 }

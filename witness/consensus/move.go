@@ -156,7 +156,8 @@ func (n *Node) checkPeerAddress(remote *handshake) error {
 	other := n.nameAt(remote.AdvertiseAddr)
 	isAddressTaken := other != "" && other != remote.From
 	if move.moved && isAddressTaken && n.IsLeader() {
-		move.moved, move.err = false, fmt.Errorf("address %s belongs to witness %q", remote.AdvertiseAddr, other)
+		move.moved = false
+		move.err = fmt.Errorf("address %s already belongs to witness %q", remote.AdvertiseAddr, other)
 	}
 	move.probedAt = time.Now()
 	n.peers.update(remote.From, func(peer *peerInfo) { peer.relocation = move })
@@ -180,7 +181,8 @@ func (n *Node) recheckPeerAddress(name string) {
 
 // observedNewAddress returns the address to which the named witness has moved according to this
 // node's probes. It returns "" if there is no move, or if the probes were about another configured
-// address or an earlier process.
+// address or an earlier process. The leader updates the Raft configuration from this address, and
+// hellos report it to the witness that has moved.
 func (n *Node) observedNewAddress(name string) string {
 	at, _ := n.addressOf(name)
 	peer := n.peers.get(name)
@@ -214,6 +216,6 @@ func rejectedMoveImpairment(name, to, reason string) *health.Impairment {
 		Witness: name,
 		Cause:   health.ImpairedAddressRejected,
 		Peer:    to,
-		Reason:  textutil.TruncateDetail("cannot move to " + to + ": " + reason),
+		Reason:  textutil.TruncateDetail("changed its address to " + to + ", which was rejected: " + reason),
 	}
 }

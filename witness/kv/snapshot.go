@@ -123,7 +123,7 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&snap); err != nil {
-		return fmt.Errorf("the etcd data is damaged or from another Quorate version (%w)", err)
+		return fmt.Errorf("unexpected content in the etcd data (%w)", err)
 	}
 	if snap.Format != snapshotFormat {
 		return fmt.Errorf("the etcd data has format %d, but this Quorate version reads only format %d",

@@ -163,9 +163,9 @@ func (w *stepGraph) checkDrain(begin *StepSpec) {
 			return 0
 		}
 		if step.Kind == StepApprove {
-			w.addError(step, "approval step %q could run while drain %q blocks client connections. "+
+			w.addError(step, "approval step %q could run while clients are blocked by the drain step %q. "+
 				"Clients would wait for the approval. "+
-				"Move the step before the drain", step.ID, begin.ID)
+				"Move the approval step before the drain step", step.ID, begin.ID)
 		}
 		return w.allottedTime(step)
 	})

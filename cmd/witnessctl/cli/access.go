@@ -98,8 +98,8 @@ tokens that expire soon or never, and unrestricted admin roles.
 
 If you give no NAME, the review also lists the other credentials that grant access: witness
 invitations, break-glass codes, backup keys, and certificates that belong to no principal.
-The review also lists clusters that accept unauthenticated clients, and the keys and users
-that are defined in each witness's local files.
+The review also lists clusters that accept unauthenticated clients, and the DNS keys,
+networks and SSO groups to which each witness's witnessd.yaml grants access.
 
 With --certify, the audit log records that you have reviewed and approved the access
 of these principals.`,

@@ -96,7 +96,7 @@ and the related events.`,
 				short:    "Lower the DNS TTL of a cluster's names before a planned switchover",
 				long: `Lower the TTL of the cluster's primary and replica DNS names, so that resolvers follow a
 planned switchover quickly. Wait for the old TTL to pass before you switch over. The
-normal TTL returns after the time given with --for, or when you use --clear.
+normal TTL is restored after the time given with --for, or when you use --clear.
 
 ` + exitHelp,
 				example: "  witnessctl cluster prepare demo --for 30m --reason 'switchover tonight'\n" +
@@ -110,8 +110,8 @@ member, or the REST API of any member. Use the REST API if Patroni gets names or
 addresses from PATRONI_* environment variables instead of its files.
 The command asks for the site and the BMC of each host. It adds the
 cluster to Quorate, and checks that the witnesses can log in to the BMCs. It also turns on
-fast_failover, so a failover can start before Patroni's leader key expires.
-Without a terminal, it reads the BMC passwords from standard input, one per line.
+Quorate's fast_failover setting, which lets a failover start before Patroni's leader key
+expires. Without a terminal, adopt reads the BMC passwords from standard input, one per line.
 
 The command also writes a script that you run on each database host. The script points Patroni and
 vip-manager at the witnesses and verifies the change. If a step fails, the script

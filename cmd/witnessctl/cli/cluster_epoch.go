@@ -96,7 +96,7 @@ seconds, or when the machine reboots.`,
 				short: "Check a sender's signed token offline, to reject writes from a former primary",
 				long: `Run this command on the machine that receives the writes, such as a backup server. The
 writer sends a token that contains its epoch, a number that increases with every
-promotion. The token must name this cluster and have a witness's signature. If this
+promotion. A witness must have signed the token for the cluster that you specify. If this
 machine has already seen a higher epoch, the token comes from a former primary, and the
 command rejects it. The command keeps the highest epoch in a local file, and contacts no
 witness.
@@ -124,7 +124,7 @@ func (a *app) verifyEpochCommand() command {
 the primary may take, such as mounting a volume. The command checks these conditions:
   - The token must name this cluster and member, and have a witness's signature.
   - This machine must have fetched the token in the last few seconds, without a reboot since.
-  - This machine must not have seen a token from a later promotion.
+  - This machine must not have seen a token that was issued after a more recent promotion.
 
 Exit codes of this command:
   0  the member is the primary

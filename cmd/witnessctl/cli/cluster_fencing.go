@@ -284,9 +284,10 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 		h.Result = fencingFailed
 		return &exitError{
 			ExitUnconfirmed,
-			fmt.Errorf("the fence device %s is still untested. The test could not confirm that %s lost "+
-				"power, because no witness saw the host go down. "+
-				"Run `witnessctl fence test %[2]s`, and check that the witnesses can reach the host",
+			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw it go down. "+
+				"Quorate therefore has no proof that %[1]s controls this host. "+
+				"Check that the witnesses can reach %[2]s, and that the fence device is set up for the right machine. "+
+				"Then repeat this command",
 				strings.Join(h.Devices, ", "), h.Host),
 		}
 	}

@@ -42,8 +42,8 @@ func (a *app) resumeCommand() command {
 		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
 		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a cluster that runs under witness-agent",
 		long: `Allow automatic failover again. On each host, the agent starts the database server if it
-is stopped. If the primary is not running again within one lease TTL, a replica is
-promoted. The lease is the primary's time-limited right to accept writes.
+is stopped. The primary then has as long as one lease (its time-limited right to accept
+writes) to start. If the primary is not running after that time, a replica is promoted.
 
 ` + exitHelp,
 		example: "  witnessctl cluster resume shop --reason 'the upgrade is finished'",

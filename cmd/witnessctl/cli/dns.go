@@ -74,8 +74,8 @@ numbers, and imports nothing.
 
   up, down  Treat the target as healthy or as down.
   primary   Return only this target, as long as it is healthy.
-  prepare   Lower the pool's TTL before a planned change. Wait for the old TTL to
-            pass, and then make the change.
+  prepare   Lower the pool's TTL before a planned change. Before you make the
+            change, wait until responses cached with the old TTL have expired.
   hold      Freeze the pool's DNS responses. Health checks and other overrides have no
             effect until the hold is released or expires. A target whose host is
             confirmed off is still removed.
@@ -119,9 +119,9 @@ that still return an outdated address when the test ends.
 --local resolves the name as applications do (with getent), including nscd and /etc/hosts.
 It also lists connections that stay open to a member other than the primary throughout the
 test. If you run the test on a former primary, the listed connections come from clients
-that have not moved to the new primary. If you run it on a client or a proxy, the list can
-include intentional connections to a replica. Run the command as
-root to see which process owns each connection.
+that have not moved to the new primary. On a client or a proxy, a listed connection is not
+always a problem, because an application may read from a replica on purpose. Run the
+command as root to see which process owns each connection.
 
 The command exits with 1 unless all tests pass.`,
 				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n" +
@@ -135,9 +135,9 @@ The command exits with 1 unless all tests pass.`,
 				long: "Lists the resolvers that queried a DNS name within ten minutes after its records changed.\n" +
 					"The data comes from each witness in --server.\n\n" +
 					"A resolver is marked as late if it took longer than the TTL to fetch the new records.\n" +
-					"A late resolver may just have had no queries, or it may cache records for too\n" +
-					"long. To test a resolver, run `witnessctl dns test`. The output also shows the number\n" +
-					"of late resolvers in each network.",
+					"A late resolver may be caching records for too long. It can also be late just because\n" +
+					"no client asked it for the name. To test a resolver, run `witnessctl dns test`. The\n" +
+					"output also shows the number of late resolvers in each network.",
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
 			},
 			{

@@ -66,7 +66,7 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				run:     a.sendZoneKeyRequest(api.ZoneKeyRequest{Disable: "start"}),
 				short:   "Disable DNSSEC for a zone without causing validation failures",
 				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
-					"records. If the parent does not read those records, delete the DS records yourself.\n" +
+					"records. If the parent ignores CDS and CDNSKEY, delete the DS records yourself.\n" +
 					"The witnesses query the parent's name servers to detect the deletion. They sign the zone\n" +
 					"until the DS records have expired from caches, and for at least one day. While the zone is\n" +
 					"still signed, you can undo the removal with `witnessctl dns key cancel-removal`.\n\n" +

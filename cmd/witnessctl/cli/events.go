@@ -178,7 +178,11 @@ func formatAttributionSuffix(ev *api.Event) string {
 		out += ", by " + by
 	}
 	if why := ev.Attribution.Reason; why != "" && !strings.Contains(ev.Text, why) {
-		out += formatReasonSuffix(why)
+		if ev.Kind == "refused" {
+			out += " (the caller's comment on the command: " + why + ")"
+		} else {
+			out += formatReasonSuffix(why)
+		}
 	}
 	if t := ev.Attribution.Ticket; t != "" && !strings.Contains(ev.Text, t) {
 		out += " [" + t + "]"

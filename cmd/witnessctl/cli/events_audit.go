@@ -53,7 +53,7 @@ with the keys in the exported file itself. A forger could have replaced those ke
 command exits with 5 (not fully verified) instead of 0.
 
 The command also verifies drill and execution reports in HTML or JSON. A report is valid if two
-witnesses have signed it, and its visible content matches the signed data.
+witnesses have signed it, and the text that it displays matches the signed data embedded in it.
 
 Exit codes of this command:
   0  the whole file is verified

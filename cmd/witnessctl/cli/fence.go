@@ -39,8 +39,8 @@ func (a *app) fenceCommand() command {
 
 Safety rules refuse the request if the host runs an active primary, if more than half of
 a cluster's hosts would be off, or if the host was powered off too often recently. The
-error names the rule. If the cluster requires approval from a second user, the exit code
-is 3, and the request continues after ` + "`fence approve`" + `.
+error names the rule. If the cluster requires approval from a second user, the command exits
+with 3. The request stays pending until that user runs ` + "`witnessctl fence approve`" + `.
 
 ` + exitHelp,
 				example: "  witnessctl fence off db3 --by anna --reason 'smoke in rack 7'\n" +
@@ -101,7 +101,8 @@ split-brain.
 				short:   "Approve another user's pending request",
 				long: `Approve a pending request, such as a power-off. You cannot approve your own request. Before
 the request starts, the witnesses check again that it is safe, for example that the host has
-not become the primary. A request that is not approved within approval_timeout is refused.
+not become the primary. A request is refused if it is not approved in time. The cluster's
+approval_timeout setting defines the time limit (15 minutes by default).
 
 ` + exitHelp,
 				example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",

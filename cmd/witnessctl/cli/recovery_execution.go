@@ -62,8 +62,9 @@ func (a *app) executionCommand() command {
 				changes: reasonRequired,
 				run:     a.pauseExecution,
 				short:   "Pause an execution for up to one hour",
-				long: `Running steps finish, but no new steps start. However, if the execution is already holding
-client connections or switching over, it continues until clients can reach the primary again.
+				long: `Running steps finish, but no new steps start. However, if the execution has already paused
+client connections at a proxy or begun a switchover, stopping would leave clients waiting.
+In that case, the execution continues until clients can reach the primary again.
 
 The execution is aborted if it has been paused for a total of one hour. It is also aborted
 if one of its clusters fails over during the pause.`,

@@ -42,8 +42,8 @@ third-party, observation, action or done. A note of kind "action" is a follow-up
 which you assign an owner (--owner) and a due date (--due). A note of kind "done" records
 the outcome of such a task.
 
-A note cannot add an RTO or RPO objective to a report. Configure the objectives before you
-run the drill or plan.`,
+To have a report compare its results with an RTO or RPO objective, configure the objective
+before you run the drill or plan. You cannot add an objective afterward with a note.`,
 				example: "  witnessctl report note 812 action 'raise the timeout of the pooler' --owner bob --due " +
 					"2027-03-31",
 			},

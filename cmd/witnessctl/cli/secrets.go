@@ -27,8 +27,8 @@ func (a *app) secretsCommand() command {
 				short:   "Rotate the encryption key (data key) and re-encrypt all secrets",
 				long: `Create a new key for encrypting stored secrets, such as fence device passwords. Only the
 current voting witnesses receive the key. All secrets are re-encrypted with it within seconds.
-Rotate the key after you remove a witness, so that the removed witness
-cannot decrypt future secrets.
+Rotate the key after you remove a witness, so that the removed witness cannot decrypt
+secrets that you store later.
 
 A removed witness still has the old secrets. If its disk may be compromised, also change
 the passwords of the fence devices.`,

@@ -52,13 +52,14 @@ a non-default --dir. Once it is running, the new witness joins automatically. It
 a voter after it has copied the Raft log.
 
 After the join, witnessctl on this machine authenticates with the new witness's
-certificate. That identity has read access and can remove its own witness, but cannot make
-other changes. To make changes, use your own token or certificate. An admin can issue a
-certificate with
+certificate. This certificate gives you read access and lets you remove this witness from
+the witness cluster. For any other change, use your own token or certificate. An admin can
+issue a certificate with
 ` + "`witnessctl cert issue NAME --out NAME`" + `.
 
 Exit code 2 means that retrying will not help. The token may be invalid, expired, already
-used or from another witness cluster. The witness's name or address may also be in use already.`,
+used or from another witness cluster. Another possible cause is that an existing witness
+already has the same name or address.`,
 		example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south",
 	}
 }

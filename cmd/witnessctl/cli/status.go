@@ -34,7 +34,7 @@ the primary's host fails, that host and its BMC fail together, or the primary's 
 With --watch, the command shows a live overview until you press q or Ctrl-C. The overview
 lists required actions, running operations, clusters, and the latest events. If the
 output is not a terminal, the overview is printed after each change. If a witness fails
-or loses its quorum, the command continues with another witness.
+or loses its quorum, the command connects to another witness and keeps watching.
 
 With --exit-code, the exit code reports the worst health status. It is 0 for "protected",
 "partial" and "unfenced", 10 for "unprotected", 11 for "switchover", 12 for "suspect", 13

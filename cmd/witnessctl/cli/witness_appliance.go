@@ -51,7 +51,7 @@ The appliance tries the new settings, and keeps them only if three checks pass. 
 the configured servers, such as DNS and NTP servers, must respond. Second, the appliance's
 witness must be in the quorum. Third, witnessctl must be able to reconnect to the appliance. If the
 checks do not pass, or if you interrupt this command, the appliance restores its old
-settings after --timeout.
+settings when the time limit expires (--timeout, 3 minutes by default).
 
 Changing address, interface, bond or vlan makes the witness unreachable for a few
 seconds. If the address changes, Quorate updates it in the list of witnesses, in the witness's

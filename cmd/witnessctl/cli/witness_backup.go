@@ -31,9 +31,9 @@ func (a *app) backupCommand() command {
 			{
 				use: "create [--out FILE]", flags: a.createBackup, short: "Create a backup and save it to a file",
 				long: `Downloads a backup of the witness cluster's state. It includes the configuration, the
-failover history and the keys that encrypt the secrets. The backup is encrypted for the keys in
-backup.recipients, and signed by the witness that created it. By default, each witness
-also writes a daily backup to its own disk.`,
+failover history and the keys that encrypt the secrets. The backup is encrypted with the
+public keys in the backup.recipients setting, and signed by the witness that created it. By
+default, each witness also writes a daily backup to its own disk.`,
 				example: "  witnessctl backup create --out /mnt/safe/quorate.backup",
 			},
 			{

@@ -35,9 +35,10 @@ func (a *app) witnessCommand() command {
 				changes: reasonOptional,
 				flags:   a.inviteWitnesses,
 				short:   "Create a single-use token with which a new witness can join",
-				long: `Prints a token that lets one new witness join within --ttl. The token identifies the
-witness cluster's CA, so the new witness can authenticate the existing witnesses. Treat
-the token like a password, because it lets any machine join as a witness.
+				long: `Prints a token that lets one new witness join. The token expires after one hour, unless you
+set another lifetime with --ttl. The token identifies the witness cluster's CA, so the new
+witness can authenticate the existing witnesses. Treat the token like a password, because
+it lets any machine join as a witness.
 
 Each NAME gets its own token. With -o json, each token is printed as a separate object.`,
 				example: "  witnessctl witness invite w2 w3\n" +
@@ -58,9 +59,11 @@ cause the command to exit with 2.`,
 				short:   "Add a witness that is waiting to join",
 				long: `Adds a running witness that has "join: true" in witnessd.yaml. The witness becomes a voter
 once it has copied the Raft log. You can safely repeat the command while the log is being
-copied. While another witness is down, the new witness may have to stay a non-voter. In
-that case, it becomes a voter only if the other running voters would still form a quorum
-without it.
+copied.
+
+An additional voter can increase the number of votes that a quorum needs. If a voter is
+down and the quorum would depend on the untested new witness, the command therefore adds
+the new witness as a non-voter.
 
 A witness that has lost its disk must join under a new name, so that it cannot vote
 twice in the same election.`,
@@ -75,9 +78,11 @@ twice in the same election.`,
 				short:   "Replace a witness with a new one",
 				long: `First start the new witness with "join: true" in its witnessd.yaml. The command adds that
 witness, and makes it a voter once it has copied the Raft log. The command then removes
-the old witness. However, if the old witness is down or has the same address as the new
-one, the command removes it before the new witness becomes a voter. The new witness needs
-a name that has never been used.
+the old witness. The new witness needs a name that has never been used.
+
+If the old witness is down, the command removes the old witness before the new witness
+becomes a voter, so that the quorum does not depend on the new witness. If both have the
+same address, the old witness is removed first, because witnesses cannot share an address.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",

@@ -185,7 +185,7 @@
 - key: leases[].redis.discard_diverged_data
   like: leases[].valkey.discard_diverged_data
 - key: leases[].pacemaker
-  text: The driver for Pacemaker resources. The witnesses grant a lease to one node or site, and the resources may run only there.
+  text: The driver for Pacemaker resources. The resources may run only on the node or at the site to which the witnesses have granted the lease.
 - key: leases[].pacemaker.ticket
   text: The Pacemaker ticket that the agent grants while this node holds the lease. With a ticket, the witnesses choose the site that runs the resources. Without a ticket, Pacemaker chooses the node, and the agent requests the lease when Pacemaker starts the resource.
   typical: true
@@ -198,7 +198,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: tasks
-  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses can request a command only by its name in this file. They never send a command line. Each entry in `tasks` must set at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
+  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses send only the name of a command, never a command line, so the agent runs only commands that this file defines. Each entry in `tasks` must set at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
 - key: tasks[].cluster
   text: The name of the cluster. Each cluster can have only one entry.
   required: true

@@ -466,7 +466,7 @@
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
-  text: Declares that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. Watchdog self-fencing works without this entry.
+  text: Declares that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. A watchdog can reset its host whether or not you declare it here.
 - key: devices[].settings(watchdog).timeout
   text: "The timeout of the watchdog, as shown by `wdctl`, from 1s to 10m. With `on_unconfirmed_fencing: lease-expiry`, the cluster's `self_fencing_margin` must be at least this long."
   required: true

@@ -130,8 +130,10 @@ func (a *Archive) reopenNewestSegment() (bool, error) {
 	}
 	if lostLines > 1 { // A crash damages at most one line, so keep a copy for investigation.
 		a.opts.Log.Error("a file of the audit archive is damaged. "+
-			"The witness discards the lines from the damage onward, and continues writing there. "+
-			"It keeps a copy of the damaged file for investigation",
+			"The witness removes the first damaged line and all later lines from the file. "+
+			"It archives those events again if they are still in the event log. "+
+			"Older ones are missing from the archive of this witness, but other witnesses may have them. "+
+			"A copy of the damaged file is kept",
 			"file", path, "discarded_lines", lostLines, "kept", path+".damaged")
 		if err := copyFile(path, path+".damaged"); err != nil {
 			return false, errors.Join(err, f.Close())
@@ -199,6 +201,7 @@ func (a *Archive) Position() (seq uint64, head string, index uint64) {
 }
 
 // FirstSeq returns the sequence number of the oldest event on disk, or 0 if the archive is empty.
+// An export without a time range starts there, and the audit status shows it.
 func (a *Archive) FirstSeq() uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()

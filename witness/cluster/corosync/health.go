@@ -67,10 +67,11 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 		h.NextSteps = []api.Remedy{
-			{Text: "to make failover automatic, set `fencing: proactive` in Quorate and test the fence devices"},
-			{Text: "or set `algorithm: ffsplit` for the quorum device in corosync.conf"},
-			{Text: "or, if corosync.conf has `algorithm: lms` and `wait_for_all: 0`, " +
-				"set `wait_for_all: no` in Quorate"},
+			{Text: "to make failover automatic, choose one of three options. " +
+				"Option 1: in Quorate, set `fencing: proactive` and test the fence devices"},
+			{Text: "option 2: set `algorithm: ffsplit` for the quorum device in corosync.conf"},
+			{Text: "option 3: in Quorate, set `wait_for_all: no`. " +
+				"Do this only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`"},
 		}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:

@@ -21,7 +21,8 @@ func watchesHosts(s *cluster.Registry, spec *cluster.ClusterSpec) bool {
 }
 
 // unreachableSignal returns the latest report that a witness cannot reach the primary's host, or
-// nil if there is none or fast failover does not apply.
+// nil if there is none or fast failover does not apply. While there is such a report, the Raft
+// leader evaluates the cluster for a fast failover, and standbys poll more often.
 func unreachableSignal(s *cluster.Registry, c *cluster.Cluster) (latest *host.Signal) {
 	if c.Primary == "" || !watchesHosts(s, c.Spec) {
 		return nil
@@ -73,7 +74,8 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 	}
 	if !s.UsesFastFailover(c.Spec) {
 		eval.Conclude("fast.policy",
-			"%s appears to be down. With `fast_failover: on`, it would be fenced now and %s would fail over", name,
+			"%s appears to be down. Fast failover is not enabled. "+
+				"If `fast_failover` were `on`, it would be fenced now and %s would fail over", name,
 			c.Name)
 		// DryRunEntry is set once this is in the Raft log, so that it is recorded only once.
 		if c.DryRunEntry == 0 {

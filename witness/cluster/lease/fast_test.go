@@ -104,7 +104,7 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 			edit:   func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverOff },
 		},
 		"fast observe": {
-			why:    "With `fast_failover: on`",
+			why:    "If `fast_failover` were `on`",
 			events: silent,
 			edit:   func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverObserve },
 		},

@@ -50,7 +50,8 @@ func (Kind) NeedsEvaluation(s *cluster.Registry, c *cluster.Cluster) bool {
 }
 
 // IsIdle reports whether only the result of a power-off or the expiry of the primary's lease can
-// lead to a new decision.
+// lead to a new decision. The Raft leader skips the evaluation of an idle cluster, unless it has
+// former primaries.
 func (Kind) IsIdle(view cluster.View, c *cluster.Cluster) bool {
 	switch {
 	case c.Primary == "":
@@ -217,12 +218,14 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 	switch {
 	case options.canPowerOff:
 		eval.Conclude("fast.policy",
-			"%s appears to be down. With `fast_failover: on`, it would be fenced now and %s would fail over",
+			"%s appears to be down. Fast failover is not enabled. "+
+				"If `fast_failover` were `on`, it would be fenced now and %s would fail over",
 			c.PrimaryHost,
 			c.Name)
 	case options.synchronous:
 		eval.Conclude("fast.policy",
-			"%s appears to be down. With `fast_failover: on`, %s would fail over to its synchronous standby now",
+			"%s appears to be down. Fast failover is not enabled. "+
+				"If `fast_failover` were `on`, %s would fail over to its synchronous standby now",
 			c.PrimaryHost, c.Name)
 	default:
 		eval.Conclude(options.testedFinding.Rule,

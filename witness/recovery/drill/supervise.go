@@ -42,7 +42,9 @@ func (v View) superviseRunningDrill() entry.Command {
 	if err := v.checkNoRealFailure(run, e); err != nil {
 		if step != nil && run.Kind == KindWitnessLoss {
 			// The absence of the witness must not affect any cluster, so the drill has failed.
-			return newEndStep(e, step, false, "while witness %s was offline, %s", run.Subject, err)
+			return newEndStep(e, step, false, "while witness %s was offline, %s. "+
+				"This drill tests that clusters keep running undisturbed without one witness. "+
+				"Find the cause with `witnessctl events` before you repeat the drill", run.Subject, err)
 		}
 		return recovery.Abort{
 			Execution: e.ID,

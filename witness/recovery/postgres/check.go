@@ -262,7 +262,9 @@ func (j *job) checkArchiveDelay(ctx context.Context, member, failVerdict string)
 		return
 	}
 	j.addFinding(ruleArchive, failVerdict,
-		"the restore_command of %s takes %s%s. This would delay its promotion by about %s. "+
+		"the restore_command of %s takes %s%s per call. "+
+			"A promotion calls it about %d times, which would delay the promotion by about %s. "+
 			"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
-		member, qualifier, synthetic.FormatSeconds(took), textutil.FormatAge(archiveRequestsPerPromotion*took))
+		member, qualifier, synthetic.FormatSeconds(took), archiveRequestsPerPromotion,
+		textutil.FormatAge(archiveRequestsPerPromotion*took))
 }

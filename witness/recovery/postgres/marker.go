@@ -104,8 +104,9 @@ func (m *markerWriter) Write(
 		}
 		return nil
 	}
-	return errors.New("the test writes of Quorate are overwriting each other in the same row of quorate.marker. " +
-		"Check that each entry under `endpoints` has its own database")
+	return errors.New("another writer keeps changing the row that this witness uses in Quorate's test table. " +
+		"The table is quorate.marker. " +
+		"Check that no two entries under `endpoints` in the configuration point to the same database")
 }
 
 // parseNumber parses the value of a numeric column. It returns 0 for NULL.

@@ -233,7 +233,8 @@ func (c *Client) recordAttempt(attempt Attempt, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil && previousErr == nil && c.Log != nil {
-		c.Log.Info("the synthetic client, which measures RTO and RPO, cannot use the service",
+		c.Log.Info("a test query failed. "+
+			"Quorate sends these queries to measure downtime and data loss during a failover",
 			"cluster", c.Cluster, "err", err)
 	}
 	// Only the first of consecutive failures is needed, so an outage of any length pushes nothing

@@ -157,10 +157,11 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// Pacemaker starts nothing before it has fenced an unreachable node, and only the lease
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
-			return fmt.Errorf("failover would deadlock. The fence device %s works only on the node that has the "+
-				"lease, but Pacemaker acquires the lease only after fencing. "+
-				"Set `pacemaker.ticket` in agent.yaml on every node. "+
-				"The agent then acquires the lease before fencing", resource.ID)
+			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. "+
+				"This node needs the lease to fence the failed node with %s, "+
+				"but Pacemaker does not acquire the lease until that node is fenced. "+
+				"Set `pacemaker.ticket` in agent.yaml on every node, so that the agent acquires the lease first",
+				resource.ID)
 		}
 	}
 	for _, constraint := range c.Constraints {
@@ -190,7 +191,8 @@ func (c *cib) checkNoFailedResource(nodeName, lease string) error {
 }
 
 // isTicketOrphaned reports whether a ticket is granted although no joined node has the attribute
-// that marks the lease holder.
+// that marks the lease holder. The driver revokes such a ticket, which a failed node has left
+// behind.
 func (c *cib) isTicketOrphaned(ticket, attribute string) bool {
 	for _, t := range c.Tickets {
 		if t.ID == ticket && isTrue(t.Granted) {

@@ -201,8 +201,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 			continue
 		}
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
-			//nolint:staticcheck // The message starts with a proper name.
-			return fmt.Errorf("Patroni would prefer %s, which has more WAL but is on a diverged timeline",
+			return fmt.Errorf("it has less WAL than the diverged member %s, so Patroni would not promote it",
 				other.Name)
 		}
 	}
