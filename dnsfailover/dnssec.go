@@ -169,8 +169,9 @@ func (k SigningKey) DS(zone string) (string, error) {
 }
 
 // MatchesDS reports whether a DS record of the parent zone refers to this key. Only SHA-256 and
-// SHA-384 digests match, because not every validator accepts the others (RFC 8624 section 3.3). A
-// new key-signing key becomes active only when the parent zone publishes such a record.
+// SHA-384 digests match, because not every validator accepts the others (RFC 8624 section 3.3).
+// The witnesses activate a new key-signing key when they find such a record in the parent zone,
+// unless an operator has already activated the key.
 func (k SigningKey) MatchesDS(ds *dns.DS) bool {
 	loaded, err := k.loadKey(dns.CanonicalName(ds.Hdr.Name), DefaultNSTTL)
 	if err != nil || ds.DigestType != dns.SHA256 && ds.DigestType != dns.SHA384 {

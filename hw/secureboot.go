@@ -24,6 +24,7 @@ const (
 )
 
 // SecureBoot returns the Secure Boot state that the firmware reports, or "" if it reports none.
+// The appliance shows it in the hardware report, and checks an update's signer only if it is on.
 func (r Root) SecureBoot() SecureBoot {
 	on, setup := r.readEFIVariable("SecureBoot"+efiGlobal), r.readEFIVariable("SetupMode"+efiGlobal)
 	switch {

@@ -239,12 +239,13 @@ var serviceKinds = []Kind{
 			"the Quorate configuration. In that case, add the address to the host's `addresses` or `nat_addresses`.",
 	},
 	{
-		ID:        WeakIdentity,
-		Severity:  Info,
-		Title:     "a member could be mistaken for another member",
-		IfIgnored: "Quorate could fence the wrong host if an agent is configured with another member's name",
-		Impact: "Quorate cannot verify which cluster member a request comes from. If a witness-agent is configured " +
-			"with another member's name by mistake, Quorate could fence the wrong host.",
+		ID:       WeakIdentity,
+		Severity: Info,
+		Title:    "a member could be mistaken for another member",
+		IfIgnored: "Quorate could fence the wrong host if witness-agent on one database host is " +
+			"mistakenly configured with the name of another database instance (`member` in agent.yaml)",
+		Impact: "Quorate cannot verify which cluster member (database instance) a request comes from, " +
+			"so it could mistake one member for another.",
 		LikelyCauses: "A member connects from an IP address that is not configured for the member's host. " +
 			"Alternatively, a " +
 			"member uses a credential that other members can also use.",
@@ -282,7 +283,8 @@ var serviceKinds = []Kind{
 			"has reached an approval step.",
 		Clears: "when the request is approved or denied, or expires",
 		Steps: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
-			"Approve the request with `witnessctl fence approve` or `witnessctl execution approve`. To deny the " +
+			"Approve the request with `witnessctl fence approve` or `witnessctl execution approve`. The second " +
+			"command is for an execution, which is one run of a recovery plan or drill. To deny the " +
 			"request, use `deny` instead of `approve`.",
 	},
 	{
@@ -292,8 +294,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a recovery plan did not complete all of its steps",
 		IfIgnored:   "the remaining work is not retried automatically",
-		Impact: "The clusters that the plan acts on may not be in the intended state. The last execution of the " +
-			"plan stopped early, or completed with a failed step.",
+		Impact: "The clusters that the plan acts on may not be in the intended state. The last execution " +
+			"(one run of a recovery plan or drill) stopped early, or completed with a failed step.",
 		LikelyCauses: "A step failed, timed out or was blocked by one of Quorate's safety rules.",
 		Clears:       "when the plan runs again, or after one day",
 		Steps:        "Run `witnessctl execution show ID` to see the failed step and how to recover.",

@@ -150,7 +150,9 @@ func (s *Registry) Action(id string) *Action { a, _ := s.actions.Get(id); return
 // Actions returns the pending and the recently finished actions by id.
 func (s *Registry) Actions() iter.Seq2[string, *Action] { return s.actions.All() }
 
-// PendingActions returns the actions that wait for an executor, oldest first.
+// PendingActions returns the power-offs and power-ons that have no outcome yet, oldest first. They
+// include those that a witness is already executing. Each witness takes its work from this list,
+// and the rules use it to avoid a conflict with a power action in progress.
 func (s *Registry) PendingActions() []*Action {
 	var out []*Action
 	for id := range s.pendingActions.All() {

@@ -87,7 +87,8 @@ func (v Presence) Available() []string {
 
 // Availability reports whether a witness is alive and not impaired. If not, cause is the cause of
 // the impairment, or "silent". The result is published as a metric, and the alerts use it to tell a
-// real failure from the one that a drill causes. It does not affect which witness fences a host.
+// real failure from the one that a drill causes. The witness that fences a host is chosen from
+// [Presence.Available], which applies the same test but always includes the local witness.
 func (v Presence) Availability(name string) (available bool, cause string) {
 	if impairment := v.findImpairment(name); impairment != nil {
 		return false, impairment.Cause

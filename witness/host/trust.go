@@ -238,8 +238,8 @@ func (tx Tx) dropOutdatedTrust(before Config) {
 
 // IsFencingTested reports whether the fencing level that would be used now, which is the first
 // level without a wrong device, has been tested. The readings of a tested level are known to
-// describe this host and not another machine. Decisions that rely on the device alone, such as a
-// power-off before the primary's lease has ended, require a tested level.
+// describe this host and not another machine. Automatic decisions that rely on the device alone,
+// such as powering off a primary before its lease has ended, require a tested level.
 func (s *Inventory) IsFencingTested(host string) bool {
 	spec := s.hostSpec[host]
 	if spec == nil {

@@ -25,8 +25,8 @@ func agentTarget(s *witness.State, clusterName, hostName string) access.Target {
 }
 
 // checkNotOtherHost refuses a call for the host called name that comes from another configured
-// host. This keeps the agent on one host from sending reports or taking tasks in the name of
-// another.
+// host. This keeps the agent on one host from sending backup or SBD reports, or fetching or ending
+// tasks, in the name of another.
 func checkNotOtherHost(ctx context.Context, s *witness.State, name string) error {
 	address := host.CanonicalAddress(callerOf(ctx).address)
 	if s.HostSpec(name) == nil || s.SourceOf(name, address) != host.SourceOtherHost {

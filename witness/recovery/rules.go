@@ -13,8 +13,9 @@ import (
 )
 
 // FreezeFindings returns a refusal for each change freeze that applies to a cluster at a time. The
-// refusals block direct switchovers, and the disruptive steps of executions that do not override
-// the freeze.
+// refusals block direct switchovers. They also block requested power-offs and the disruptive steps
+// of executions, unless these override the freeze. The callers exempt a cluster whose primary is
+// down.
 func (d Specs) FreezeFindings(name string, now time.Time) (out []health.Finding) {
 	for _, freeze := range d.Freezes {
 		if len(freeze.Clusters) > 0 && !slices.Contains(freeze.Clusters, name) {

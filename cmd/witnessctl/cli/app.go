@@ -227,8 +227,8 @@ func (a *app) setAttributionHeaders(header http.Header) {
 }
 
 // defaultBy returns the default of --by, which is user@host. It returns only the user if the host
-// name is unknown, and "" if the user is unknown. The audit log records this value as the name of
-// the operator.
+// name is unknown, and "" if the user is unknown. Unless --by is given, requests carry this value
+// as the operator's name for the audit log. It does not replace the authenticated principal.
 func defaultBy() string {
 	name := os.Getenv("USER")
 	if name == "" {

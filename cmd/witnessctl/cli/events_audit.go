@@ -52,8 +52,9 @@ Pass the witnesses' public keys with --keys. Without --keys, the command checks 
 with the keys in the exported file itself. A forger could have replaced those keys too, so the
 command exits with 5 (not fully verified) instead of 0.
 
-The command also verifies drill and execution reports in HTML or JSON. A report is valid if two
-witnesses have signed it, and the text that it displays matches the signed data embedded in it.
+The command also verifies the HTML or JSON report of an execution (one run of a recovery plan
+or drill). A report is valid if two witnesses have signed it, and the text that it displays
+matches the signed data embedded in it.
 
 Exit codes of this command:
   0  the whole file is verified

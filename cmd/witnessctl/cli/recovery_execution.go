@@ -19,16 +19,19 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
+// executionHelp defines the term "execution" in the help of the `execution` commands.
+const executionHelp = "An execution is one run of a recovery plan or drill."
+
 func (a *app) executionCommand() command {
 	one := cobra.ExactArgs(1)
 	return command{
 		use:     "execution",
-		short:   "Inspect, approve, pause, abort or fail back runs (executions) of recovery plans",
+		short:   "Inspect or control executions (runs of recovery plans or drills)",
 		example: "  witnessctl execution list\n  witnessctl execution show 412",
 		sub: []command{
 			{
 				use:     "list",
-				short:   "List recent executions (runs of recovery plans)",
+				short:   "List recent executions (runs of recovery plans or drills)",
 				flags:   a.listExecutions,
 				example: "  witnessctl execution list --cluster shop",
 			},
@@ -36,7 +39,7 @@ func (a *app) executionCommand() command {
 				use:     "show ID",
 				args:    one,
 				flags:   a.showExecution,
-				short:   "Show the steps of an execution and their results",
+				short:   "Show the steps and results of an execution (one run of a recovery plan or drill)",
 				example: "  witnessctl execution show 412 --follow",
 			},
 			{
@@ -45,7 +48,8 @@ func (a *app) executionCommand() command {
 				changes: reasonRequired,
 				flags:   a.respondToApprovalStep("approve"),
 				short:   "Approve the step that an execution is waiting at",
-				long:    "The user who started the execution cannot approve its steps.\n\n" + exitHelp,
+				long: executionHelp + "\n\nThe user who started the execution cannot approve its steps.\n\n" +
+					exitHelp,
 				example: "  witnessctl execution approve 412 --reason 'the shop works from Dublin' --ticket CHG-4711",
 			},
 			{
@@ -53,7 +57,7 @@ func (a *app) executionCommand() command {
 				args:    one,
 				changes: reasonRequired,
 				flags:   a.respondToApprovalStep("deny"),
-				short:   "Deny the approval that an execution is waiting for",
+				short:   "Deny a pending approval in an execution (one run of a recovery plan or drill)",
 				example: "  witnessctl execution deny 412 --reason 'not before the sale is over'",
 			},
 			{
@@ -62,7 +66,9 @@ func (a *app) executionCommand() command {
 				changes: reasonRequired,
 				run:     a.pauseExecution,
 				short:   "Pause an execution for up to one hour",
-				long: `Running steps finish, but no new steps start. However, if the execution has already paused
+				long: executionHelp + `
+
+Running steps finish, but no new steps start. However, if the execution has already paused
 client connections at a proxy or begun a switchover, stopping would leave clients waiting.
 In that case, the execution continues until clients can reach the primary again.
 
@@ -76,7 +82,7 @@ if one of its clusters fails over during the pause.`,
 				changes: reasonRequired,
 				flags:   a.resumeExecution,
 				short:   "Resume a paused execution",
-				long:    exitHelp,
+				long:    executionHelp + "\n\n" + exitHelp,
 				example: "  witnessctl execution resume 412 --reason 'dashboards look normal'",
 			},
 			{
@@ -85,7 +91,9 @@ if one of its clusters fails over during the pause.`,
 				changes: reasonRequired,
 				flags:   a.abortExecution,
 				short:   "Abort an execution (works without a quorum)",
-				long: `If a switchover or failover has already started, the abort lets it finish. The abort then
+				long: executionHelp + `
+
+If a switchover or failover has already started, the abort lets it finish. The abort then
 resumes any client connections that are paused at a proxy, and restores any lowered DNS TTLs.
 The connections are resumed even if the witnesses have no quorum. In that case, the abort is
 recorded once the quorum is back.`,
@@ -97,7 +105,7 @@ recorded once the quorum is back.`,
 				changes: reasonCheckedLater,
 				flags:   a.failBack,
 				short:   "Move the clusters of an execution back to their original primaries",
-				long:    runHelp,
+				long:    executionHelp + "\n\n" + runHelp,
 				example: "  witnessctl execution failback 412 --reason 'Cork has power again'",
 			},
 		},

@@ -1750,7 +1750,7 @@
   example: shop
 - key: plans[].steps[].to
   text: For `check`, `switchover` and `failover` steps, the target site or member. The value `origin` means the place where the primary ran when the plan started.
-  default_text: the target of the execution
+  default_text: the target that was chosen when the plan was started
   example: south
 - key: plans[].steps[].host
   text: For a `fence` step, the host to power off or on. For a `hook` step, the host whose agent runs `command`. A `hook` step runs on the primary's host by default.

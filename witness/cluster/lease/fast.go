@@ -21,8 +21,9 @@ func watchesHosts(s *cluster.Registry, spec *cluster.ClusterSpec) bool {
 }
 
 // unreachableSignal returns the latest report that a witness cannot reach the primary's host, or
-// nil if there is none or fast failover does not apply. While there is such a report, the Raft
-// leader evaluates the cluster for a fast failover, and standbys poll more often.
+// nil if there is none or fast failover does not apply. While there is such a report, standbys poll
+// more often, and the Raft leader keeps checking whether a majority cannot reach the host, which a
+// fast failover requires.
 func unreachableSignal(s *cluster.Registry, c *cluster.Cluster) (latest *host.Signal) {
 	if c.Primary == "" || !watchesHosts(s, c.Spec) {
 		return nil

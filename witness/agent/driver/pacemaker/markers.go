@@ -90,7 +90,8 @@ func (markers markerFiles) announceStart() (*os.File, error) {
 }
 
 // isStartWaiting reports whether a start action holds the lock that announceStart takes. Without a
-// ticket, a member asks for the lease only while such an action is waiting.
+// ticket, a member whose resource is stopped asks for the lease only while such an action is
+// waiting.
 func (markers markerFiles) isStartWaiting() bool {
 	f, err := os.Open(markers.markerPath(markerWanted))
 	if err != nil {
