@@ -118,7 +118,7 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 	}
 	sess = &session{suite: suiteID, conn: verifier}
 	defer func() {
-		d.lastTag = verifier.tag // The next login continues with the following tag.
+		d.lastTag = verifier.latestTag() // The next login continues with the following tag.
 		if err != nil {
 			_ = conn.Close()
 		}

@@ -260,3 +260,11 @@ func (c *verifyingConn) droppedCount() int {
 	defer c.mu.Unlock()
 	return c.dropped
 }
+
+// latestTag returns the tag of the latest login request. It takes the lock, because the library
+// sends from a goroutine that can outlive a canceled call.
+func (c *verifyingConn) latestTag() byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tag
+}
