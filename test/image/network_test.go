@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -72,7 +73,13 @@ func TestSeedTagsAndTime(t *testing.T) {
 		"ide-cd,drive=cd")
 	go m.link.serveNTP(tag, clockOffset)
 	m.waitForConsole("this machine has the address " + guestIP)
-	m.waitForConsole("adjusting the clock by 1h0m")
+	const adjusting = "adjusting the clock by "
+	m.waitForConsole(adjusting)
+	// The measured offset has a small error, which can also be negative.
+	_, text, _ := strings.Cut(m.consoleLines()[m.linesConsumed-1], adjusting)
+	if step, err := time.ParseDuration(strings.TrimSpace(text)); err != nil || step.Round(time.Minute) != clockOffset {
+		t.Errorf("the clock was adjusted by %q, want about %s", text, clockOffset)
+	}
 	m.waitForConsole("the clock is synchronized")
 	m.waitForConsole("https://" + guestIP)
 }
