@@ -71,7 +71,7 @@ type commandOutput struct {
 	stdout, stderr string
 }
 
-// runWithoutLeader runs a command line while the Raft leader makes no decisions by itself.
+// runWithoutLeader runs a command line while the Raft leader makes no automatic decisions.
 func runWithoutLeader(t *testing.T, line string) commandOutput {
 	t.Helper()
 	code, stdout, stderr := runCLI(t, strings.Fields(line)...)
