@@ -19,6 +19,10 @@ type HostCheck struct {
 	Host    string
 	State   fencing.PowerState // State is the power state of the host, as far as its devices agree.
 	Devices []DeviceCheck      // Devices is ordered by fencing level.
+
+	// isInconclusive is true if the host was alive after an Off reading, but a device has changed
+	// its state since that reading. Only another check can tell whether a device is wrong.
+	isInconclusive bool
 }
 
 // DeviceCheck is the result of checking one fence device.
@@ -77,25 +81,28 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 			out.Devices[i].Ready = false
 		}
 	}
-	// stillOff reads the devices again, and reports whether all that reported Off still do.
-	// compareWithLiveness uses it to rule out that the host was powered on while it waited for a
-	// sign of life.
-	stillOff := func() bool {
-		again := fencing.Check(f.restrictAddresses(ctx), opened, f.Timing)
-		for i := range again.Devices {
-			if out.Devices[i].State == fencing.PowerOff && again.Devices[i].Reading.State != fencing.PowerOff {
-				return false
-			}
-		}
-		return true
-	}
-	f.compareWithLiveness(ctx, s, &out, stillOff)
+	f.compareWithLiveness(ctx, s, &out, func() bool {
+		return out.wasPoweredOnBy(fencing.Check(f.restrictAddresses(ctx), opened, f.Timing).Devices)
+	})
 	return out, nil
 }
 
 // hasOff reports whether any device has reported Off.
 func (c *HostCheck) hasOff() bool {
 	return slices.ContainsFunc(c.Devices, func(d DeviceCheck) bool { return d.State == fencing.PowerOff })
+}
+
+// wasPoweredOnBy reports whether a device that reported Off is on, or is switching on, in a later
+// reading of the same devices. A reading that failed shows no change.
+func (c *HostCheck) wasPoweredOnBy(later []fencing.DeviceState) bool {
+	for i := range later {
+		state := later[i].Reading.State
+		hasPower := state == fencing.PowerOn || state == fencing.PowerTransition
+		if c.Devices[i].State == fencing.PowerOff && hasPower {
+			return true
+		}
+	}
+	return false
 }
 
 // evaluateDeviceState converts the driver's result for one device into a DeviceCheck. The device is

@@ -151,7 +151,7 @@ func (c *Checker) scheduleRecheck(host, device string) {
 
 // checkHost checks the devices of one host, reports changes, and schedules the next check. The next
 // check comes after RetryInterval instead of Interval if the report failed, a failure needs
-// confirmation, or a device seems to control another machine.
+// confirmation, or a device may control another machine.
 func (c *Checker) checkHost(ctx context.Context, host string) {
 	checkCtx, cancel := context.WithTimeout(ctx, c.Timing.Timeout)
 	wasInTouch := hasMemberInTouch(c.Node.State(), host)
@@ -163,7 +163,8 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 		items, needsRecheck := c.changedPaths(&res)
 		trustItems, hasWrongDevice := c.trustObservations(&res)
 		reported := c.proposeObservations(ctx, append(items, trustItems...))
-		if !reported || needsRecheck || hasWrongDevice {
+		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
+		if !reported || needsRecheck || mayHaveWrongDevice {
 			next = c.Timing.RetryInterval
 		}
 	}

@@ -66,9 +66,9 @@ func awaitRenewalAfterOff(ctx context.Context, liveness LivenessChecker, host st
 // while the host is alive, and WrongReason for a device that reports Off while the host is alive.
 //
 // The witnesses check the host only if a device reports Off, or reports On without having been
-// confirmed before. stillOff must read the devices again and report whether those that reported Off
-// still do.
-func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res *HostCheck, stillOff func() bool) {
+// confirmed before. wasPoweredOn must read the devices again and report whether one that reported
+// Off has been switched on since.
+func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res *HostCheck, wasPoweredOn func() bool) {
 	needsComparison := func(d DeviceCheck) bool {
 		trust := s.DeviceTrust(res.Host, d.Device)
 		isUnconfirmed := !trust.ReportedOn || trust.WrongReason != ""
@@ -84,16 +84,18 @@ func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res 
 		sign = recheckAfterHoldUp(ctx, f.Liveness, res.Host, sign, readAt)
 	}
 	if sign == "" && res.hasOff() {
-		// The wait is long enough for a virtual machine to be started in the meantime, so the
-		// devices are read again.
-		if renewal := awaitRenewalAfterOff(ctx, f.Liveness, res.Host, readAt); renewal != "" && stillOff() {
-			sign = renewal
-			alive = true
-		}
+		sign = awaitRenewalAfterOff(ctx, f.Liveness, res.Host, readAt)
+		alive = alive || sign != ""
 		// A device was found wrong earlier, and an On reading clears that only if the host is
 		// alive. A lease renewal is therefore awaited as a further sign of life.
 	} else if !alive && len(s.WrongDevices(res.Host)) > 0 {
 		alive = f.Liveness.AwaitRenewal(ctx, res.Host, readAt) != ""
+	}
+	// The sign of life is newer than the Off reading. It contradicts that reading only if the host
+	// was not powered on in between, as it is during a reboot.
+	if sign != "" && res.hasOff() && wasPoweredOn() {
+		sign = ""
+		res.isInconclusive = true
 	}
 	for i := range res.Devices {
 		switch d := &res.Devices[i]; {

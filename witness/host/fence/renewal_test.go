@@ -2,7 +2,10 @@ package fence
 
 import (
 	"context"
+	"log/slog"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,6 +36,20 @@ func (r renewingHost) AwaitRenewal(_ context.Context, host string, _ time.Time) 
 	return ""
 }
 
+// listeningHost is a host whose only sign of life is that it accepts connections while it runs.
+type listeningHost struct{ runs func() bool }
+
+func (l listeningHost) SignOfLifeSince(_ context.Context, host string, _ time.Time, window time.Duration) string {
+	for began := time.Now(); time.Since(began) < window; time.Sleep(20 * time.Millisecond) {
+		if l.runs() {
+			return host + " still responds to w2 by accepting connections on 10.0.0.1:5432"
+		}
+	}
+	return ""
+}
+
+func (listeningHost) AwaitRenewal(context.Context, string, time.Time) string { return "" }
+
 func alwaysRuns() bool { return true }
 
 func TestRenewalContradictsOffReading(t *testing.T) {
@@ -53,18 +70,83 @@ func TestRenewalContradictsOffReading(t *testing.T) {
 	})
 }
 
-func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
+// TestPowerOnDuringACheckDoesNotMarkTheDeviceAsWrong powers a host on at various times after a check
+// has read Off. The host's signs of life are then newer than the reading, and do not contradict it.
+func TestPowerOnDuringACheckDoesNotMarkTheDeviceAsWrong(t *testing.T) {
+	signs := map[string]func(isRunning func() bool) LivenessChecker{
+		"connection": func(isRunning func() bool) LivenessChecker { return listeningHost{isRunning} },
+		"renewal":    func(isRunning func() bool) LivenessChecker { return renewingHost{isRunning} },
+	}
+	for name, newLiveness := range signs {
+		for _, delay := range []time.Duration{time.Millisecond, time.Second, 3 * time.Second} {
+			t.Run(name+" after "+delay.String(), func(t *testing.T) {
+				memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+					b := &bmc{state: fencing.PowerOff}
+					f := newFencer(b)
+					f.Liveness = newLiveness(b.isHostRunning)
+					powerOn := time.AfterFunc(delay, func() { b.set(func(b *bmc) { b.state = fencing.PowerOn }) })
+					defer powerOn.Stop()
+					res, err := f.Check(t.Context(), c.State(), "h1")
+					if err != nil || res.Devices[0].State != fencing.PowerOff || res.Devices[0].WrongReason != "" {
+						t.Errorf("want an Off reading of a device that is not wrong, got %+v, %v", res, err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// TestCheckIsRepeatedSoonIfTheDeviceChangedItsState uses a wrong device whose own machine happens to
+// be powered on during the first check, and off again afterward.
+func TestCheckIsRepeatedSoonIfTheDeviceChangedItsState(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOff}
 		f := newFencer(b)
-		f.Liveness = renewingHost{func() bool {
-			b.set(func(b *bmc) { b.state = fencing.PowerOn })
+		var once sync.Once
+		f.Liveness = listeningHost{func() bool {
+			once.Do(func() {
+				b.set(func(b *bmc) { b.state = fencing.PowerOn })
+				time.AfterFunc(2*holdUpTime, func() { b.set(func(b *bmc) { b.state = fencing.PowerOff }) })
+			})
 			return true
 		}}
-		if res, err := f.Check(t.Context(), c.State(), "h1"); err != nil || res.Devices[0].WrongReason != "" {
-			t.Errorf("%+v, %v", res, err)
+		checker := &Checker{Node: c, Fencer: f, Log: slog.New(slog.DiscardHandler)}
+		checker.initDefaults()
+		checker.takeDueHosts(c.State())
+		checker.checkHost(t.Context(), "h1")
+		if got := c.State().WrongDevices("h1"); len(got) != 0 {
+			t.Fatalf("the first check cannot tell that the device is wrong, but reported %+v", got)
+		}
+		time.Sleep(checker.Timing.RetryInterval)
+		if due := checker.takeDueHosts(c.State()); !slices.Contains(due, "h1") {
+			t.Fatalf("want h1 among the hosts that are due for a check, got %v", due)
+		}
+		checker.checkHost(t.Context(), "h1")
+		if len(c.State().WrongDevices("h1")) != 1 {
+			t.Error("the second check did not mark the device as wrong")
 		}
 	})
+}
+
+// TestFailedSecondReadingDoesNotHideAWrongDevice checks that only a changed power state explains a
+// sign of life after an Off reading.
+func TestFailedSecondReadingDoesNotHideAWrongDevice(t *testing.T) {
+	for name, liveness := range map[string]LivenessChecker{
+		"connection": listeningHost{alwaysRuns},
+		"renewal":    renewingHost{alwaysRuns},
+	} {
+		t.Run(name, func(t *testing.T) {
+			memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+				b := &bmc{state: fencing.PowerOff}
+				f := newFencer(b)
+				f.Liveness = liveness
+				time.AfterFunc(time.Millisecond, func() { b.set(func(b *bmc) { b.fault = "too many sessions" }) })
+				if res, err := f.Check(t.Context(), c.State(), "h1"); err != nil || res.Devices[0].WrongReason == "" {
+					t.Errorf("want a wrong device, got %+v, %v", res, err)
+				}
+			})
+		})
+	}
 }
 
 func TestAMemberThatJoinsBringsTheCheckOfAnOffDeviceForward(t *testing.T) {
