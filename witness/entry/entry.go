@@ -3,6 +3,8 @@ package entry
 import (
 	"encoding/json"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -30,14 +32,26 @@ type Duration time.Duration
 // MarshalText formats the duration like [time.Duration.String].
 func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
 
-// UnmarshalText parses a duration with a unit, such as "60s" or "2m".
+// UnmarshalText parses a duration with [ParseDuration].
 func (d *Duration) UnmarshalText(text []byte) error {
-	v, err := time.ParseDuration(string(text))
+	v, err := ParseDuration(string(text))
 	if err != nil {
 		return fmt.Errorf("%q is not a duration. Use a number with a unit, such as 60s or 2m", text)
 	}
 	*d = Duration(v)
 	return nil
+}
+
+// ParseDuration is like [time.ParseDuration], but also accepts a whole number of days, such as
+// "90d". A day has 24 hours.
+func ParseDuration(text string) (time.Duration, error) {
+	if number, isInDays := strings.CutSuffix(text, "d"); isInDays {
+		// A 16-bit number of days cannot overflow a Duration.
+		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
+			return time.Duration(days) * 24 * time.Hour, nil
+		}
+	}
+	return time.ParseDuration(text)
 }
 
 // Entry is one committed log entry as every witness applies it.

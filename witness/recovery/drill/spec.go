@@ -10,7 +10,6 @@ package drill
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -131,12 +130,7 @@ const (
 // IntervalDuration parses Interval, which is a number of days such as "30d" or a Go duration. It
 // returns 0 if Interval is empty or invalid.
 func (s *Spec) IntervalDuration() time.Duration {
-	if number, isInDays := strings.CutSuffix(s.Interval, "d"); isInDays {
-		if days, err := strconv.ParseUint(number, 10, 12); err == nil {
-			return time.Duration(days) * day
-		}
-	}
-	d, _ := time.ParseDuration(s.Interval)
+	d, _ := entry.ParseDuration(s.Interval)
 	return d
 }
 
