@@ -107,6 +107,11 @@ recovery)
 	enable_full_run
 	default_to_serial
 	;;
+services)
+	found=$(find_packages test/services witness/service)
+	enable_full_run
+	default_to_serial
+	;;
 alerts)
 	found=$(find_packages test/alerts witness/alert)
 	enable_full_run

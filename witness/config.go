@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -52,6 +53,11 @@ type Config struct {
 	Receivers []alert.Receiver `json:"receivers,omitempty" yaml:"receivers,omitempty"`
 	Checks    []alert.Check    `json:"checks,omitempty" yaml:"checks,omitempty"`
 
+	// ThirdParties are the dependencies of services and hosts that Quorate does not manage.
+	ThirdParties []service.ThirdParty `json:"third_parties,omitempty" yaml:"third_parties,omitempty"`
+	// Services are the business services that depend on the clusters.
+	Services []service.Spec `json:"services,omitempty" yaml:"services,omitempty"`
+
 	index *configIndex // index is set by [Config.Indexed].
 }
 
@@ -81,6 +87,10 @@ type configIndex struct {
 	owner *Config
 
 	hosts, devices, clusters, pools map[string]int32
+	services, thirdParties          map[string]int32
+
+	inheritedTiers map[string]Tier // inheritedTiers is the result of [Config.inheritTiers].
+	graph          *graphCache
 }
 
 // Indexed returns an equal configuration in which lookups by name use an index. It returns c itself
@@ -95,6 +105,8 @@ func (c *Config) Indexed() *Config {
 	out.index = &configIndex{
 		owner: &out, hosts: indexByName(c.Hosts, hostName), devices: indexByName(c.Devices, deviceName),
 		clusters: indexByName(c.Clusters, clusterName), pools: indexByName(c.Pools, poolName),
+		services: indexByName(c.Services, serviceName), thirdParties: indexByName(c.ThirdParties, thirdPartyName),
+		inheritedTiers: c.inheritTiers(), graph: &graphCache{},
 	}
 	return &out
 }
@@ -176,7 +188,12 @@ func (c *Config) Collector(name string) *audit.Collector {
 
 // AlertConfig returns the parts of the configuration that concern alerts.
 func (c *Config) AlertConfig() alert.Config {
-	return alert.Config{Policy: c.Alerts, Receivers: c.Receivers, Checks: c.Checks}
+	return alert.Config{
+		Policy:       c.Alerts,
+		Receivers:    c.Receivers,
+		Checks:       c.Checks,
+		TierSeverity: c.clusterAlertSeverity,
+	}
 }
 
 // HasReceivers reports whether any receiver of alerts is configured.
@@ -273,6 +290,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	recovery.Validate(v, c, c.Clusters)
 	drill.Validate(v, c, c.Drills, c.isPrimaryTracked)
 	alert.Validate(v, c.AlertConfig())
+	validateServices(v, c)
 	audit.ValidateCollectors(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -22,6 +23,7 @@ type ConfigEdit struct {
 	Clusters []Splice[cluster.ClusterSpec] `json:"clusters,omitempty"`
 	Zones    []Splice[zone.ZoneSpec]       `json:"zones,omitempty"`
 	Pools    []Splice[pool.PoolSpec]       `json:"pools,omitempty"`
+	Services []Splice[service.Spec]        `json:"services,omitempty"`
 }
 
 // Splice is the next section of a new list. It copies Keep items from the old list, starting at
@@ -57,6 +59,7 @@ func (s *State) ConfigCommands(c Configure, id string) []entry.Command {
 	appendListEdit(builder, &builder.currentPart.Zones, old.Zones, next.Zones, indexByName(old.Zones, zoneName),
 		zoneName)
 	appendListEdit(builder, &builder.currentPart.Pools, old.Pools, next.Pools, index.pools, poolName)
+	appendListEdit(builder, &builder.currentPart.Services, old.Services, next.Services, index.services, serviceName)
 
 	// The edit replaces these lists, so the final command does not carry them.
 	next.Devices = nil
@@ -64,6 +67,7 @@ func (s *State) ConfigCommands(c Configure, id string) []entry.Command {
 	next.Clusters = nil
 	next.Zones = nil
 	next.Pools = nil
+	next.Services = nil
 	next.index = nil
 	var out []entry.Command
 	for i, edit := range builder.fullParts {
@@ -121,7 +125,7 @@ func appendListEdit[T any](
 // applyEdits returns c with its long lists built by applying the edits to the lists of old. ok is
 // false if c already has items in these lists, or if the edits do not fit old.
 func (c Config) applyEdits(old *Config, edits []ConfigEdit) (_ Config, ok bool) {
-	if len(c.Devices)+len(c.Hosts)+len(c.Clusters)+len(c.Zones)+len(c.Pools) != 0 {
+	if len(c.Devices)+len(c.Hosts)+len(c.Clusters)+len(c.Zones)+len(c.Pools)+len(c.Services) != 0 {
 		return c, false
 	}
 	if !applySplices(&c.Devices, old.Devices, edits, func(e ConfigEdit) []Splice[host.Device] { return e.Devices }) {
@@ -139,6 +143,10 @@ func (c Config) applyEdits(old *Config, edits []ConfigEdit) (_ Config, ok bool) 
 		return c, false
 	}
 	if !applySplices(&c.Pools, old.Pools, edits, func(e ConfigEdit) []Splice[pool.PoolSpec] { return e.Pools }) {
+		return c, false
+	}
+	servicesOf := func(e ConfigEdit) []Splice[service.Spec] { return e.Services }
+	if !applySplices(&c.Services, old.Services, edits, servicesOf) {
 		return c, false
 	}
 	return c, true

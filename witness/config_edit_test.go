@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/service"
 )
 
 // configWithClusters returns a configuration with n Patroni clusters. Each has two hosts with their
@@ -61,6 +62,21 @@ func applyEncoded(t testing.TB, s *State, limit int, cmds ...entry.Command) *Sta
 func stateWithClusters(t testing.TB, n int) *State {
 	s := applyEncoded(t, New(), 100, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return applyEncoded(t, s, maxPartBytes, s.ConfigCommands(Configure{Config: configWithClusters(n)}, "first")...)
+}
+
+func TestConfigEntryContainsOnlyChangedServices(t *testing.T) {
+	cfg := configWithClusters(1)
+	for i := range 1000 {
+		spec := service.Spec{Name: fmt.Sprint("s", i), DependsOn: []service.Component{"cluster:c0"}}
+		cfg.Services = append(cfg.Services, spec)
+	}
+	s := stateWithClusters(t, 1)
+	s = applyEncoded(t, s, maxPartBytes, s.ConfigCommands(Configure{Config: cfg}, "add")...)
+	cfg.Services[700].Owner = "anna"
+	s = applyEncoded(t, s, 500, s.ConfigCommands(Configure{Config: cfg}, "change")...)
+	if len(s.Config.Services) != 1000 || s.Config.Service("s700").Owner != "anna" {
+		t.Errorf("there are %d services, and s700 is %+v", len(s.Config.Services), s.Config.Service("s700"))
+	}
 }
 
 func TestConfigEntryContainsOnlyChanges(t *testing.T) {

@@ -1,7 +1,6 @@
 package witness
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -17,10 +16,10 @@ func (c *Config) RecoveryConfig() recovery.Specs {
 	return recovery.Specs{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
 }
 
-// Objectives returns the RTO and the RPO of the cluster's tier. The result is empty if the cluster
-// has no tier.
+// Objectives returns the RTO and the RPO of the cluster's own or inherited tier. See
+// [Config.ClusterTier].
 func (c *Config) Objectives(spec *cluster.ClusterSpec) recovery.Objectives {
-	t := cmp.Or(c.Tier(spec.Tier), &Tier{})
+	t := c.ClusterTier(spec)
 	return recovery.Objectives{Tier: t.Name, RTO: time.Duration(t.RTO), RPO: (*time.Duration)(t.RPO)}
 }
 

@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/service"
 )
 
-// Tier is a class of clusters of equal importance. It sets their recovery objectives, and defines
-// who may act on them and which actions need approval.
+// Tier is a class of clusters and services of equal importance. It sets their recovery objectives,
+// and defines who may act on them and which actions need approval. See [Config.ClusterTier].
 type Tier struct {
 	Name string         `json:"name" yaml:"name"`
 	RTO  entry.Duration `json:"rto,omitempty" yaml:"rto,omitempty"` // RTO is how long a failover may take.
@@ -25,11 +27,32 @@ type Tier struct {
 	// ApprovalTimeout is how long a request waits for approval, unless its cluster sets a timeout.
 	ApprovalTimeout entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"`
 
+	// AlertSeverity replaces the default severity of the warning and critical alerts about the
+	// tier's clusters.
+	AlertSeverity string `json:"alert_severity,omitempty" yaml:"alert_severity,omitempty"`
+	// DrillInterval is the longest allowed time between two drills of each service.
+	DrillInterval entry.Duration `json:"drill_interval,omitempty" yaml:"drill_interval,omitempty"`
+	// MaxBackupAge is how old the newest backup may be, unless a backup check sets its own limit.
+	MaxBackupAge entry.Duration `json:"max_backup_age,omitempty" yaml:"max_backup_age,omitempty"`
+	// BackupRetention is how far back a restore must be possible.
+	BackupRetention entry.Duration `json:"backup_retention,omitempty" yaml:"backup_retention,omitempty"`
+
 	// These lists restrict fencing, switchovers and approvals to the given roles. An empty list
 	// allows every role that has the permission. Admins are always allowed.
 	FenceRoles      []string `json:"fence_roles,omitempty" yaml:"fence_roles,omitempty"`
 	SwitchoverRoles []string `json:"switchover_roles,omitempty" yaml:"switchover_roles,omitempty"`
 	ApproveRoles    []string `json:"approve_roles,omitempty" yaml:"approve_roles,omitempty"`
+}
+
+// objectives returns what the tier requires of its services.
+func (t *Tier) objectives() service.Objectives {
+	return service.Objectives{
+		RTO:             time.Duration(t.RTO),
+		RPO:             (*time.Duration)(t.RPO),
+		DrillInterval:   time.Duration(t.DrillInterval),
+		MaxBackupAge:    time.Duration(t.MaxBackupAge),
+		BackupRetention: time.Duration(t.BackupRetention),
+	}
 }
 
 // Tier returns the configured tier with the given name, or nil.
@@ -43,18 +66,17 @@ func (c *Config) Tier(name string) *Tier {
 }
 
 // ApprovalPolicy returns which requests for a cluster need the approval of a second person, and how
-// long they wait for it. Each value comes from the cluster, or else from its tier, or else from the
-// default.
+// long they wait for it. Each value comes from the cluster, or else from [Config.ClusterTier], or
+// else from the default.
 func (c *Config) ApprovalPolicy(spec *cluster.ClusterSpec) (policy string, wait time.Duration) {
 	policy = spec.Approval
 	wait = time.Duration(spec.ApprovalTimeout)
-	if t := c.Tier(spec.Tier); t != nil {
-		if policy == "" {
-			policy = t.Approval
-		}
-		if wait <= 0 {
-			wait = time.Duration(t.ApprovalTimeout)
-		}
+	tier := c.ClusterTier(spec)
+	if policy == "" {
+		policy = tier.Approval
+	}
+	if wait <= 0 {
+		wait = time.Duration(tier.ApprovalTimeout)
 	}
 	if policy == "" {
 		policy = cluster.ApprovalNone
@@ -99,10 +121,22 @@ func validateTiers(v *host.Validator, cfg *Config) {
 		v.CheckName(seen, path+".name", tier.Name, "tier")
 		v.OneOf(path+".approval", tier.Approval, "", cluster.ApprovalNone, cluster.ApprovalOverrides,
 			cluster.ApprovalTwoPerson)
+		v.OneOf(path+".alert_severity", tier.AlertSeverity, "", alert.Info, alert.Warning, alert.Critical)
+		if tier.BackupRetention > 0 && tier.BackupRetention < tier.MaxBackupAge {
+			v.Add(path+".backup_retention", "`backup_retention` of tier %q is shorter than its `max_backup_age`. "+
+				"The newest backup could be deleted before the next backup is due", tier.Name)
+		}
 		for _, duration := range [...]struct {
 			name string
 			n    *entry.Duration
-		}{{"rto", &tier.RTO}, {"rpo", tier.RPO}, {"approval_timeout", &tier.ApprovalTimeout}} {
+		}{
+			{"rto", &tier.RTO},
+			{"rpo", tier.RPO},
+			{"approval_timeout", &tier.ApprovalTimeout},
+			{"drill_interval", &tier.DrillInterval},
+			{"max_backup_age", &tier.MaxBackupAge},
+			{"backup_retention", &tier.BackupRetention},
+		} {
 			if duration.n != nil && *duration.n < 0 {
 				v.Add(path+"."+duration.name, "%s of tier %q must not be negative", duration.name, tier.Name)
 			}

@@ -120,8 +120,9 @@ var unreachableOperations = []string{
 	"get-alert", "acknowledge-alert", "test-receiver", // No receiver is configured, so there is no alert.
 	// The suite knows no token to send, and there is no identity provider. See test/webui.
 	"sign-in", "to-provider", "from-provider",
-	"get-run",    // No primary is ever replaced here.
-	"report-sbd", // No corosync node is connected here. See test/disasters/pacemaker.
+	"get-service", // No business service is configured.
+	"get-run",     // No primary is ever replaced here.
+	"report-sbd",  // No corosync node is connected here. See test/disasters/pacemaker.
 }
 
 // TestOpenAPIConformance sends valid and invalid requests that are generated from the OpenAPI

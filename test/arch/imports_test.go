@@ -42,12 +42,13 @@ var corePackages = map[string][]string{
 	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
 	"witness/recovery/drill":              {"witness/recovery"},
 	"witness/recovery/calendar":           nil,
+	"witness/service":                     {"witness/cluster"},
 	"witness/alert/baseline":              nil,
 	"witness/alert":                       {"witness/host", "witness/recovery/calendar"},
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
 		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit",
-		"witness/recovery/drill", "witness/alert",
+		"witness/recovery/drill", "witness/alert", "witness/service",
 	},
 }
 
@@ -74,15 +75,16 @@ var allowedImports = map[string][]string{
 	"witness/httpapi": {
 		"witness/adminapi", "witness/webui", "witness/alert/condition", "witness/manifest", "witness/membership/enroll",
 		"witness/cluster/forecast", "witness/cluster/timeline", "witness/recovery/report", "witness/topology",
-		"witness/drift", "hw", "fencing",
+		"witness/drift", "witness/service", "hw", "fencing",
 	},
 	"witness/doctor": {"witness/drift", "witness/adminapi", "hw"},
 	"witness/adminapi": {
 		"witness/manifest", "witness/cluster/forecast", "witness/cluster/timeline", "witness/topology", "witness/drift",
-		"hw",
+		"witness/service", "hw",
 	},
 	"witness/metrics": {
-		"witness/backup", "witness/cluster/forecast", "witness/cluster/timeline", "witness/drift", "hw",
+		"witness/backup", "witness/cluster/forecast", "witness/cluster/timeline", "witness/drift", "witness/service",
+		"hw",
 	},
 	"witness/audit/trail":          {"hw"},
 	"witness/access/rejected":      {"witness/drift"},
@@ -160,6 +162,7 @@ func TestRules(t *testing.T) {
 		{"witness/pool", "github.com/quorate/quorate/witness/zone"},
 		{"witness/cluster", "github.com/quorate/quorate/witness/cluster/patroni"},
 		{"witness/cluster/patroni", "github.com/quorate/quorate/witness/cluster/corosync"},
+		{"witness/service", "github.com/quorate/quorate/witness/service/status"},
 		{"witness/access", "github.com/quorate/quorate/witness"},
 		{"witness/access", "github.com/quorate/quorate/witness/access/authn"},
 		{"witness/entry", "github.com/miekg/dns"},

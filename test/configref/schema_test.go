@@ -149,6 +149,9 @@ func scalarSchema(s shape) object {
 	case kindString: // The decoders read an unquoted number as text.
 		return object{"type": []string{"string", "number"}}
 	case kindDuration:
+		if s.days {
+			return object{"type": []string{"string"}, "pattern": durationPattern + "|^[0-9]+d$"}
+		}
 		return object{"type": []string{"string"}, "pattern": durationPattern}
 	case kindInteger:
 		schema := object{"type": []string{"integer"}, "minimum": s.minimum}

@@ -31,6 +31,7 @@ type shape struct {
 	kind     string
 	item     *shape // item is the type of the items of a list or a map.
 	orString bool   // A list can also be written as one string.
+	days     bool   // A duration can also be a whole number of days.
 
 	minimum, maximum uint64 // They limit an integer. A maximum of 0 means no limit.
 }
@@ -89,7 +90,7 @@ func (all shapes) addType(path string, t reflect.Type, f *format) shape {
 		reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 	switch {
 	case t == reflect.TypeFor[time.Duration](), t == reflect.TypeFor[entry.Duration]():
-		return shape{kind: kindDuration}
+		return shape{kind: kindDuration, days: t == reflect.TypeFor[entry.Duration]()}
 	case parsesItself && t.Kind() != reflect.Slice:
 		return shape{kind: kindString}
 	}

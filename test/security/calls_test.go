@@ -42,6 +42,7 @@ pools: [{name: payweb, zone: a.test, check: {kind: tcp, port: 9}, targets: [{nam
 collectors: [{name: paylogs, address: "127.88.99.9:6514"}]
 providers: [{name: paydns, driver: powerdns, settings: {url: "https://127.88.99.9", token: none}}]
 external_records: [{name: payname, zone: b.test, record: db, provider: paydns, cluster: pay}]
+services: [{name: shop, depends_on: [cluster:crm]}, {name: payroll, depends_on: [cluster:pay, service:shop]}]
 `
 
 // callProbes maps each row of a permission table to a function that makes that call as the caller

@@ -117,6 +117,8 @@ type Config struct {
 	Policy    Policy
 	Receivers []Receiver
 	Checks    []Check
+	// TierSeverity returns the alert severity that the tier of a cluster sets, or "". It may be nil.
+	TierSeverity func(cluster string) string
 }
 
 // matchesFilter reports whether the filter is empty or contains at least one of the names.
@@ -143,9 +145,10 @@ func isWithinWindows(windows []string, t time.Time) bool {
 }
 
 // newClassifier returns a function that applies the policy, as of wall time t, to a condition. The
-// function fills in the defaults of the condition's kind, applies the first matching severity rule,
-// and marks the condition as suppressed if an active maintenance window matches it.
-func (p *Policy) newClassifier(t time.Time) func(*Condition) {
+// function fills in the defaults of the condition's kind and tier, applies the first matching
+// severity rule, and marks the condition as suppressed if an active maintenance window matches it.
+func (cfg Config) newClassifier(t time.Time) func(*Condition) {
+	p := &cfg.Policy
 	rules := slices.DeleteFunc(slices.Clone(p.Severities), func(r SeverityRule) bool {
 		return !isWithinWindows(r.During, t)
 	})
@@ -155,6 +158,10 @@ func (p *Policy) newClassifier(t time.Time) func(*Condition) {
 	return func(c *Condition) {
 		kind := KindOf(c.Kind)
 		c.Severity = cmp.Or(c.Severity, kind.Severity)
+		// A tier does not raise informational conditions, or every switchover would page an operator.
+		if c.Tier != "" && c.Severity != Info && cfg.TierSeverity != nil {
+			c.Severity = cmp.Or(cfg.TierSeverity(c.Cluster), c.Severity)
+		}
 		c.IfIgnored = cmp.Or(c.IfIgnored, kind.IfIgnored)
 		for _, r := range rules {
 			if c.matchesFilters(r.Kinds, r.Tiers, r.Clusters) {

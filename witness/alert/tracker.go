@@ -66,7 +66,7 @@ func (t *Tracker) Observe(v View, conditions []Condition) {
 	if t.histories == nil {
 		t.histories = map[string]*subjectHistory{}
 	}
-	classify := v.Policy.newClassifier(v.Wall)
+	classify := v.newClassifier(v.Wall)
 	t.present = append(t.present[:0], conditions...)
 	for i := range t.present {
 		c := &t.present[i]
@@ -121,7 +121,7 @@ func (t *Tracker) historyAt(i int, subject string) *subjectHistory {
 
 // Annotate sets the severity, the start time and the open alert of each condition.
 func (t *Tracker) Annotate(v View, conditions []Condition) {
-	classify := v.Policy.newClassifier(v.Wall)
+	classify := v.newClassifier(v.Wall)
 	alertBySubject := v.State.openAlertsBySubject()
 	for i := range conditions {
 		c := &conditions[i]

@@ -70,6 +70,7 @@ func (p *components) openChecks() {
 	p.node.Handle(learner.RPCMethod, p.learner.HandleRPC)
 	p.evaluator.Sources = append(p.evaluator.Sources, p.serviceChecker.Conditions, p.learner.Conditions)
 	p.registry.MustRegister(metrics.NewCheckCollector(p.node, p.serviceChecker))
+	p.registry.MustRegister(metrics.NewServiceCollector(p.node.View, p.serviceChecker))
 }
 
 // panicAlertDuration is how long the alert about a panic stays open.

@@ -60,6 +60,11 @@ type Host struct {
 	PowerFeeds []string `json:"power_feeds,omitempty" yaml:"power_feeds,omitempty"`
 	// Uplinks lists the switches, lines or providers through which the host is reached.
 	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"`
+	// Hypervisor is the machine on which the host runs, if the host is a VM.
+	Hypervisor string `json:"hypervisor,omitempty" yaml:"hypervisor,omitempty"`
+	// DependsOn lists the third parties, services and clusters that the host needs, as KIND:NAME.
+	// Package service validates the list.
+	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"`
 }
 
 // FenceStep puts a device into a fencing level. Levels are tried in ascending

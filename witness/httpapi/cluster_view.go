@@ -35,6 +35,10 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 		Transition:   apiconv.Transition(c.CurrentTransition()),
 		Policy:       *c.Spec,
 	}
+	// The policy shows the approvals that apply, even if they come from a tier.
+	if approval, _ := s.Config.ApprovalPolicy(c.Spec); approval != cluster.ApprovalNone {
+		out.Policy.Approval = approval
+	}
 	if c.Primary != "" {
 		out.PrimaryFor = roundedSeconds(s.Now.Sub(c.PrimarySince))
 	}

@@ -33,6 +33,7 @@ document:
     - {name: load balancers, description: "Health checks whose result is the HTTP status. They also accept HEAD and OPTIONS"}
     - {name: plans, description: "Recovery plans and their executions"}
     - {name: requests, description: "Status, approval and cancellation of fencing and switchover requests"}
+    - {name: services, description: "Business services, their dependencies and their objectives"}
     - {name: witnesses, description: "Status, membership and maintenance of the witnesses"}
   paths:
     /healthz:
@@ -304,7 +305,7 @@ units:
     device_time_seconds, overhead_seconds,
     witness_timeout, Clock.offset, Clock.jumped, Trial.limit, SettingsRequest.limit, Watchdog.timeout, seconds_left, ResolverFetch.after,
     LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, TransitionSummary.seconds,
-    ServiceSummary.rto, ServiceSummary.rpo, LastDrill.rto, LastDrill.rpo, RoundTrip.rtt,
+    ServiceSummary.rto, ServiceSummary.rpo, ServiceView.rpo, LastDrill.rto, LastDrill.rpo, RoundTrip.rtt,
     next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineTTLCandidate.pause, BaselineTTLAnalysis.observed, BaselineTTLAnalysis.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverRequest.timeout, PoolOverrideRequest.for, DNSPrepareRequest.for, TokenRequest.ttl, ds_ttl]
 

@@ -23,6 +23,7 @@
 //	events     events and the audit log
 //	fencing    hosts and power actions
 //	recovery   plans, executions, drills and reports
+//	service    business services
 //	status     the status, the overview and the site map
 //	webui      the files and the live updates of the web UI
 //	witness    membership, certificates, backups and appliance settings

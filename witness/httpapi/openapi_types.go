@@ -35,6 +35,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/recovery/drill") || strings.HasSuffix(t.PkgPath(), "/recovery/report") {
 		return "Drill" + name
 	}
+	if strings.HasSuffix(t.PkgPath(), "/witness/service") || strings.HasSuffix(t.PkgPath(), "/service/status") {
+		return "Service" + name
+	}
 	if strings.HasSuffix(t.PkgPath(), "/alert") && name == "Policy" {
 		return "Alert" + name
 	}

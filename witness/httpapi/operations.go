@@ -693,6 +693,24 @@ func (a *API) operationTable() map[string][]operation {
 				summary: "Re-encrypt the stored secrets with a new key",
 			},
 		},
+		"services": {
+			{
+				id:         "list-services",
+				route:      "GET /v1/services",
+				permission: access.PermissionRead,
+				partial:    true,
+				register:   serveState(a.listServices),
+				summary:    "List the business services with their status and objectives",
+			},
+			{
+				id:         "get-service",
+				route:      "GET /v1/services/{service}",
+				permission: access.PermissionRead,
+				partial:    true,
+				register:   serveState(a.getService),
+				summary:    "Get a business service with its configuration and dependencies",
+			},
+		},
 		"drills": {
 			{
 				id:         "list-drills",

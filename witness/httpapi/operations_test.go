@@ -196,6 +196,8 @@ var calls = map[string]struct {
 	"list-baselines":        {"/v1/baselines", "", everybody},
 	"list-checks":           {"/v1/checks", "", everybody},
 	"report-backup":         {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
+	"list-services":         {"/v1/services", "", everybody},
+	"get-service":           {"/v1/services/shop", "", everybody},
 	"list-drills":           {"/v1/drills", "", everybody},
 	"overview":              {"/v1/overview", "", everybody},
 	"list-conditions":       {"/v1/conditions", "", everybody},

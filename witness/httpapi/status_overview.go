@@ -108,7 +108,7 @@ func summarizeService(
 	out := adminapi.ServiceSummary{
 		Name:    c.Name,
 		Kind:    c.Spec.Kind,
-		Tier:    c.Spec.Tier,
+		Tier:    objectives.Tier,
 		Primary: c.Primary,
 		Status:  h.Status,
 		Reason:  h.Reason,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -181,6 +182,8 @@ func (d *decoder) decodeValue(node *yaml.Node, target reflect.Value, path string
 		}
 	case reflect.Int, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		d.decodeInteger(node, target, path)
+	case reflect.Float64:
+		d.decodeNumber(node, target, path)
 	default:
 		panic(fmt.Sprintf("manifest: the configuration has a field of the unsupported type %s", target.Type()))
 	}
@@ -227,6 +230,18 @@ func (d *decoder) decodeInteger(n *yaml.Node, v reflect.Value, path string) {
 		return
 	}
 	v.SetInt(i)
+}
+
+// decodeNumber decodes a YAML number into the float64 v. It rejects infinity and NaN, which JSON
+// cannot represent.
+func (d *decoder) decodeNumber(n *yaml.Node, v reflect.Value, path string) {
+	var f float64
+	isNumber := (n.ShortTag() == "!!int" || n.ShortTag() == "!!float") && n.Decode(&f) == nil
+	if !isNumber || math.IsInf(f, 0) || math.IsNaN(f) {
+		d.addTypeError(n, path, "a number")
+		return
+	}
+	v.SetFloat(f)
 }
 
 // decodeList decodes a YAML sequence into the slice v.

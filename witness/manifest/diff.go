@@ -165,8 +165,11 @@ func recordLines(text string) []string {
 
 // Singular returns the noun for one object of a configuration list, such as "host" for "hosts".
 func Singular(list string) string {
-	if list == "witnesses" {
+	switch list {
+	case "witnesses":
 		return "witness"
+	case "third_parties":
+		return "third-party"
 	}
 	return strings.TrimSuffix(list, "s")
 }

@@ -27,6 +27,8 @@ var changeEffects = map[string]string{
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
 	"hosts.uplinks":       "this setting is used only to draw the topology and to find single points of failure",
+	"hosts.hypervisor":    "this setting is used only to draw the topology and to find single points of failure",
+	"hosts.depends_on":    "the services that use this host also depend on these components",
 	"hosts.fence": "the host is fenced with these devices from now on. " +
 		"Test them with `witnessctl fence test HOST`",
 
@@ -104,6 +106,28 @@ var changeEffects = map[string]string{
 	"tiers.fence_roles":      "these roles can fence hosts in this tier",
 	"tiers.switchover_roles": "these roles can switch over clusters in this tier",
 	"tiers.approve_roles":    "these roles can approve requests in this tier",
+	"tiers.alert_severity":   "the warning and critical alerts about the clusters in this tier get this severity",
+	"tiers.drill_interval":   "a service in this tier is shown as overdue if it has had no drill for this long",
+	"tiers.max_backup_age":   "backup checks in this tier fail after this time, unless they set `max_age`",
+	"tiers.backup_retention": "backups in this tier must allow a restore to this far in the past",
+
+	"+third_parties":      "services and hosts can depend on this third party",
+	"-third_parties":      "services and hosts can no longer depend on this third party",
+	"third_parties":       "this setting describes the third party, and does not affect failovers",
+	"third_parties.check": "this health check determines the status of the third party",
+
+	"+services": "the service appears in `witnessctl service list`. " +
+		"Its clusters inherit its tier, unless they have their own",
+	"-services": "the service is no longer shown, and its clusters no longer inherit its tier",
+	"services":  "this setting describes the service, and does not affect failovers",
+	"services.tier": "the tier sets the default objectives of the service. " +
+		"Its clusters inherit the tier, unless they have their own",
+	"services.depends_on": "the status of the service follows these dependencies. " +
+		"The listed clusters inherit the service's tier, unless they have their own",
+	"services.environment": "`environment` marks whether the service is in production",
+	"services.rto":         "the downtime of the service is compared with this RTO",
+	"services.rpo":         "the data loss of the service is compared with this RPO",
+	"services.residency":   "`residency` lists the jurisdictions in which the data of the service may be",
 
 	"+zones":             "the witnesses serve this DNS zone",
 	"-zones":             "the witnesses refuse DNS queries for this zone",

@@ -151,7 +151,7 @@ freezes: [{name: f, during: [soon]}]`),
 		"approvals. The number must be between", "would proceed without approval", "host cannot be used in a step",
 		`endpoint "pager" is not configured`, `step "z" is defined twice`, `"dance" is not one of`,
 		"exceeds its target_duration of 1m0s", `step "ask" could run while clients are blocked by the drain`,
-		"the RTO of tier gold is 30s",
+		"the RTO of cluster db is 30s",
 		`drain "hold" is never ended`, "(in mode failover)",
 		`cluster "app" depends on "db"`, "at the same time", `most hosts of cluster "db" powered off`,
 		"requires `site`", "`low-lag` requires", "freezes[0].during[0]")

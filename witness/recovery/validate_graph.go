@@ -171,9 +171,9 @@ func (w *stepGraph) checkDrain(begin *StepSpec) {
 	})
 	if spec := w.config.Cluster(begin.Cluster); spec != nil {
 		if objectives := w.config.Objectives(spec); objectives.RTO > 0 && blockedFor > objectives.RTO {
-			w.addError(begin, "drain %q could block clients for %s, but the RTO of tier %s is %s. "+
+			w.addError(begin, "drain %q could block clients for %s, but the RTO of cluster %s is %s. "+
 				"Shorten the waits and timeouts of the steps that run during the drain",
-				begin.ID, blockedFor, objectives.Tier, objectives.RTO)
+				begin.ID, blockedFor, spec.Name, objectives.RTO)
 		}
 	}
 }

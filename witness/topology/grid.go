@@ -74,7 +74,7 @@ func (sc *scene) buildGrid(isSinglePoint func(component) bool) *grid {
 	}
 	first := len(g.rows)
 	for _, c := range sc.rows {
-		r := add(c.Name, strings.TrimSuffix(c.Kind+", "+c.Tier, ", "))
+		r := add(c.Name, strings.TrimSuffix(c.Kind+", "+sc.Config.ClusterTier(c).Name, ", "))
 		r.link = "#/clusters/" + c.Name
 		r.singlePoints = sc.visibleSharedComponents(c)
 		for i := range c.Members {
@@ -139,7 +139,7 @@ func (sc *scene) addWitnessCards(r *row) {
 }
 
 // newHostCard returns the card of the named host. It includes the address, the power feeds, the
-// uplinks and the fence devices only if the user may view the host.
+// uplinks, the hypervisor and the fence devices only if the user may view the host.
 func (sc *scene) newHostCard(title, name string) *card {
 	h := sc.Config.Host(name)
 	isOff := sc.state.Host(name).Fenced
@@ -152,6 +152,9 @@ func (sc *scene) newHostCard(title, name string) *card {
 	}
 	k.lines[0].text += ", " + h.Addresses[0]
 	k.lines[0].rails = append(newComponents("feed", h.PowerFeeds...), newComponents("uplink", h.Uplinks...)...)
+	if h.Hypervisor != "" {
+		k.lines = append(k.lines, line{text: "on " + h.Hypervisor, component: component{"hypervisor", h.Hypervisor}})
+	}
 	for i, f := range h.Fence {
 		if i == maxDevices {
 			k.lines = append(k.lines, line{text: "and " + textutil.FormatCount(len(h.Fence)-i, "more device")})

@@ -89,14 +89,16 @@ func Analyze(cfg *witness.Config) *Analysis {
 	return v
 }
 
-// findSharedComponents returns the host, site, power feed and uplink that all members depend on. A
-// redundant feed or uplink does not count, and neither does a component that is not configured.
+// findSharedComponents returns the host, site, hypervisor, power feed and uplink that all members
+// depend on. A redundant feed or uplink does not count, and neither does a component that is not
+// configured.
 func (v *Analysis) findSharedComponents(members []cluster.MemberSpec) (all []component) {
 	for i, m := range members {
 		h := v.Config.Host(m.Host)
 		own := []component{
 			{"host", h.Name},
 			{"site", h.Site},
+			{"hypervisor", h.Hypervisor},
 			{"feed", soleName(h.PowerFeeds)},
 			{"uplink", soleName(h.Uplinks)},
 		}

@@ -112,6 +112,18 @@ func TestPicture(t *testing.T) {
 		"docs/images/map.svg is out of date. Run the test with -update and review the result")
 }
 
+func TestSharedHypervisorIsASinglePoint(t *testing.T) {
+	l := memlog.NewTwoSites(t)
+	for _, third := range []string{"esx1", "esx2"} {
+		cfg := l.Config()
+		cfg.Hosts[0].Hypervisor, cfg.Hosts[1].Hypervisor, cfg.Hosts[2].Hypervisor = "esx1", "esx1", third
+		l.MustApply(witness.Configure{Config: cfg})
+		m, svg := drawMap(t, l.State(), topology.MapOptions{})
+		must.Equal(t, strings.Contains(formatPoints(m), "service hypervisor esx1[crm]"), third == "esx1")
+		must.Contain(t, svg, "on "+third)
+	}
+}
+
 // TestReaderOfOneCluster checks that a restricted user learns nothing about other clusters, not
 // even whether they exist.
 func TestReaderOfOneCluster(t *testing.T) {

@@ -70,6 +70,12 @@
 - key: hosts[].uplinks
   text: Labels for the redundant network links of the host. Quorate uses these labels only to find single points of failure.
   example: [switch-a, switch-b]
+- key: hosts[].hypervisor
+  text: A label for the physical machine, if the host is a VM. Quorate uses this label only to find single points of failure. Use the same label for a witness on that machine.
+  example: esx1
+- key: hosts[].depends_on
+  text: What the host needs in order to work, such as a DNS resolver. Each entry is `third-party:NAME`, `service:NAME` or `cluster:NAME`.
+  example: ["third-party:corp-dns"]
 - key: hosts[].fence
   text: The fence devices (STONITH devices) that can power the host off. The devices are grouped into numbered fencing levels. Quorate tries the levels in ascending order, until one level confirms that the host is off.
   typical: true
@@ -507,7 +513,8 @@
   text: The entry in `zones` in which Quorate publishes names such as `primary.CLUSTER.ZONE`.
   example: db.example.org
 - key: clusters[].tier
-  text: The entry in `tiers` that sets the RTO, the RPO and the approval policy.
+  text: The entry in `tiers` that sets the RTO, the RPO, the approval policy, the alert severity and the maximum backup age.
+  default_text: the strictest settings of the services that list the cluster in `depends_on`
   example: gold
 - key: clusters[].depends_on
   text: The clusters that this cluster needs. Recovery plans move those clusters first.
@@ -692,7 +699,7 @@
   like: clusters[].primary_dns_policy.fixed
 
 - key: tiers
-  text: Named groups of clusters that share recovery objectives (RTO and RPO), approval rules and permissions.
+  text: Named groups of clusters and services that share recovery objectives (RTO and RPO), approval rules, permissions and other defaults.
 - key: tiers[].name
   text: The name of the tier.
   required: true
@@ -712,6 +719,22 @@
 - key: tiers[].approval_timeout
   text: The `approval_timeout` for clusters that do not set their own.
   example: 30m
+- key: tiers[].alert_severity
+  text: The severity of the alerts about the tier's clusters. It does not apply to alerts whose default severity is `info`. A rule in `alerts.severities` takes precedence.
+  values: [info, warning, critical]
+  default_text: the severity of each kind of alert
+  example: critical
+- key: tiers[].drill_interval
+  text: How often each service in the tier must be drilled. A service is shown as overdue if one of its clusters has not completed a switchover drill within this time. This key does not schedule a drill.
+  default_text: no requirement
+  example: 90d
+- key: tiers[].max_backup_age
+  text: How old the newest backup of a cluster can be. This is the default for `max_age` of the cluster's `backup` checks.
+  example: 24h
+- key: tiers[].backup_retention
+  text: How far into the past a restore must be possible. It cannot be shorter than `max_backup_age`.
+  default_text: no requirement
+  example: 35d
 - key: tiers[].fence_roles
   text: "The roles that can fence hosts and confirm a power-off in this tier: `fencer` or `admin`. Users with the `admin` role always have this permission."
   default_text: all roles with the permission
@@ -724,6 +747,119 @@
   text: "The roles that can approve requests in this tier: `approver` or `admin`. Users with the `admin` role always have this permission."
   default_text: all roles with the permission
   example: [admin]
+
+- key: services
+  text: The business services that depend on the clusters, such as an online checkout.
+- key: services[].name
+  text: The name of the service.
+  required: true
+  example: checkout
+- key: services[].owner
+  text: The person or team that is responsible for the service.
+  typical: true
+  example: payments-team
+- key: services[].tier
+  text: The entry in `tiers` that supplies the defaults of the service. The clusters in `depends_on` inherit the tier's settings, unless they have their own tier.
+  typical: true
+  example: gold
+- key: services[].depends_on
+  text: What the service cannot work without. Each entry is `cluster:NAME`, `service:NAME` or `third-party:NAME`. Circular dependencies are rejected.
+  required: true
+  example: ["cluster:orders"]
+- key: services[].environment
+  text: Whether the service is in production.
+  values: [production, non-production]
+  default: production
+  example: non-production
+- key: services[].rto
+  text: The recovery time objective (RTO) of the service. It cannot be longer than the RTO of the tier.
+  default_text: the tier's value
+  example: 20s
+- key: services[].rpo
+  text: The recovery point objective (RPO) of the service. The value `0s` allows no loss. It cannot be longer than the RPO of the tier.
+  default_text: the tier's value
+  example: 0s
+- key: services[].availability_target
+  text: The availability that the service must reach in each month. The downtime that the target allows in 31 days cannot be shorter than the RTO.
+  unit: percent
+  default_text: no target
+  example: 99.95
+- key: services[].objectives_agreed
+  text: A record of who agreed to the RTO and the RPO.
+- key: services[].objectives_agreed.by
+  text: The person or committee that agreed.
+  required: true
+  example: Head of Payments
+- key: services[].objectives_agreed.on
+  text: The date of the agreement, as year-month-day.
+  required: true
+  example: "2026-11-02"
+- key: services[].impact
+  text: The consequences of downtime.
+- key: services[].impact.cost_per_hour
+  text: The financial loss for each hour of downtime.
+  typical: true
+  default_text: unknown
+  example: 50000
+- key: services[].impact.currency
+  text: The three-letter ISO 4217 code of the currency. It is required if `cost_per_hour` is set.
+  typical: true
+  example: EUR
+- key: services[].impact.operational
+  text: A description of the effect on customers and staff.
+  example: Customers cannot pay.
+- key: services[].impact.regulatory
+  text: A description of the legal or contractual consequences.
+  example: A major incident must be reported to the regulator.
+- key: services[].outage_declared_by
+  text: The people or teams who may declare an outage. This list is a record, and grants no permission in Quorate.
+  example: [alice, bob]
+- key: services[].escalation
+  text: Who must be informed during an outage, in that order. This list is a record. To send notifications, configure `receivers`.
+- key: services[].escalation[].contact
+  text: The person or team, and how to reach them.
+  required: true
+  example: Payments on-call
+- key: services[].escalation[].after
+  text: The time from the start of the outage until this contact must be informed.
+  typical: true
+  default: 0s
+  example: 15m
+- key: services[].residency
+  text: The jurisdictions in which the data of the service may be. Each must be the `jurisdiction` of a site. Services that list the same cluster must have a jurisdiction in common.
+- key: services[].residency.primary
+  text: The jurisdictions for the primaries.
+  typical: true
+  default_text: any
+  example: [IE]
+- key: services[].residency.replicas
+  text: The jurisdictions for the replicas.
+  typical: true
+  default_text: any
+  example: [IE, DE]
+
+- key: third_parties
+  text: The dependencies of services and hosts that Quorate does not manage, such as an identity provider or a payment gateway.
+- key: third_parties[].name
+  text: The name of the third party.
+  required: true
+  example: okta
+- key: third_parties[].kind
+  text: What the third party provides.
+  values: [identity, dns, network, payment, cloud, other]
+  typical: true
+  default: other
+  example: identity
+- key: third_parties[].rto
+  text: The recovery time that the provider has committed to.
+  default_text: unknown
+  example: 4h
+- key: third_parties[].contact
+  text: How to reach the provider during an outage.
+  example: support@example.com
+- key: third_parties[].check
+  text: The entry in `checks` that shows whether the third party is up. Without a check, the status of the third party is `unknown`.
+  example: okta-login
 
 - key: zones
   text: The DNS zones that the witnesses serve. One zone cannot be inside another.
@@ -1455,7 +1591,7 @@
 - key: checks[].settings(backup).max_age
   text: How old the newest backup can be before an alert is raised.
   typical: true
-  default: 26h
+  default_text: "`max_backup_age` of the cluster's tier, or `26h`"
   example: 170h
 
 - key: endpoints

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,9 @@ import (
 // agentReportTimeout is the time without a backup report after which an agent counts as
 // unreachable. It is three reporting intervals.
 const agentReportTimeout = 15 * time.Minute
+
+// defaultMaxBackupAge applies if neither a backup check nor the tier of its cluster sets a limit.
+const defaultMaxBackupAge = 26 * time.Hour
 
 // agentReport is the latest backup report of one agent.
 type agentReport struct {
@@ -59,12 +63,13 @@ func (c *Checker) storeBackupReport(cluster string, r api.BackupReport, received
 }
 
 // newBackupProbe returns a probe that fails if the newest reported backup of the cluster is older
-// than the setting max_age. Without any report, the probe has no verdict until the agents have had
-// time to send one.
+// than the setting max_age, which defaults to max_backup_age of the cluster's tier. Without any
+// report, the probe has no verdict until the agents have had time to send one.
 func (c *Checker) newBackupProbe(s *settingsParser) probe {
-	maxAge := 26 * time.Hour
+	var maxAge time.Duration
 	s.Parse(s.values, options.Fields{"max_age": &maxAge})
 	return func(_ context.Context, r *alert.CheckResult) error {
+		limit := cmp.Or(maxAge, c.tierMaxBackupAge(s.spec.Cluster), defaultMaxBackupAge)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		reports := c.backupReports[s.spec.Cluster]
@@ -73,8 +78,17 @@ func (c *Checker) newBackupProbe(s *settingsParser) probe {
 		if len(reports) == 0 && justStarted {
 			return errNoVerdict
 		}
-		return evaluateBackups(reports, maxAge, time.Now(), r)
+		return evaluateBackups(reports, limit, time.Now(), r)
 	}
+}
+
+// tierMaxBackupAge returns max_backup_age of the named cluster's tier, or 0 if it is not set.
+func (c *Checker) tierMaxBackupAge(cluster string) time.Duration {
+	cfg := c.Node.State().Config
+	if spec := cfg.Cluster(cluster); spec != nil {
+		return time.Duration(cfg.ClusterTier(spec).MaxBackupAge)
+	}
+	return 0
 }
 
 // evaluateBackups finds the newest backup in the agents' reports, and describes it in result. It

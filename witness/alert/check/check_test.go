@@ -24,6 +24,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/witness/service"
 )
 
 // newTestChecker returns a Checker that uses dial and treats all settings as unencrypted.
@@ -39,8 +40,9 @@ func parseCheck(text string) alert.Check {
 	driver, rest, _ := strings.Cut(text, " ")
 	c := alert.Check{Name: "c", Driver: driver, Settings: map[string]string{}}
 	for pair := range strings.SplitSeq(rest, "; ") {
-		name, value, _ := strings.Cut(pair, "=")
-		c.Settings[name] = value
+		if name, value, _ := strings.Cut(pair, "="); pair != "" {
+			c.Settings[name] = value
+		}
 	}
 	return c
 }
@@ -270,6 +272,21 @@ func TestBackups(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		must.Contain(t, tr.checkers["w1"].Conditions(tr.View())[0].Text, "h2 reports: the repository is gone")
 	})
+}
+
+func TestTierSetsTheDefaultBackupAge(t *testing.T) {
+	for check, want := range map[string]string{"backup": "- cluster-backup-stale", "backup max_age=3h": "-"} {
+		synctest.Test(t, func(t *testing.T) {
+			tr := newCheckerCluster(t, parseCheck(check))
+			tr.checkers["w1"].RecordBackupReport("demo", api.BackupReport{Host: "h1", Label: "F1", Age: 2 * 3600})
+			must.Equal(t, tr.observeKinds(time.Minute), "-")
+			cfg := *tr.State().Config
+			cfg.Tiers = []witness.Tier{{Name: "gold", MaxBackupAge: entry.Duration(time.Hour)}}
+			cfg.Services = []service.Spec{{Name: "shop", Tier: "gold", DependsOn: []service.Component{"cluster:demo"}}}
+			tr.Must(t, witness.Configure{Config: cfg})
+			must.Equal(t, tr.observeKinds(time.Minute), want, check)
+		})
+	}
 }
 
 func TestUnknownVerdictResolvesNoAlert(t *testing.T) {

@@ -34,7 +34,7 @@ func parseLagLimits(s *settingsParser) (l lagLimits) {
 // maximum lag of the cluster, and the limit in time to the RPO of its tier.
 func (l lagLimits) withClusterDefaults(cfg *witness.Config, c *cluster.Cluster) lagLimits {
 	l.bytes = cmp.Or(l.bytes, int64(c.Spec.MaxLag), c.Settings.MaxLag, c.Traits().DefaultMaxLag)
-	if tier := cfg.Tier(c.Spec.Tier); tier != nil && tier.RPO != nil {
+	if tier := cfg.ClusterTier(c.Spec); tier.RPO != nil {
 		// A delay of 0 would mean no limit, and reported positions cannot show less than a second.
 		l.delay = cmp.Or(l.delay, time.Duration(*tier.RPO), time.Second)
 	}

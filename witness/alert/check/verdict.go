@@ -144,7 +144,7 @@ func AddClusterContext(s *witness.State, name string, c alert.Condition) alert.C
 		return c
 	}
 	c.Cluster = name
-	c.Tier = cl.Spec.Tier
+	c.Tier = s.Config.ClusterTier(cl.Spec).Name
 	// Neither a failover nor a plan explains an expiring certificate or a missing backup.
 	if c.Kind == alert.TLSExpiring || c.Kind == alert.ClusterBackupStale {
 		return c

@@ -70,9 +70,10 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 	if key, used := state.QuotaUsage(c); used >= quotaWarningRatio {
 		out = append(out, clusterQuotaCondition(c, key, used))
 	}
+	tier := state.Config.ClusterTier(c.Spec).Name
 	for i := range out {
 		out[i].Cluster = c.Name
-		out[i].Tier = c.Spec.Tier
+		out[i].Tier = tier
 		out[i].Site = siteOf(state, out[i].Host)
 	}
 	return out

@@ -179,7 +179,7 @@ func withSteps(c alert.Condition, steps ...api.Remedy) alert.Condition {
 func withCluster(s *witness.State, cluster string, c alert.Condition) alert.Condition {
 	c.Cluster = cluster
 	if s.Cluster(cluster) != nil {
-		c.Tier = s.Cluster(cluster).Spec.Tier
+		c.Tier = s.Config.ClusterTier(s.Cluster(cluster).Spec).Name
 	}
 	return c
 }

@@ -111,7 +111,7 @@ func siteConditions(v witness.View, o *Observed, hosts *hostIndex) (out []alert.
 			for c := range s.MembersOnHost(h) {
 				if c.Epoch > 0 { // A cluster in epoch 0 has never had a primary.
 					clusters = append(clusters, c.Name)
-					tiers = append(tiers, c.Spec.Tier)
+					tiers = append(tiers, s.Config.ClusterTier(c.Spec).Name)
 					planned = planned && suppressionReason(v, c, alert.Degraded) != ""
 				}
 			}

@@ -1,0 +1,23 @@
+package adminapi
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/service"
+	"github.com/quorate/quorate/witness/service/status"
+)
+
+// ServicesBody lists the business services that the caller may view.
+type ServicesBody struct {
+	api.Meta
+	api.Pagination
+	Services []status.View `json:"services" doc:"ordered by name"`
+}
+
+// ServiceBody describes one business service.
+type ServiceBody struct {
+	api.Meta
+	Service      status.View         `json:"service"`
+	Spec         service.Spec        `json:"spec" doc:"the configuration of the service"`
+	Dependencies []status.Dependency `json:"dependencies" doc:"all direct and indirect dependencies, in the order in which they must start"`
+	Dependents   []string            `json:"dependents" doc:"the services that depend on this service, directly or indirectly, and that the caller may view"`
+}

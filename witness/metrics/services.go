@@ -1,0 +1,55 @@
+package metrics
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/service"
+	"github.com/quorate/quorate/witness/service/status"
+)
+
+var serviceMetrics = map[string]metric{
+	"service_status": newGauge("1 for the current status of the business service, "+
+		"which is the worst status of its dependencies.", "service", "tier", "environment", "status"),
+	"service_rto_seconds": newGauge("Recovery time objective of the service. Absent if it has none.", "service"),
+	"service_rpo_seconds": newGauge("Recovery point objective of the service. Absent if it has none.", "service"),
+	"service_drill_overdue": newGauge("1 if a cluster of the service has had no drill within the "+
+		"drill interval of the service's tier. Absent if no drill is required.", "service"),
+	"third_party_status": newGauge("1 for the current status of the third party: up, unknown, suspect or down.",
+		"third_party", "status"),
+}
+
+// NewServiceCollector returns a collector for the status and the objectives of business services
+// and third parties. It calls view at each scrape.
+func NewServiceCollector(view func() witness.View, checker status.Checker) prometheus.Collector {
+	return newTableCollector("quorate_", serviceMetrics, func(put sink) {
+		v := view()
+		cfg := v.State.Config
+		if len(cfg.Services)+len(cfg.ThirdParties) == 0 {
+			return
+		}
+		evaluator := status.NewEvaluator(v, checker, time.Now())
+		for i := range cfg.Services {
+			putService(put, evaluator.View(&cfg.Services[i]))
+		}
+		for _, t := range cfg.ThirdParties {
+			put("third_party_status", 1, t.Name, string(evaluator.Assess(service.KindThirdParty.Named(t.Name)).Status))
+		}
+	})
+}
+
+// putService exports the metrics of one service.
+func putService(put sink, s status.View) {
+	put("service_status", 1, s.Name, s.Tier, s.Environment, string(s.Status))
+	if s.RTO > 0 {
+		put("service_rto_seconds", s.RTO.Seconds(), s.Name)
+	}
+	if s.RPO != nil {
+		put("service_rpo_seconds", s.RPO.Seconds(), s.Name)
+	}
+	if s.Drill.Status != status.DrillNotRequired {
+		put("service_drill_overdue", boolToFloat(s.Drill.Status == status.DrillOverdue), s.Name)
+	}
+}
