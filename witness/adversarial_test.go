@@ -28,6 +28,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/sim"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -452,6 +453,8 @@ func administrativeLog() []entry.Entry {
 		cluster.ReleaseDone{Index: 1},
 		recovery.Stop{Execution: 37},
 		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},
+		risklog.Update{Opened: []risklog.Risk{{ID: "a", Services: []string{"shop"}}, {ID: "b"}}},
+		risklog.Update{Closed: []string{"a"}},
 	} {
 		log = append(log, entry.Entry{
 			Index: uint64(i + 1),

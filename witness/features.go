@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -120,6 +121,8 @@ var features = []feature{
 	// Alerts have no job here, because their due commands depend on memory outside the state. See
 	// alert/watch.
 	{commands: adaptHandlers((*applier).alertTx, alert.Commands)},
+	// The same applies to the record of risks. See service/risk.
+	{commands: adaptHandlers((*applier).riskTx, risklog.Commands)},
 }
 
 // commands maps the name of each command in the Raft log to its handler. It contains the commands
@@ -187,6 +190,8 @@ func (tx *applier) secretTx() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &t
 func (tx *applier) auditTx() audit.Tx   { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
 
 func (tx *applier) drillTx() drill.Tx { return drill.Tx{Tx: tx.recoveryTx(), State: &tx.State.Drills} }
+
+func (tx *applier) riskTx() risklog.Tx { return risklog.Tx{Tx: &tx.Tx, Risks: &tx.State.Risks} }
 
 func (tx *applier) alertTx() alert.Tx {
 	return alert.Tx{Tx: &tx.Tx, Alerts: &tx.State.Alerts, Drills: tx.drillTx()}

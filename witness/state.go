@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -36,6 +37,7 @@ type State struct {
 	recovery.State
 	Drills drill.State
 	Alerts alert.State
+	Risks  risklog.State
 
 	Config *Config
 

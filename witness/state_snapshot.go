@@ -23,6 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -93,6 +94,7 @@ type fieldsAfterKV struct {
 	Drills     *drill.Snapshot       `json:"drills,omitempty"`
 	Alerts     []*alert.Alert        `json:"alerts,omitempty"`
 	SignedOut  []access.SignOut      `json:"signed_out,omitempty"`
+	Risks      *risklog.Snapshot     `json:"risks,omitempty"`
 }
 
 const snapshotFormat = 2
@@ -149,6 +151,7 @@ func (s *State) toSnapshot() *snapshot {
 	snap.Executions, snap.Followed = s.State.Save()
 	snap.Drills = s.Drills.Save()
 	snap.Alerts = s.Alerts.Save()
+	snap.Risks = s.Risks.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.ExternalRecords = s.Zones.Save()
@@ -213,6 +216,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.State.Load(snap.Executions, snap.Followed),
 		s.Drills.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
+		s.Risks.Load(snap.Risks),
 	}
 	for _, err := range loadErrors {
 		if err != nil {
