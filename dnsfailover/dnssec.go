@@ -206,7 +206,7 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 	}
 	if len(errs) == 0 && !sep {
 		errs = append(errs, errors.New("the zone has no active key-signing key. "+
-			"Set `ksk: true` on a key under `dns.keys` in witnessd.yaml. That key must not have `publish_only` set"))
+			"In witnessd.yaml, set `ksk: true` on a key under `dns.keys`, and remove `publish_only` from that key"))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)

@@ -81,11 +81,11 @@ func (z *Zone) checkImportable(rr dns.RR) error {
 		return errors.New("the witnesses generate the SOA record and its serial number")
 	case dns.TypeNS:
 		if name == z.Name {
-			return errors.New("the name servers come from the zone configuration")
+			return errors.New("the witnesses generate the zone's NS records from its `ns` setting")
 		}
 	case dns.TypeA, dns.TypeAAAA:
 		if slices.ContainsFunc(z.NS, func(ns NameServer) bool { return ns.Name == name }) {
-			return errors.New("the addresses of name servers come from the zone configuration")
+			return errors.New("the witnesses generate the addresses of name servers from the zone's `ns` setting")
 		}
 	case dns.TypeRRSIG, dns.TypeNSEC, dns.TypeNSEC3, dns.TypeNSEC3PARAM, dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY,
 		65534:

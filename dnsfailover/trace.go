@@ -124,7 +124,7 @@ func (ix *index) traceName(owner string, qtype uint16) TraceStep {
 		// The DS records of a delegation belong to the parent zone, so they are traced below.
 		isDSAtZoneCut := redirect.isZoneCut && redirect.name == name && qtype == dns.TypeDS
 		if !redirect.isZoneCut {
-			step.Source = redirect.name + " has a DNAME record, so the lookup continues below its target"
+			step.Source = redirect.name + " has a DNAME record, which redirects all names below it to another domain"
 			return step
 		}
 		if !isDSAtZoneCut {

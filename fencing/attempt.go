@@ -333,8 +333,8 @@ func (a *attempt) recordDeviceTime() {
 // number of commands to cause, and explains an Off reading that does not count.
 func (a *attempt) failureError(cause error) error {
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The device reports off, but accepted no power-off command. "+
-			"The host could start again, so it is not fenced", cause)
+		cause = fmt.Errorf("%w. The host does not count as fenced. The device reports that the power is off, but it "+
+			"did not accept a power-off command, so the host could start again", cause)
 	}
 	state := string(a.lastReading.State)
 	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {
@@ -354,7 +354,7 @@ func withCause(ctx context.Context, err error) error {
 
 // errSuspended ends an operation whose process was suspended until after its deadline.
 var errSuspended = errors.New(
-	"the power command was not sent. Its time limit expired while the witness process was paused",
+	"the power command was not sent. The witness process was suspended until after the deadline for the command",
 )
 
 // isPastDeadline reports whether the deadline of ctx has passed, even if ctx is not canceled yet. A

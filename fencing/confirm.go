@@ -120,8 +120,9 @@ func (a *attempt) recordCommandResult(err error) {
 		a.effect = effectMustLast
 		a.lingerFrom = a.lastCommandAt
 		if a.want == PowerOff && a.streak > 0 {
-			a.evidence.recordStep("the device already reported off before the command. "+
-				"To confirm the power-off, it must keep reporting off for "+a.timing.Linger.String(), nil)
+			a.evidence.recordStep("the device already reported off before the power-off command was sent. "+
+				"The power-off counts as confirmed only if the device keeps reporting off "+
+				"for "+a.timing.Linger.String(), nil)
 		}
 	}
 }

@@ -68,8 +68,9 @@ func (a *attempt) trySkipLinger(ctx context.Context) {
 	sameBoot := a.lastReading.BootTime.Sub(history.BootTime).Abs() <= bootTimeTolerance
 	if a.lastReading.State == PowerOff && sameBoot && history.HostUnreachable(ctx) {
 		a.evidence.SkippedLinger = true
-		a.evidence.recordStep("trusting the off state without waiting, because the host is unreachable too. "+
-			"The device passed a power-off test and has not restarted since", nil)
+		a.evidence.recordStep("skipping the usual wait before the power-off counts as confirmed. "+
+			"The device reports off, and the host is unreachable. "+
+			"The device has also passed a power-off test, and has not restarted since", nil)
 	}
 }
 

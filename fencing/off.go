@@ -164,7 +164,8 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 		default:
 			op.failureReasons = append(op.failureReasons,
 				fmt.Sprintf("Device %s (fencing level %d) reports off, which does not count as fencing. "+
-					"Its driver did not say whether the host or an outlet is off", r.evidence.Device, r.evidence.Level))
+					"Its driver did not report whether it measured the host itself or only a power outlet",
+					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}
 	}

@@ -148,7 +148,7 @@ func TestOutcomes(t *testing.T) {
 			fencing.Unknown,
 			50 * ms,
 			1,
-			"did not say whether the host or an outlet is off",
+			"did not report whether it measured the host itself",
 		},
 		"transition for ever": {
 			&scriptedDevice{state: constantState(fencing.PowerTransition)},

@@ -118,7 +118,7 @@ func (r *Report) findProblems(watchdogRequired bool, known ...HardwareProblem) [
 	out := append([]HardwareProblem{}, known...)
 	if r.Restarts > 0 {
 		out = append(out, HardwareProblem{
-			Text: fmt.Sprintf("the appliance rebooted because the witness was unhealthy (%d in a row). "+
+			Text: fmt.Sprintf("the appliance rebooted because the witness was unhealthy (reboots in a row: %d). "+
 				"The appliance waits longer before each further reboot", r.Restarts),
 			NextStep: "check the earlier console output on the syslog server, if `syslog` is set. " +
 				"If the reboots continue, install another version " +

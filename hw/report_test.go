@@ -84,7 +84,7 @@ func TestProblems(t *testing.T) {
 		got = append(got, tr.Text)
 	}
 	for _, want := range []string{
-		"is read-only", "no watchdog is armed", "unhealthy (3 in a row)", "voltage is too low",
+		"is read-only", "no watchdog is armed", "unhealthy (reboots in a row: 3)", "voltage is too low",
 		"too hot: sensor cpu-thermal reads 82", "only 1.5 years at 5000 MB",
 	} {
 		if !strings.Contains(strings.Join(got, "\n"), want) {

@@ -153,7 +153,8 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			for j, role := range list.roles {
 				if !(access.Grant{Role: role}).Allows(list.p) {
 					v.Add(fmt.Sprintf("%s.%s[%d]", path, list.name, j),
-						"role %q cannot be listed here. A tier cannot give a role a permission that the role lacks. "+
+						"role %q cannot be listed here. "+
+							"The role does not have this permission, and a tier can only restrict permissions. "+
 							"Use one of %s", role,
 						strings.Join(access.RolesWithPermission(list.p), ", "))
 				}

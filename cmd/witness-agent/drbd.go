@@ -27,7 +27,8 @@ func drbdCommand() *cobra.Command {
 		Use:   "fence-peer",
 		Short: "Decide whether DRBD may write without its peer",
 		Long: `DRBD calls this handler when a Primary loses its peer, and before it promotes a disconnected Secondary.
-On the lease holder, the handler waits until the witnesses have recorded that no other member may take over.
+On the host that holds the Quorate lease (the right to be Primary), the handler waits until the witnesses have
+recorded that the peer must not take over.
 The handler does not power off any host. It logs to syslog.
 
 Exit codes:
@@ -58,7 +59,7 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 	}
 	c := &cobra.Command{
 		Use:     "drbd",
-		Short:   "Run a DRBD 8.4 or 9 handler for a resource that a lease protects",
+		Short:   "Run the handlers that DRBD 8.4 or 9 calls when it loses or resyncs its peer",
 		Example: fence.Example,
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {

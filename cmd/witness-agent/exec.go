@@ -36,7 +36,8 @@ func execCommand() *cobra.Command {
 		Use:   "exec --lease NAME -- COMMAND [ARGUMENT...]",
 		Short: "Run a command under a lease, so that it runs on only one host at a time",
 		Long: `Acquires the lease and runs the command. The lease is released when the command and all of its child
-processes have exited. The command gets QUORATE_EPOCH and QUORATE_EPOCH_TOKEN in its environment.
+processes have exited. The command gets two environment variables. QUORATE_EPOCH is a number that increases
+each time the lease is acquired, and QUORATE_EPOCH_TOKEN is signed proof of that number.
 
 If the lease cannot be renewed, the command receives SIGTERM after 80% of the lease's TTL and SIGKILL after 95%.
 If the agent is frozen or killed, the kernel kills the command. The agent forwards SIGTERM and SIGINT to the
@@ -127,9 +128,9 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 	flags.StringVar(&config.TokenFile, "token-file", "",
 		"file with an access token to use instead of a certificate (or set QUORATE_TOKEN to the token)")
 	flags.StringVar(&runner.StateDir, "state-dir", "",
-		"directory for the agent's state, which lets a restarted agent release the lease of its previous run "+
-			"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, "+
-			"otherwise ~/.local/state/witness-agent)")
+		"directory in which the agent records its lease, so that it can release the lease after a restart "+
+			"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, otherwise "+
+			"~/.local/state/witness-agent)")
 	flags.BoolVar(&noNamespace, "no-namespace", false, "run the command without its own PID and mount namespaces")
 	flags.BoolVarP(&verbose, "verbose", "v", false, "log the responses of the witnesses")
 	return c

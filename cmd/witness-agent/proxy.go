@@ -43,8 +43,8 @@ In corosync.conf, point the quorum device at the proxy and turn TLS off. The pro
 
   quorum { device { net { host: 127.0.0.1  tls: off } } }
 
-The proxy only forwards the votes of the witnesses. If no witness confirms the session within --grace-period, the
-proxy closes the connection of corosync-qdevice. It refuses connections from users other than root.
+The proxy only forwards the votes of the witnesses. If the proxy cannot reconnect to a witness within --grace-period,
+it closes the connection of corosync-qdevice. It refuses connections from users other than root.
 
 The common name of the certificate must be the cluster_name in corosync.conf. Export the certificate from the
 NSS database of corosync-qdevice. The proxy reads the file again for every connection.

@@ -24,7 +24,7 @@ func (d *demo) failSite(ctx context.Context) error {
 		next.member.isSlow.Store(true)
 		d.printLine("The promotion is slowed down by %s, so that you can follow it in the web UI.", slowPromotion)
 	}
-	d.printLine("One client finds the primary through DNS. Another runs on the primary's host.\n")
+	d.printLine("One test client finds the primary through DNS. A second client runs on the primary's host.\n")
 
 	d.failureMu.Lock()
 	cut := time.Now()
@@ -53,8 +53,8 @@ func (d *demo) failSite(ctx context.Context) error {
 		if after.LastRelease != nil {
 			recorded = fmt.Sprintf("another kind of evidence (%s)", after.LastRelease.Evidence)
 		}
-		return fmt.Errorf("the demo FAILED. The failover should have relied on synchronous replication to prove "+
-			"that the old primary cannot commit. Instead, the witnesses recorded %s", recorded)
+		return fmt.Errorf("the demo FAILED. Synchronous replication should have been the proof that the old primary "+
+			"cannot commit, but the witnesses recorded %s", recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err

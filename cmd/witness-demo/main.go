@@ -33,7 +33,7 @@ func newRootCommand() *cobra.Command {
 		Use:           "witness-demo",
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Short:         "Show a site failure with three witnesses and a simulated database on loopback",
+		Short:         "Simulate a site failure on this machine, with three witnesses and a database",
 		Long: `The demo starts three witnesses, a simulated primary with a synchronous standby, and
 their BMCs on loopback addresses. It then cuts off the primary's site and prints the
 timeline of the failover. It exits with 0 only if no acknowledged commit was lost.

@@ -111,8 +111,8 @@ func (p *route53) findZone(ctx context.Context, name string) (string, error) {
 		}
 	}
 	if len(ids) != 1 {
-		return "", p.errorf("this AWS account has %d public hosted zones named %s instead of exactly one (IDs: %v). "+
-			"Set `zone_id` to the ID of the hosted zone", len(ids), name, ids)
+		return "", p.errorf("cannot identify the Route 53 zone. The AWS account has %d public hosted zones named %s "+
+			"(IDs: %v), but exactly one is required. Set `zone_id` to the ID of the hosted zone", len(ids), name, ids)
 	}
 	return ids[0], nil
 }
@@ -138,7 +138,8 @@ func (p *route53) listSets(ctx context.Context, zoneID, name string) (sets []typ
 		query.StartRecordType = page.NextRecordType
 		query.StartRecordIdentifier = page.NextRecordIdentifier
 	}
-	return nil, p.errorf("%s has more than %d pages of record sets", name, maxPages)
+	return nil, p.errorf("cannot read the records of %s, because Route 53 returned more than %d pages of "+
+		"results", name, maxPages)
 }
 
 // GetRecords implements Provider.

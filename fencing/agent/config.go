@@ -121,8 +121,8 @@ func New(c Config) (*Device, error) {
 	c.OffEvidence = cmp.Or(c.OffEvidence, profile.evidence)
 	isValidEvidence := c.OffEvidence == fencing.EvidenceObservedOff || c.OffEvidence == fencing.EvidenceFeedsOff
 	if profile.unsupportedReason == "" && !isValidEvidence {
-		problems.Add("evidence: %q is invalid. "+
-			"Use %s if the agent reads the power state of the host, or %s if it reads outlets",
+		problems.Add("evidence: %q is invalid. Use %s if the fence agent reports the power state of the host itself. "+
+			"Use %s if it reports the state of power outlets",
 			c.OffEvidence, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
 	}
 	if err := problems.Err(); err != nil {

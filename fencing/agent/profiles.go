@@ -54,8 +54,8 @@ var (
 	}
 	bladeProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, parallel: true, needsListCheck: true,
-		riskReason: "This agent reports \"off\" for every response except \"on\", even if the blade does not exist. " +
-			"Quorate therefore also checks that the enclosure lists the blade",
+		riskReason: "This agent treats every response other than \"on\" as \"off\", so it reports even a nonexistent " +
+			"blade as off. Quorate therefore also checks that the enclosure lists the blade",
 	}
 	machineProfile = agentProfile{evidence: fencing.EvidenceObservedOff, risk: riskLow}
 	ipmiProfile    = agentProfile{
@@ -195,7 +195,7 @@ func (t agentProfile) checkOptions(problems *options.Errors, options map[string]
 			problems.Add("option.%s is not allowed. %s", name, reason)
 		}
 		if slices.Contains(t.restrictedOptions, name) && value != "onoff" {
-			problems.Add("option.%s=%s is not allowed because Quorate could not confirm the power-off. "+
+			problems.Add("option.%s=%s is not allowed because it would prevent Quorate from confirming a power-off. "+
 				"Remove the option", name, value)
 		}
 		if strings.ContainsAny(value, "\r\n\x00") {

@@ -241,8 +241,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.AddWarning("the BMC responds but does not report a power state (%s)", reading.Raw)
 	}
 	if d.guid == nil {
-		ready.AddWarning("the identity of the machine is not pinned in the device settings. "+
-			"Set `guid` to %q so that a swapped board or cable cannot cause the wrong machine to be fenced",
+		ready.AddWarning("the wrong machine could be fenced after a board or cable is swapped, because `guid` is not "+
+			"set. Set `guid` to %q in the device settings, so that Quorate can verify the identity of the machine",
 			formatGUID(d.session.guid[:]))
 	}
 	if d.session.suite == 3 {

@@ -176,7 +176,7 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 	if _, err = callWithResend(ctx, d, func(ctx context.Context) (*app.SetSessionPrivilegeLevelResponse, error) {
 		return sess.client.SetSessionPrivilegeLevel(ctx, d.privilege)
 	}); err != nil {
-		return nil, explainNoResponse("the last request of the login", err)
+		return nil, explainNoResponse("the login request that sets the privilege level", err)
 	}
 	return sess, nil
 }

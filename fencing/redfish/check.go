@@ -89,7 +89,8 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 			uptimeFailures.setDeniedWhileOn(d.config, true)
 		}
 	}
-	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several minutes. "
+	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several " +
+		"minutes. Quorate needs the uptime because a restarting BMC can wrongly report Off. "
 	switch {
 	case isForbidden(err):
 		ready.AddWarning(problem+"Allow user %q to read the BMC's Manager resource (HTTP 403)", d.config.Username)

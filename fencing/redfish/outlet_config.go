@@ -118,7 +118,7 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 		}
 		if s.last.cycleDelaySeconds > maxCycleSeconds {
 			ready.AddWarning("%s stays off for %g s during a power cycle. "+
-				"Quorate could mistake that for a lasting power-off. "+
+				"Quorate could consider the host fenced, although the power is about to return. "+
 				"Set PowerCycleDelaySeconds to at most %d on the PDU",
 				s.name, s.last.cycleDelaySeconds, maxCycleSeconds)
 		}
@@ -133,8 +133,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 			"To pin the certificate, set `cert_sha256` to %s", d.conn.transport.certFingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.AddWarning("the identity of the PDU is not pinned. "+
-			"Set `serial` to %q so that an address mix-up cannot switch the wrong PDU", d.serial)
+		ready.AddWarning("the identity of the PDU is not pinned, "+
+			"so a wrong address could switch off outlets of another PDU. Set `serial` to %q", d.serial)
 	}
 	return ready, nil
 }

@@ -68,7 +68,8 @@ func (d *Device) checkOffIsCredible(sys system) error {
 		d.bmcStartedAt = time.Now().Add(-uptime)
 	}
 	if since := time.Since(d.bmcStartedAt); since < bmcSettleTime {
-		return fmt.Errorf("%s, but the BMC restarted %v ago and may be wrong", sys.power, since.Round(time.Second))
+		return fmt.Errorf("%s, but the BMC restarted %v ago and may not know the real power state yet",
+			sys.power, since.Round(time.Second))
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func parseShellyGen2Telemetry(response, _ []byte, _ int) (result telemetry) {
 	}
 	for _, err := range result.errors {
 		if strings.HasSuffix(err, "voltage") && !status.Result.Output {
-			result.pendingSwitch = "it may switch on again after the " + err
+			result.pendingSwitch = "the relay may switch on again when the " + err + " ends"
 		}
 	}
 	return result
@@ -181,7 +181,7 @@ func checkNetioDelay(responses []byte, output int) error {
 	decodeLeniently(findJSONPath(responses, []string{"Outputs", "#ID"}, output, 1), &settings)
 	if delay := time.Duration(settings.Delay) * time.Millisecond; delay > maxPowerCycle {
 		return fmt.Errorf("a \"short off\" (power cycle) of output %d lasts %v. "+
-			"Quorate could mistake that for a lasting power-off. "+
+			"Quorate could consider the host fenced, although the power is about to return. "+
 			"On the NETIO device, set the delay of the output to at most %v", output, delay, maxPowerCycle)
 	}
 	return nil

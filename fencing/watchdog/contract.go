@@ -141,8 +141,8 @@ func (c Contract) IsSelfFenced(status HostStatus) (bool, time.Duration, error) {
 			"Load softdog with nowayout=1")
 	case status.Now < status.LastRenewal:
 		return false, 0, errors.New("the host may still be running. " +
-			"The clock is inconsistent, so the time of the watchdog reset is unknown. " +
-			"The last lease renewal appears to be in the future")
+			"The time of the watchdog reset is unknown, because the host's last lease renewal has a timestamp " +
+			"in the future")
 	}
 	left := c.ResetDelay() - (status.Now - status.LastRenewal)
 	if left > 0 {

@@ -111,7 +111,8 @@ func run(ctx context.Context) (*supervisor, error) {
 	// After an upgrade, the new version runs on trial, and trialName is not empty. The trial makes
 	// that version the default once the witness is healthy, and otherwise reboots to roll it back.
 	trialName := sup.loader.trialName()
-	logIfError("cannot record the running version for the event log",
+	logIfError("an upgrade or rollback may be missing from the event log, "+
+		"because the running version cannot be recorded",
 		recordRunningVersion(sup.loader, update.NormalizeVersion(version), trialName != ""))
 	if trialName != "" {
 		go sup.runVersionTrial(ctx, trialName, shutDown)

@@ -167,7 +167,8 @@ func (c *settingsManager) beginTrial(ctx context.Context, request hw.SettingsCha
 	if err := saveYAML(filepath.Join(c.dir, changeFile), trial); err != nil {
 		return nil, err
 	}
-	logf("%s requested new settings, which are now tested for up to %s: %s", trial.By, timeout, trial.Change)
+	logf("testing the new settings that %s requested. They are rolled back unless they are confirmed within %s. "+
+		"The change is: %s", trial.By, timeout, trial.Change)
 	c.lastTrial = trial
 	go c.runTrial(ctx, trial, newAddr, timeout)
 	return new(trial.Trial), nil

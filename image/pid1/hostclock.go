@@ -47,7 +47,7 @@ func hypervisorClockOffset(floor time.Time) (time.Duration, error) {
 	host := time.Unix(now.Unix())
 	if host.Before(floor) {
 		return 0, errors.New("the clock of the hypervisor is wrong. " +
-			"It shows a time earlier than one that this machine has already seen. " +
+			"It is behind this machine's last known time. " +
 			"Correct the hypervisor's clock")
 	}
 	return time.Until(host), nil

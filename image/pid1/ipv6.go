@@ -145,7 +145,8 @@ func acquireIPv6Address(
 				// The kernel runs duplicate address detection only once per address. Remove the
 				// address, so that the next attempt runs it again.
 				_ = netlink.AddrDel(link, &netlink.Addr{IPNet: ipNet(witnessPrefix)})
-				return config, fmt.Errorf("another machine is using %s, the registered address of this witness",
+				return config, fmt.Errorf("another machine is using %s, "+
+					"the address at which the other witnesses contact this witness",
 					witnessAddr)
 			}
 			return config, errors.New("an IPv6 router responds, but this machine received no address")
@@ -272,8 +273,8 @@ func (s *machineSettings) maintainIPv6(
 		if !config.renewAt.IsZero() && time.Now().After(config.renewAt) {
 			next := ipv6Config{}
 			if err := next.queryDHCPv6(ctx, link, true); err == nil && next.address != config.address {
-				logf("DHCPv6 now offers the address %s, but the registered address of this witness is %s. "+
-					"Reserve the registered address in the DHCPv6 server", next.address.Addr(), config.address.Addr())
+				logf("DHCPv6 now offers the address %s, but the other witnesses contact this witness at %s. "+
+					"Reserve %[2]s for this machine in the DHCPv6 server", next.address.Addr(), config.address.Addr())
 			}
 			config.renewAt = time.Now().Add(max(time.Until(next.renewAt), addressRefreshInterval))
 		}

@@ -65,8 +65,8 @@ func (sup *supervisor) loadRebootCount(file, publishedFile string) {
 // at the console knows why the next reboot takes so long.
 func (sup *supervisor) logRebootCount() {
 	if n := sup.rebootCount.Load(); n > 0 {
-		logf("this machine rebooted because the witness was unhealthy (%d in a row). "+
-			"The timeout before the next reboot is %s", n, sup.currentUnhealthyTimeout())
+		logf("this machine rebooted because the witness was unhealthy (reboots in a row: %d). "+
+			"It reboots again if the witness stays unhealthy for %s", n, sup.currentUnhealthyTimeout())
 	}
 }
 
@@ -105,7 +105,7 @@ func (sup *supervisor) trackHealthyPeriod(file, publishedFile string) {
 	}
 	sup.rebootCount.Store(0)
 	sup.rebootCounted.Store(false)
-	logf("the witness is stable again. The timeout before an automatic reboot is back to %s",
+	logf("the witness is stable again. The automatic reboot of an unhealthy witness is back to its normal delay, %s",
 		sup.currentUnhealthyTimeout())
 }
 

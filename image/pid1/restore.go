@@ -121,8 +121,8 @@ func (s *machineSettings) restoreBackup(ctx context.Context, address netip.Addr)
 	defer os.RemoveAll(settings.RestoreDir)
 	defer os.RemoveAll(settings.BootstrapDir)
 	if fileExists(witnessDataDir, "raft") {
-		return errors.New("this machine already has the Raft log of a witness. " +
-			"To erase it, put a file named factory-reset on the boot partition (QUORATE)")
+		return errors.New("this machine already has the data (Raft log) of a witness. To erase that data, " +
+			"put a file named factory-reset on the boot partition (QUORATE)")
 	}
 	// Most restores do not need this file.
 	clockText, _ := readWitnessFile(filepath.Dir(settings.RestoreDir), restoreRelativePath(settings.ClockFile))

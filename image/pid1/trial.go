@@ -83,7 +83,8 @@ func (sup *supervisor) isOnTrial() bool {
 func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDown func()) {
 	sup.trialRunning.Store(true)
 	defer sup.trialRunning.Store(false)
-	logf("this version is on trial (%s). It will be rolled back unless the witness becomes healthy", path.Base(file))
+	logf("testing the newly installed version (%s). It will be rolled back unless the witness becomes healthy",
+		path.Base(file))
 	for retry.Sleep(ctx, time.Second) {
 		if sup.versionProven.Load() {
 			if err := sup.loader.confirmVersion(); err != nil {
@@ -98,7 +99,8 @@ func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDow
 		}
 		if time.Since(sup.bootTime) > trialTime {
 			logf("the new version did not become healthy in time. Rebooting. " +
-				"If the new version has used up its boot attempts, the previous version starts")
+				"The machine tries the new version again if boot attempts remain, " +
+				"and otherwise starts the previous version")
 			shutDown()
 			return
 		}

@@ -196,7 +196,8 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	}
 	written := io.NewSectionReader(headOverlay{to, firstSector}, 0, int64(len(firstSector))+n)
 	if err := from.checkCopy(written); err != nil {
-		return fmt.Errorf("the card may be faulty. The copy on the card failed verification: %w", err)
+		return fmt.Errorf("the SD card may be faulty. The update that was written to the card failed verification: %w",
+			err)
 	}
 	if _, err := to.WriteAt(firstSector, 0); err != nil {
 		return err

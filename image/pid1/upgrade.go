@@ -181,7 +181,7 @@ func (o offeredUpdate) checkCopy(copied *io.SectionReader) error {
 		return err
 	}
 	if r, err := update.ReadRelease(copied); err != nil || r != o.release {
-		return errors.Join(fmt.Errorf("the copy contains version %s instead of %s",
+		return errors.Join(fmt.Errorf("the update that was written to the disk contains version %s instead of %s",
 			r.Version, o.release.Version), err)
 	}
 	return nil

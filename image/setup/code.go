@@ -33,7 +33,8 @@ type codeVerifier struct {
 
 var (
 	errWrongCode    = errors.New("wrong setup code. Enter the code shown on the machine's console")
-	errRetryTooSoon = errors.New("too soon after a wrong setup code. Wait one second, then enter the code again")
+	errRetryTooSoon = errors.New("the code was not checked, because a wrong setup code was entered a moment ago. " +
+		"Wait one second, then enter the code again")
 )
 
 // currentCode returns the valid setup code. It generates a new code if the old one has expired or

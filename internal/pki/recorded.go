@@ -10,7 +10,7 @@ import (
 
 // ErrNotRecorded is returned for a certificate that a removed witness could have signed.
 var ErrNotRecorded = errors.New("the witnesses have no record of issuing this certificate. " +
-	"A removed witness still has the CA key and could have forged the certificate. " +
+	"It is rejected because a removed witness, which may still have the CA key, could have forged it. " +
 	"Get a new certificate from the witnesses")
 
 // IssuedCerts gives access to the witnesses' records of the certificates that they have issued.

@@ -63,7 +63,7 @@ func restoreMachine(t *testing.T, withMemory bool) {
 	// reports why it is waiting.
 	for _, clientTLS := range []string{w3.clientDir, r.clientDir} {
 		for _, m := range []*vm{w3.vm, w1} {
-			text := r.waitForCtlOutput(clientTLS, m, "is waiting for w2 to report the latest Raft log position",
+			text := r.waitForCtlOutput(clientTLS, m, "is waiting for w2 to report how far the Raft log has advanced",
 				"status")
 			t.Logf("status at %s, %.1f s after the restore and %.1f s after witnessd started:\n%s",
 				m.address, time.Since(began).Seconds(), time.Since(witnessStarted).Seconds(), text)

@@ -121,7 +121,7 @@ func TestRaspberryPi(t *testing.T) {
 
 	m = p.start(true)
 	m.waitForConsole("quorate v9.2.0 is starting")
-	m.waitForConsole("this version is on trial")
+	m.waitForConsole("testing the newly installed version")
 	m.waitForConsole("the new version is healthy and is now the default")
 	m.cutPower() // Cut the power immediately after the new version became the default.
 

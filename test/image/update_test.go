@@ -111,9 +111,9 @@ func TestUpdate(t *testing.T) {
 	m.waitForConsole("quorate v0.2.0-rc1+20261225101440 is starting")
 	m.waitForConsole("this witness is now the Raft leader")
 	expectEvents(t, ctl,
-		"rejected an upgrade: the signature of the update", "installed version 20261225101440-0.2.0~rc1",
+		"rejected an upgrade. Cause: the signature of the update", "installed version 20261225101440-0.2.0~rc1",
 		"to 20261225101440-0.2.0~rc1. It keeps the new version",
-		"rejected an upgrade: the update (version 9.1.0)", "installed version 20261225101441",
+		"rejected an upgrade. Cause: the update (version 9.1.0)", "installed version 20261225101441",
 		"automatically rolled back to version 20261225101440-0.2.0~rc1")
 }
 
@@ -140,7 +140,7 @@ func TestUpdateThatDoesNotLoad(t *testing.T) {
 	m.waitForConsole("Error loading")
 	m.waitForConsole("quorate v9.1.0 is starting")
 	m.waitForConsole("this witness is now the Raft leader")
-	if strings.Contains(strings.Join(m.consoleLines(), "\n"), "this version is on trial") {
+	if strings.Contains(strings.Join(m.consoleLines(), "\n"), "testing the newly installed version") {
 		t.Error("the previous version believes that it is on trial")
 	}
 	expectEvents(t, ctl, "automatically rolled back to version 9.1.0")

@@ -52,10 +52,12 @@ func TestWatchdog(t *testing.T) {
 			// The restarted witness blocks again at once.
 			v.waitForConsole("killed because it stopped reporting that it is healthy")
 			v.waitForConsole(bootMessage)
-			v.waitForConsole("the witness was unhealthy (1 in a row). The timeout before the next reboot is 2m0s")
+			v.waitForConsole("the witness was unhealthy (reboots in a row: 1). " +
+				"It reboots again if the witness stays unhealthy for 2m0s")
 			v.waitForConsole(leaderMessage)
 			v.checkLastShutdown(t, "watchdog")
-			if machine := v.getWithRetry("/v1/hardware"); !strings.Contains(machine, "unhealthy (1 in a row)") {
+			machine := v.getWithRetry("/v1/hardware")
+			if !strings.Contains(machine, "unhealthy (reboots in a row: 1)") {
 				t.Errorf("the hardware status does not give the reason for the restart: %s", machine)
 			}
 		}},

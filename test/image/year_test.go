@@ -161,7 +161,7 @@ func (r *dhcpRack) checkOnSiteChanges() {
 	r.restartMachine(3, "ntp: 10.0.2.99\n", "-qmp", "tcp:"+qmp+",server=on,wait=off", "-netdev",
 		"hubport,id=spare,hubid=0", "-device", "virtio-net-pci,netdev=spare,romfile=,mac="+machineMAC(9).String())
 	r.waitForScreen(3, "earlier, at ")
-	r.pollCtlOutput("events", "written directly to its disk: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
+	r.pollCtlOutput("events", "written directly to its disk\\. Change: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
 	// The power cut must not have undone the address change.
 	r.pollCtlOutput("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`)
 	r.pollCtlOutput("doctor", `w3: cannot synchronize the clock with the time servers \(10.0.2.99\)`)
@@ -196,7 +196,8 @@ func (r *dhcpRack) checkRemoteChanges() {
 	r.pollCtlOutput("appliance show w3", `address +10.0.2.23/24\ngateway +10.0.2.101\n`)
 	r.writeTranscriptSVG("appliance-set")
 	r.pollCtlOutput("status", allWitnessesUp)
-	r.pollCtlOutput("events", `(?s)keeps them: address 10.0.2.23.*discarded this change: address 10.0.7.13`)
+	r.pollCtlOutput("events",
+		`(?s)keeps them\. Change: address 10.0.2.23.*previous settings\. Change: address 10.0.7.13`)
 	r.runShell("dig +short @10.0.2.23 ns.box.test | grep -x 10.0.2.23")
 	if all := strings.Join(r.machines[3].consoleLines(), "\n"); strings.Count(all,
 		oldBuildVersion+" is starting") != 1 {

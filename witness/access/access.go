@@ -79,7 +79,7 @@ type Grant struct {
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters that are entirely at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"limits the role fencer to requests that name this host as the requester"`
+	As      string `json:"as,omitempty" doc:"limits the fencer role to fencing requests that are made on behalf of this host"`
 	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME to this member of the cluster"`
 }
 

@@ -34,13 +34,14 @@ func (tx Tx) setPrincipal(cmd SetPrincipal) *entry.Error {
 	}
 	switch {
 	case old == nil && cmd.BaseVersion != 0:
-		return entry.Errorf(entry.CodeConflict, "principal %s no longer exists", principal.Name)
+		return entry.Errorf(entry.CodeConflict, "the user or service account %s no longer exists", principal.Name)
 	case old != nil && cmd.BaseVersion != old.Version:
-		return entry.Errorf(entry.CodeConflict, "principal %s was changed by another request. Check it and try again",
+		return entry.Errorf(entry.CodeConflict, "the user or service account %s was changed by another request. "+
+			"Review its current settings and try again",
 			principal.Name)
 	case old == nil && tx.State.principals.Len() >= maxPrincipals:
 		return entry.Errorf(entry.CodeExhausted,
-			"cannot create the principal, because the limit of %d principals is reached", maxPrincipals)
+			"cannot create another user or service account, because the limit of %d is reached", maxPrincipals)
 	}
 	isFirstPrincipal := !tx.State.HasPrincipals()
 	// The state machine maintains these fields, so the values in the command are ignored.
@@ -107,7 +108,7 @@ func (tx Tx) putPrincipal(name string, p *Principal) *entry.Error {
 	next.storePrincipal(name, p)
 	if next.Lookup.AdminCount == 0 && !tx.State.HasPrincipals() {
 		return entry.Refusedf("access.last-admin",
-			"the first principal must be an admin, because only an admin can create further principals")
+			"the first user or service account must be an admin, because only an admin can create more of them")
 	}
 	if next.Lookup.AdminCount == 0 {
 		return entry.Refusedf("access.last-admin",
@@ -123,7 +124,7 @@ func (tx Tx) putPrincipal(name string, p *Principal) *entry.Error {
 func (tx Tx) removePrincipal(c RemovePrincipal) *entry.Error {
 	if tx.State.Principal(c.Name) == nil {
 		return entry.Errorf(entry.CodeNotFound,
-			"there is no principal %q. List the principals with `witnessctl access list`", c.Name)
+			"there is no user or service account %q. List the existing ones with `witnessctl access list`", c.Name)
 	}
 	for name, p := range tx.State.Principals() {
 		if p.Owner == c.Name {
@@ -149,7 +150,7 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 	old := tx.State.Principal(c.Principal)
 	if old == nil || c.Principal == BreakGlassName {
 		return entry.Errorf(entry.CodeNotFound,
-			"there is no principal %q. List the principals with `witnessctl access list`", c.Principal)
+			"there is no user or service account %q. List the existing ones with `witnessctl access list`", c.Principal)
 	}
 	c.Token.Accounts = tx.Accounts()
 	if err := tx.State.checkToken(&c.Token); err != nil {
@@ -198,9 +199,11 @@ func (tx Tx) revokeToken(c RevokeToken) *entry.Error {
 func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	switch {
 	case len(c.Principals) == 0 || c.By == "":
-		return entry.Errorf(entry.CodeInvalid, "an access review must name the reviewer and at least one principal")
+		return entry.Errorf(entry.CodeInvalid, "the access review was not recorded. "+
+			"It must name the reviewer (--by), and at least one user or service account whose access was reviewed")
 	case len(c.Principals) > maxPrincipals:
-		return entry.Errorf(entry.CodeInvalid, "an access review can cover at most %d principals", maxPrincipals)
+		return entry.Errorf(entry.CodeInvalid, "an access review can cover at most %d users and service accounts",
+			maxPrincipals)
 	case len(c.By)+len(c.Reason) > maxTextBytes:
 		return entry.Errorf(entry.CodeInvalid,
 			"the reviewer and the reason of an access review must have at most %d bytes together", maxTextBytes)
@@ -208,7 +211,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	for _, name := range c.Principals {
 		if tx.State.Principal(name) == nil {
 			return entry.Errorf(entry.CodeNotFound,
-				"principal %q does not exist or was removed. Start the review again", name)
+				"the user or service account %q does not exist or was removed. Start the review again", name)
 		}
 	}
 	for _, name := range c.Principals {

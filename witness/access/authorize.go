@@ -72,7 +72,8 @@ var disruptivePermissions = []Permission{PermissionSwitchover, PermissionFence, 
 // to permissions that only users may have, and to fence requests.
 func (s *Directory) authorizeOne(caller Caller, permission Permission, target Target) Decision {
 	if caller.AuthDisabled {
-		return Decision{true, "access.open", "access control is disabled, because no principal is configured"}
+		return Decision{true, "access.open", "access control is disabled, " +
+			"because no user or service account is configured"}
 	}
 	grants, tokenGrants, denial := s.lookupGrants(caller)
 	// The anonymous caller has grants for each of the openClusters, which are exempt from access
@@ -156,9 +157,11 @@ func (s *Directory) lookupGrants(caller Caller) (grants, tokenGrants []Grant, de
 		// or from anonymous access.
 		return caller.Roles, nil, Decision{}
 	case p == nil:
-		return nil, nil, newDenial("access.unknown", "principal %q does not exist or was removed", caller.Name)
+		return nil, nil, newDenial("access.unknown", "the user or service account %q does not exist or was removed",
+			caller.Name)
 	case p.Disabled:
-		return nil, nil, newDenial("access.disabled", "principal %s is disabled. Ask an admin to enable it",
+		return nil, nil, newDenial("access.disabled", "the user or service account %s is disabled. "+
+			"Ask an admin to enable it",
 			caller.Name)
 	case caller.TokenID == "":
 		return p.Roles, nil, Decision{}
@@ -285,7 +288,8 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 		return Decision{}
 	case requesterHost == "":
 		return newDenial("access.vote", "%s cannot power %s off or on, because the request has no valid requester. "+
-			"Set the requester to the cluster member that wants this action. "+
+			"The requester is the cluster member on whose behalf the request is made, "+
+			"and must be named in the request. "+
 			"That member must be the primary, or a corosync node that has the quorum device's vote",
 			caller.Name, target.Host)
 	}

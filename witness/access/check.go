@@ -17,12 +17,13 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	var problems []string
 	addProblem := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	if p.Name == AnonymousName || p.Name == BreakGlassName {
-		addProblem("%q is reserved and cannot be the name of a principal. Choose another name", p.Name)
+		addProblem("%q is reserved and cannot be the name of a user or service account. Choose another name", p.Name)
 	} else if !textutil.IsValidName(p.Name) {
-		addProblem("%q is not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
+		addProblem("%q is not a valid name for a user or service account. Use at most 63 letters, digits, '-', "+
+			"'_' and '.'", p.Name)
 	}
 	if p.Kind != KindUser && p.Kind != KindServiceAccount {
-		addProblem("the kind of a principal must be `%s` or `%s`, not %q", KindUser, KindServiceAccount, p.Kind)
+		addProblem("the kind of account must be `%s` or `%s`, not %q", KindUser, KindServiceAccount, p.Kind)
 	}
 	switch owner := s.Principal(p.Owner); {
 	case p.Owner == "":
@@ -32,7 +33,7 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 		addProblem("%q cannot be the owner of %s, because the owner must be a configured user", p.Owner, p.Name)
 	}
 	if len(p.Roles) > maxGrants || len(p.Certificates) > maxAliases || len(p.Logins) > maxAliases {
-		addProblem("a principal can have at most %d roles, %d certificates and %d logins",
+		addProblem("a user or service account can have at most %d roles, %d certificates and %d logins",
 			maxGrants, maxAliases, maxAliases)
 	}
 	for _, g := range p.Roles {
@@ -45,12 +46,14 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 			addProblem("cannot assign the certificate name %q to %s. "+
 				"The name must have 1 to 300 bytes and not be blank", name, p.Name)
 		} else if other := s.PrincipalByCertificate(name); other != nil && other.Name != p.Name {
-			addProblem("cannot assign the certificate name %q to %s. The name belongs to another principal",
+			addProblem("cannot assign the certificate name %q to %s. "+
+				"The name belongs to another user or service account",
 				name, p.Name)
 		}
 	}
 	if other, taken := s.Lookup.certificates.Get(p.Name); taken && other != p.Name {
-		addProblem("the name %q is taken. Certificates with that name already identify principal %s. "+
+		addProblem("the name %q is taken. Certificates with that name already identify the user or "+
+			"service account %s. "+
 			"Choose another name", p.Name, other)
 	}
 	for _, name := range p.Logins {
@@ -58,7 +61,8 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 			addProblem("cannot assign the SSO login %q to %s. The login must have 1 to 300 bytes and not be blank",
 				name, p.Name)
 		} else if other := s.PrincipalByLogin(name); other != nil && other.Name != p.Name {
-			addProblem("cannot assign the SSO login %q to %s. The login belongs to another principal", name, p.Name)
+			addProblem("cannot assign the SSO login %q to %s. The login belongs to another user or service account",
+				name, p.Name)
 		}
 	}
 	if len(problems) > 0 {

@@ -12,7 +12,7 @@ import (
 type SessionBody struct {
 	api.Meta
 	AccessControlDisabled bool      `json:"access_control_disabled" doc:"access control is disabled, so any client has all permissions"`
-	Name                  string    `json:"name" doc:"the name of the principal; empty if the browser is not signed in"`
+	Name                  string    `json:"name" doc:"the name of the user or service account; empty if the browser is not signed in"`
 	Kind                  string    `json:"kind,omitempty"`
 	AuthMethod            string    `json:"auth_method,omitempty"`
 	Until                 time.Time `json:"until,omitzero" doc:"when the session expires"`

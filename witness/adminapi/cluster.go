@@ -38,8 +38,8 @@ type RequestStatusBody struct {
 	api.Meta
 	api.RequestOutcome
 	Request       *api.Request `json:"request"`
-	Action        *api.Action  `json:"action,omitempty" doc:"the action that carries out the request, with its evidence"`
-	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot whose power-on has started: the earlier power-off, with its evidence"`
+	Action        *api.Action  `json:"action,omitempty" doc:"the action that carries out the request, with the power readings from the fence devices"`
+	PowerOff      *api.Action  `json:"off,omitempty" doc:"the completed power-off step of a reboot, with its power readings; present once the power-on step has started"`
 	Explain       string       `json:"explain,omitempty" doc:"a command that shows why the request was refused or failed"`
 	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`
 	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
@@ -75,12 +75,12 @@ type ClusterView struct {
 	Epoch        uint64            `json:"epoch" doc:"increases with every promotion; use it as a fencing token"`
 	Primary      string            `json:"primary,omitempty" doc:"the member that is the primary"`
 	PrimaryHost  string            `json:"primary_host,omitempty"`
-	PrimaryFor   float64           `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, by the clock of the Raft log"`
+	PrimaryFor   float64           `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, measured with the timestamps in the Raft log"`
 	LastPrimary  string            `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
 	Zone         string            `json:"zone,omitempty"`
 	Members      []api.MemberView  `json:"members"`
 	PendingFence *api.PendingFence `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
-	LastRelease  *api.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
+	LastRelease  *api.Release      `json:"release,omitempty" doc:"how the previous primary gave up or lost its role"`
 	Transition   *api.Transition   `json:"run,omitempty" doc:"the failover or switchover in progress"`
 	// PreparedChange is present while the cluster's DNS names have a low TTL because a switchover
 	// was announced.
@@ -88,7 +88,7 @@ type ClusterView struct {
 	// Mode is, for a lease cluster, the replication mode that the last primary reported. It is
 	// absent if asynchronous.
 	Mode        api.ReplicationMode   `json:"mode,omitempty" enum:"sync,alone"`
-	Maintenance *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
-	Failsafe    *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"for a lease cluster: whether the primary would keep running if all witnesses failed"`
+	Maintenance *api.Maintenance      `json:"maintenance,omitempty" doc:"present while the cluster is in maintenance mode; only for clusters that use witness-agent or the lease API"`
+	Failsafe    *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"whether the primary would keep running if all witnesses failed; only for clusters that use witness-agent or the lease API"`
 	Policy      cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
 }

@@ -20,7 +20,7 @@ type ConfigApplyResponse struct {
 	Applied bool              `json:"applied" doc:"false for a dry run, and if there were no changes"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change; each name must be confirmed"`
+	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change, such as fencing or DNS names; the change is applied only if the request confirms each item by its name"`
 }
 
 // ConfigCheckResponse is the result of validating a configuration without applying it.
@@ -29,7 +29,7 @@ type ConfigCheckResponse struct {
 	Valid   bool              `json:"valid"`
 	Errors  api.ConfigErrors  `json:"errors"`
 	Changes []manifest.Change `json:"changes" doc:"the differences from the current configuration"`
-	Losses  []host.Loss       `json:"losses" doc:"what running services would lose through this change; each name must be confirmed"`
+	Losses  []host.Loss       `json:"losses" doc:"what running services would lose through this change, such as fencing or DNS names; to apply the change, confirm each item by its name"`
 
 	// Warnings lists, for a valid configuration, single points of failure for fencing, and DNS
 	// records whose target does not exist.

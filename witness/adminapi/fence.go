@@ -15,10 +15,10 @@ type HostView struct {
 	// Fenced is true if a fence device or an operator has confirmed that the host is off, and it
 	// has not been seen running since.
 	Fenced         bool             `json:"fenced"`
-	FencedEvidence host.Evidence    `json:"grade,omitempty" doc:"the kind of evidence that the host is off"`
-	FencedFor      float64          `json:"fenced_for,omitempty" doc:"seconds since the host was confirmed off, by the clock of the Raft log"`
+	FencedEvidence host.Evidence    `json:"grade,omitempty" doc:"how the host was confirmed off, such as by a fence device or by an operator"`
+	FencedFor      float64          `json:"fenced_for,omitempty" doc:"seconds since the host was confirmed off, measured with the timestamps in the Raft log"`
 	Devices        []api.DeviceView `json:"devices"`
-	Signals        []api.Signal     `json:"signals" doc:"the latest observations of the host by each witness"`
+	Signals        []api.Signal     `json:"signals" doc:"each witness's latest checks of the host, such as whether the host is reachable"`
 
 	Fenceable string          `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness reports that it could power the host off now"`
 	Fencers   []string        `json:"fencers" doc:"the witnesses that could power the host off"`

@@ -23,11 +23,11 @@ type StatusBody struct {
 	Leader        string             `json:"leader,omitempty"`
 	Term          uint64             `json:"term"`
 	ClusterID     string             `json:"cluster_id" doc:"the ID of the witness cluster"`
-	Digest        string             `json:"digest" doc:"a hash of the state; it is the same on all witnesses that have the same index"`
-	FeatureLevel  int                `json:"level" doc:"the active feature level, which the oldest witness version determined when the level was last raised"`
+	Digest        string             `json:"digest" doc:"a hash of the replicated data; witnesses at the same Raft log index have the same hash"`
+	FeatureLevel  int                `json:"level" doc:"the feature level, a number that determines which features are enabled; it rises automatically once all witnesses run a release that supports a higher level"`
 	ConfigVersion uint64             `json:"config_version"`
 	LastEvent     uint64             `json:"last_event" doc:"the sequence number of the newest event"`
-	HeadHash      string             `json:"head,omitempty" doc:"the hash of the newest event, which also covers all earlier events"`
+	HeadHash      string             `json:"head,omitempty" doc:"the hash of the newest event; the hashes are chained, so it also depends on all earlier events"`
 	Machine       string             `json:"machine,omitempty" doc:"a one-line summary of this witness's hardware; GET /v1/hardware has the details"`
 	Witnesses     []WitnessInfo      `json:"witnesses"`
 	// Conditions lists current problems from GET /v1/conditions: up to 100 about clusters, hosts
@@ -44,7 +44,7 @@ type StatusBody struct {
 type TopologyBody struct {
 	api.Meta
 	topology.Map
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of each running cluster in the drawing"`
+	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster on the map: whether failover would work in each of the three failure scenarios"`
 }
 
 // Overview contains the data for the start page of the web UI, limited to what the caller may see.

@@ -49,7 +49,7 @@ func (c *execDriver) Send(_ context.Context, request selffence.Request) error {
 		return c.alarm.Set(0)
 	case request.Term <= c.disarmedTerm:
 		return errors.New(
-			"the command may not start, because the agent has already given up the lease",
+			"the command is not allowed to start, because the agent has already given up the lease",
 		)
 	case request.Deadline > 0:
 		c.killDeadline.Store(int64(request.Deadline))

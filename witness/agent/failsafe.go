@@ -156,8 +156,8 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
 			"Do not delete the file yet, or this member could be promoted while the primary is still running. "+
-			"Wait for the lease TTL of cluster %s plus the primary's self-fencing timeout. "+
-			"The primary's agent logs that timeout at startup as stops_service_within. "+
+			"First wait for the sum of two durations: the lease TTL of cluster %s, "+
+			"and the value of stops_service_within that the primary's agent logs at startup. "+
 			"Then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}

@@ -98,7 +98,7 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 			// The lease does not depend on the token.
 			h.log.Warn(
 				"cannot get a fencing token from the witnesses. "+
-					"The promotion continues, but its hooks receive no token",
+					"The promotion continues, but hook scripts get no token to prove that this member is the primary",
 				"err", err,
 			)
 			break

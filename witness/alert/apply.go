@@ -250,8 +250,8 @@ func (b *State) RecordDelivery(c Delivered, wall int64) (*Alert, *entry.Error) {
 	d := a.Delivery(c.Receiver)
 	if c.Notification <= d.LastDelivered || c.Notification > a.Notification || d.LastDue == 0 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"the delivery of notification %d of alert %d was not recorded. "+
-				"The notification is not pending for receiver %s. No action is needed",
+			"an outdated delivery confirmation was ignored. No action is needed. "+
+				"Details: notification %d of alert %d is not pending for receiver %s",
 			c.Notification, c.Alert, textutil.TruncateName(c.Receiver))
 	}
 	d.FirstDelivered = cmp.Or(d.FirstDelivered, c.Notification)

@@ -57,18 +57,18 @@ type Kind struct {
 // Runbook returns the operator's instructions for the kind, as plain text that is also valid
 // Markdown.
 func (k *Kind) Runbook() string {
-	notified := "Receivers are notified immediately."
+	notified := "A notification is sent immediately."
 	switch {
 	case slices.Contains(DoctorKinds, *k):
 		notified = "Only the `doctor` command detects this problem, so no notification is sent."
 	case k.Severity == Info:
-		notified = "Only receivers with `min_severity: info` are notified."
+		notified = "Notifications go only to alert receivers that are configured with `min_severity: info`."
 	case k.NotifyAfter > 0:
-		notified = "Receivers are notified when the problem has lasted " + textutil.FormatAge(k.NotifyAfter) + "."
+		notified = "A notification is sent when the problem has lasted " + textutil.FormatAge(k.NotifyAfter) + "."
 	}
 	if k.Escalates {
-		notified += " The severity is raised if the alert stays unacknowledged for `alerts.escalate_after` " +
-			"(1 hour by default)."
+		notified += " The severity is raised if the alert is not acknowledged within 1 hour (configurable with " +
+			"`alerts.escalate_after`)."
 	}
 	var text strings.Builder
 	fmt.Fprintf(&text, "## %s\n%s%s.\n\n", k.ID, strings.ToUpper(k.Title[:1]), k.Title[1:])
@@ -135,7 +135,7 @@ type Condition struct {
 	// they follow from the kind and the policy.
 	Severity string `json:"severity,omitempty" enum:"info,warning,critical"`
 	Since    int64  `json:"since,omitempty" doc:"time at which the condition was first detected, in Unix milliseconds"`
-	Alert    uint64 `json:"alert,omitempty" doc:"ID of the open alert that contains this condition"`
+	Alert    uint64 `json:"alert,omitempty" doc:"ID of the open alert that reports this problem"`
 }
 
 // NewCondition returns a condition of the given kind with a formatted text. The name distinguishes

@@ -95,9 +95,9 @@ var witnessKinds = []Kind{
 		NotifyAfter: 6 * time.Second,
 		Title:       "a witness has lost quorum",
 		IfIgnored:   "without a quorum, no cluster can fail over and no host can be fenced",
-		Impact: "This witness cannot reach a majority of the witnesses, so its status output may be out of " +
-			"date. The other witnesses may still have a quorum. If they do not, no cluster can fail over " +
-			"and no host can be fenced.",
+		Impact: "This witness cannot reach a majority of the witnesses, so its status output may be out of date. " +
+			"The other witnesses may still have a quorum among themselves. Without a quorum, " +
+			"no cluster can fail over and no host can be fenced.",
 		LikelyCauses: "A network partition has isolated this witness from the majority, " +
 			"or at least half of the witnesses are " +
 			"down.",
@@ -114,9 +114,9 @@ var witnessKinds = []Kind{
 		Title:       "a witness is down",
 		IfIgnored:   "the loss of another witness may break the quorum and stop all failovers",
 		Impact:      "The witness does not count toward the quorum, so the witness cluster tolerates fewer failures.",
-		LikelyCauses: "The witness is stopped, unreachable or rejected by the other witnesses, " +
-			"or it is not storing Raft " +
-			"log entries.",
+		LikelyCauses: "The witness is stopped or unreachable, or the other witnesses reject it. Alternatively, " +
+			"the witness responds but does not store new entries of the Raft log (the data that the witnesses " +
+			"replicate).",
 		Clears: "when all witnesses respond and store new Raft log entries",
 		Steps: "Run `witnessctl status` to see which witness is affected and why.\n" +
 			"Start the witness, or repair its network connection.\n" +
@@ -147,8 +147,8 @@ var witnessKinds = []Kind{
 		IfIgnored: "the witness counts toward the quorum again after it has recovered its state from the " +
 			"other witnesses",
 		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
-			"witnesses. A rollback can erase the record of a vote, so the witness could otherwise vote twice in " +
-			"the same Raft election.",
+			"witnesses. After a rollback, the witness may have forgotten that it already voted in a Raft leader " +
+			"election. Excluding the witness prevents it from voting twice.",
 		LikelyCauses: "The witness's machine or data directory was restored from a snapshot.",
 		Clears:       "when the witness has recovered its state from the other witnesses",
 		Steps: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
@@ -162,9 +162,9 @@ var witnessKinds = []Kind{
 		Escalates:   true,
 		Title:       "a witness has lost its Raft log",
 		IfIgnored:   "the other witnesses continue to reject this witness",
-		Impact: "The witness does not count toward the quorum. Without its Raft log, it has forgotten its votes and " +
-			"could vote twice in one election. To prevent a second vote, the other witnesses do not let it rejoin " +
-			"under the same name.",
+		Impact: "The witness does not count toward the quorum. Without its Raft log, " +
+			"it has forgotten its votes and could vote twice in one Raft leader election. " +
+			"The other witnesses therefore do not let it rejoin under the same name.",
 		LikelyCauses: "The witness started with an empty or different data directory, " +
 			"for example because its disk is " +
 			"not mounted.",
@@ -185,8 +185,8 @@ var witnessKinds = []Kind{
 			"running. If both copies voted, the witnesses could form two separate quorums.",
 		LikelyCauses: "The witness was started on another machine or from another directory, " +
 			"or a copy of it is running.",
-		Clears: "when an operator runs `witnessd confirm-move`, or the witness runs in its original location " +
-			"again",
+		Clears: "when an operator runs `witnessd confirm-move`, or when the witness runs on its original machine and " +
+			"from its original directory again",
 		Steps: "Shut down all copies of the witness except one.\n" +
 			"If the copy that you kept still does not count toward the quorum, run `witnessd confirm-move` on its " +
 			"machine. See docs/guides/replace-witness.md.",
@@ -196,13 +196,12 @@ var witnessKinds = []Kind{
 		Topic:       "witnesses",
 		Severity:    Critical,
 		NotifyAfter: 3 * time.Second,
-		Title:       "the state of a witness differs from that of the other witnesses",
+		Title:       "the data on one witness differs from the data on the other witnesses",
 		IfIgnored:   "the affected witness does not serve clients and does not vote",
 		Impact: "The affected witness no longer serves clients or counts toward the quorum, so the witness cluster " +
 			"tolerates fewer failures.",
-		LikelyCauses: "The witnesses computed different states from the same Raft log, because of faulty memory, " +
-			"a faulty " +
-			"disk, an edited file, or a bug in Quorate.",
+		LikelyCauses: "Faulty memory, a faulty disk, a manually edited file or a bug in Quorate has changed the data " +
+			"on one witness. All witnesses apply the same Raft log, so their data should be identical.",
 		Clears: "when the affected witness is removed",
 		Steps: "Keep a copy of the data directory of the affected witness for a bug report.\n" +
 			"Remove the witness, and add the machine again under a new name. See " +
@@ -226,8 +225,9 @@ var witnessKinds = []Kind{
 		Severity:  Info,
 		Title:     "there are too few voting witnesses, or an even number of them",
 		IfIgnored: "the witness cluster may tolerate fewer failures than you expect",
-		Impact: "With fewer than three voting witnesses, a single failure breaks the quorum. Four witnesses " +
-			"tolerate no more failures than three.",
+		Impact: "With fewer than three voting witnesses, a single failure breaks the quorum. " +
+			"An even number adds no protection. For example, three witnesses and four witnesses both tolerate only " +
+			"one failure.",
 		LikelyCauses: "The installation is incomplete, or a witness was added or removed.",
 		Clears:       "when there are three or five voting witnesses",
 		Steps: "Add or remove witnesses until three or five of them vote. Use `witnessctl witness invite` or " +
@@ -254,8 +254,8 @@ var witnessKinds = []Kind{
 			"cannot see which addresses your clients use, so this alert appears even if you have updated them " +
 			"all.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears: "after one day. If witnessctl itself still uses the old address, the condition " +
-			"clears when you correct the address in `--server`",
+		Clears: "after one day. If the old address is in the `--server` list of witnessctl, " +
+			"the condition clears when you correct that list",
 		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents and any DNS " +
 			"forwarders.",
 	},
@@ -280,8 +280,8 @@ var witnessKinds = []Kind{
 		Impact:      "The witness may fail. The witness cluster would then tolerate fewer failures.",
 		LikelyCauses: "The witness has detected a problem with its power supply, temperature, disk or watchdog. On a " +
 			"Quorate appliance, network and clock problems also raise this alert.",
-		Clears: "when the witness no longer detects the problem. If the problem was a stalled disk, you must " +
-			"also restart the witness",
+		Clears: "when the witness no longer detects the problem. After a disk has stopped responding, " +
+			"the condition clears only when you restart the witness",
 		Steps: "Run `witnessctl status`, and follow the steps shown for the problem. See also " +
 			"docs/guides/appliance.md.",
 	},
@@ -319,11 +319,10 @@ var witnessKinds = []Kind{
 		Severity:  Warning,
 		Title:     "a witness is rejecting a client",
 		IfIgnored: "the witness continues to reject the client",
-		Impact: "The rejected client cannot use this witness. This alert has the severity `warning` if the rejected " +
-			"client is a corosync node, and `info` for any other client.",
-		LikelyCauses: "A corosync node's settings do not match its cluster's configuration in Quorate. " +
-			"Other causes are an " +
-			"unauthorized DNS update or an untrusted client certificate.",
+		Impact: "The rejected client cannot use this witness. If the client is a corosync node, " +
+			"the severity of this alert is `warning`. For any other client, the severity is `info`.",
+		LikelyCauses: "The settings of a corosync node do not match the Quorate configuration. Alternatively, " +
+			"a client has sent an unauthorized DNS update or presented an untrusted certificate.",
 		Clears: "ten minutes after the last rejection",
 		Steps: "Run `witnessctl status` to see which client is rejected and why.\n" +
 			"If the client's settings do not match the Quorate configuration, update that configuration. If the " +
@@ -334,7 +333,8 @@ var witnessKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: 3 * time.Second,
 		Title:       "a witness has no recent backup",
-		IfIgnored:   "the witness keeps retrying, and its newest backup gets older",
+		IfIgnored: "the witness keeps trying to write a backup, and only older backups are available until it " +
+			"succeeds",
 		Impact: "A restore from this witness's old backup would lose all later changes to Quorate's " +
 			"configuration and state.",
 		LikelyCauses: "The backup directory is full, or the user that runs witnessd does not own it.",
@@ -352,7 +352,7 @@ var witnessKinds = []Kind{
 			"they are forwarded.",
 		LikelyCauses: "A witness cannot write its audit archive, or has found an invalid signature in the audit " +
 			"log. This alert is also raised if a log collector (syslog server) is not accepting events.",
-		Clears: "when the archive and the collectors have caught up",
+		Clears: "when the audit archive and the log collectors have received all pending events",
 		Steps: "Free up disk space on the witness, or repair the collector.\n" +
 			"If a signature is invalid, investigate with `witnessctl audit verify`. See docs/guides/drills.md.",
 	},
@@ -400,7 +400,7 @@ var witnessKinds = []Kind{
 		IfIgnored: "anyone who can reach an unencrypted port of a witness has full access",
 		Impact: "Clients do not have to authenticate. Anyone who can reach an unencrypted port of a witness has " +
 			"full access.",
-		LikelyCauses: "No principal (user or service account) has been created yet.",
+		LikelyCauses: "No user or service account has been created yet.",
 		Clears:       "when the first user or service account is created",
 		Steps:        "Create the first administrator with `witnessctl access grant \"$USER\" admin`.",
 	},

@@ -22,8 +22,7 @@ var checkKinds = []Kind{
 		Severity:    Critical,
 		NotifyAfter: 3 * time.Second,
 		Title:       "a health check fails on most witnesses",
-		IfIgnored: "the service probably stays unavailable, because a failed health check does not trigger a " +
-			"failover",
+		IfIgnored:   "the service probably stays unavailable. A failed health check does not trigger a failover",
 		Impact: "The service is probably unavailable to clients, because its health check fails on more than " +
 			"half of the witnesses. Quorate only reports a failed health check, and does not start a " +
 			"failover because of it.",
@@ -38,7 +37,8 @@ var checkKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: 4 * time.Second,
 		Title:       "a health check fails on some witnesses",
-		IfIgnored:   "clients in the same networks as the failing witnesses may be unable to reach the service",
+		IfIgnored: "some clients may be unable to reach the service, if they share a network with a witness on " +
+			"which the check fails",
 		Impact: "Some witnesses cannot reach the service, so clients in their networks may also be affected. The " +
 			"check passes on at least one witness, so the service itself is running.",
 		LikelyCauses: "There is a routing, firewall or DNS problem between some witnesses and the service.",
@@ -51,8 +51,9 @@ var checkKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the TLS certificate of a monitored service expires soon",
 		IfIgnored: "clients reject the service after the certificate expires",
-		Impact: "Clients will reject the service when a certificate in its chain expires. This alert is " +
-			"raised when the certificate has fewer days left than the `warn_days` setting of the TLS health check.",
+		Impact: "Clients will reject the service when a certificate in its chain expires. " +
+			"The `warn_days` setting of the TLS health check determines how many days before the expiry this alert " +
+			"is raised.",
 		LikelyCauses: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
 		Clears:       "when the check sees a newer certificate",
 		Steps: "Renew the certificate that the alert names.\n" +
@@ -82,7 +83,8 @@ var checkKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "replication lag is too high",
-		IfIgnored:   "a failover would not promote the lagging replica, or would lose more data than the RPO allows",
+		IfIgnored: "a failover either cannot use the lagging replica, or loses more data than the recovery point " +
+			"objective (RPO) allows",
 		Impact: "The lagging replica may not be eligible for promotion in a failover. If it is promoted, the " +
 			"cluster may lose more data than the recovery point objective (RPO) allows.",
 		LikelyCauses: "Replication is broken, a WAL segment is missing, the replica's disk or network is slow, or a " +
@@ -100,9 +102,9 @@ var checkKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "replication lag is rising",
 		IfIgnored:   "the lag is expected to exceed its limit within 15 minutes",
-		Impact: "At the current rate, the replica's lag will exceed its limit within 15 minutes. A failover " +
-			"would then not promote this replica, or would lose more data than the recovery point objective (RPO) " +
-			"allows.",
+		Impact: "At the current rate, the replica's lag will exceed its limit within 15 minutes. After that, " +
+			"the replica may be too far behind to be promoted in a failover. If it is promoted, " +
+			"the cluster may lose more data than the recovery point objective (RPO) allows.",
 		LikelyCauses: "The write load on the primary is high, or the replica's disk or network is slow. " +
 			"This alert is " +
 			"raised when the lag has grown steadily for more than two minutes.",

@@ -18,7 +18,7 @@ var DoctorKinds = []Kind{
 		ID:           "witness-membership",
 		Severity:     Warning,
 		Title:        "a witness is not part of the witness cluster",
-		IfIgnored:    "the witness does not take part in any decision",
+		IfIgnored:    "the witness keeps running, but does not vote on failovers or any other decision",
 		Impact:       "The witness is running, but it does not count toward the quorum.",
 		LikelyCauses: "The witness was removed, or has not been added yet.",
 		Clears:       "when the witness is added or stopped",
@@ -28,16 +28,16 @@ var DoctorKinds = []Kind{
 	{
 		ID:        "state-consistency",
 		Severity:  Critical,
-		Title:     "two witnesses have different states",
+		Title:     "two witnesses have different data",
 		IfIgnored: "the witnesses may make different decisions",
-		Impact: "Failover decisions may depend on which witness is the Raft leader, because the witnesses have " +
-			"computed different states from the same Raft log.",
+		Impact: "The witnesses should have identical data, but they do not. " +
+			"Failover decisions may therefore depend on which witness is the Raft leader.",
 		LikelyCauses: "A witness has a faulty disk or faulty memory, or Quorate has a bug.",
-		Clears:       "when all witnesses have the same state",
+		Clears:       "when all witnesses have the same data",
 		Steps: "Keep the logs of the witnesses that disagree, for a bug report.\n" +
-			"Stop the witness whose state differs from the state of the other witnesses.\n" +
-			"After you have stopped that witness, add its machine to the witness cluster again, under a new " +
-			"witness name. See docs/guides/replace-witness.md.",
+			"Stop the witness whose data differs from the data on the other witnesses.\n" +
+			"After you have stopped that witness, add its machine to the witness cluster again, " +
+			"under a new witness name. See docs/guides/replace-witness.md.",
 	},
 	{
 		ID:           "config",
@@ -50,13 +50,14 @@ var DoctorKinds = []Kind{
 		Steps:        "Correct witnessd.yaml. See docs/getting-started/install.md for an example.",
 	},
 	{
-		ID:           "data-dir-permissions",
-		Severity:     Warning,
-		Title:        "the data directory has the wrong owner or mode",
-		IfIgnored:    "other users may be able to read the witness's keys, or the witness cannot start",
-		Impact:       "Other users may be able to read the witness's keys, or the witness cannot start.",
-		LikelyCauses: "The path is not a directory, belongs to another user, or is accessible to other users.",
-		Clears:       "when only the user that runs witnessd can access the data directory",
+		ID:        "data-dir-permissions",
+		Severity:  Warning,
+		Title:     "the data directory has the wrong owner or mode",
+		IfIgnored: "other users may be able to read the witness's keys, or the witness cannot start",
+		Impact:    "Other users may be able to read the witness's keys, or the witness cannot start.",
+		LikelyCauses: "The data directory belongs to another user or is accessible to other users. Alternatively, " +
+			"the configured path is not a directory.",
+		Clears: "when only the user that runs witnessd can access the data directory",
 		Steps: "Make the data directory belong to the user that runs witnessd, " +
 			"and remove access for all other users.",
 	},
@@ -86,7 +87,7 @@ var DoctorKinds = []Kind{
 		ID:        "disk-writes",
 		Severity:  Warning,
 		Title:     "the disk of a witness is slow or not writable",
-		IfIgnored: "slow disk writes delay every decision",
+		IfIgnored: "slow disk writes delay failovers and all other decisions of the witnesses",
 		Impact: "A slow disk delays failovers, because every decision must be written to disk. A witness that cannot " +
 			"write at all does not count toward the quorum.",
 		LikelyCauses: "The disk is slow, failing, or shared with another busy workload. The `doctor` command checks " +
@@ -119,7 +120,7 @@ var DoctorKinds = []Kind{
 		ID:        "dns-port",
 		Severity:  Critical,
 		Title:     "the DNS port of a witness does not respond",
-		IfIgnored: "resolvers query the other witnesses",
+		IfIgnored: "DNS resolvers have to query the other witnesses instead",
 		Impact:    "Resolvers may get no DNS responses from this witness, and then have to query the other witnesses.",
 		LikelyCauses: "A local firewall blocks the DNS port, or the witness's DNS server has a problem. The `doctor` " +
 			"command tests the port with a DNS query from the witness's own machine.",
@@ -133,8 +134,9 @@ var DoctorKinds = []Kind{
 		Title:     "another witness is unreachable or has high latency",
 		IfIgnored: "the Raft leader may change frequently",
 		Impact:    "The quorum may be at risk, or the Raft leader may change frequently.",
-		LikelyCauses: "The other witness is stopped, its peer port is blocked, or the round-trip time is high " +
-			"compared with the Raft heartbeat interval (`timing.heartbeat`).",
+		LikelyCauses: "The other witness is stopped, or a firewall blocks its peer port (the port for traffic " +
+			"between witnesses). Alternatively, the network latency is too high for the Raft heartbeat interval " +
+			"(`timing.heartbeat`).",
 		Clears: "when the other witness responds quickly enough on its peer port",
 		Steps: "Start the other witness, or open its peer port in the firewall.\n" +
 			"If the latency is high, raise `timing.heartbeat` in witnessd.yaml.",

@@ -64,9 +64,9 @@ var serviceKinds = []Kind{
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
 		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
 			"as a site outage, the failover may need an operator or may risk split-brain.",
-		LikelyCauses: "The cluster is not fully protected against a failure of the primary's BMC or whole site, " +
-			"or a fence device is untested. This alert is also raised if the configuration allows a failover " +
-			"without proof that the old primary has stopped.",
+		LikelyCauses: "Automatic failover might not work if the primary's BMC or whole site failed. Alternatively, " +
+			"a fence device is untested, or the configuration allows a failover without proof that the old primary " +
+			"has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -77,14 +77,14 @@ var serviceKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a cluster can no longer use one of its failover safeguards",
 		IfIgnored:   "after a site failure, the cluster may stay down until an operator intervenes",
-		Impact: "The cluster relied on synchronous replication or a watchdog to stop an unreachable primary " +
-			"from committing writes. That safeguard no longer works. If the primary fails and Quorate cannot power " +
-			"it off, the " +
-			"failover may be blocked.",
+		Impact: "A failover may be blocked if the primary fails and Quorate cannot power it off. Until now, " +
+			"synchronous replication or a watchdog would have stopped such a primary from committing writes. " +
+			"That safeguard no longer works.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
-		Clears: "when synchronous replication or the watchdog works again. It also clears when you remove that " +
-			"safeguard from `accepted_evidence`, the cluster's list of safeguards that a failover may rely on",
+		Clears: "when synchronous replication or the watchdog works again. " +
+			"The condition also clears when you remove the broken safeguard from the cluster's `accepted_evidence` " +
+			"setting. This setting lists the safeguards that a failover may rely on",
 		Steps: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
 			"If you turned off synchronous replication or the watchdog on purpose, remove it from the cluster's " +
 			"`accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
@@ -96,8 +96,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: time.Minute,
 		Title:       "all synchronous standbys are at the primary's site",
 		IfIgnored:   "if the primary's site fails, an operator must intervene, and acknowledged commits may be lost",
-		Impact: "A failure of the primary's site can lose acknowledged commits, because no other site is guaranteed " +
-			"to have them.",
+		Impact: "Committed transactions can be lost if the primary's site fails, " +
+			"because they may not have reached another site yet.",
 		LikelyCauses: "No standby at another site is synchronous. " +
 			"If all members of the cluster are at one site, the severity of this alert " +
 			"is `info` instead of `warning`.",
@@ -126,12 +126,10 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "the primary of a cluster may have failed",
-		IfIgnored:   "the cluster fails over if the primary's lease expires",
+		IfIgnored:   "the cluster fails over unless the primary renews its lease with the witnesses in time",
 		Impact:      "Clients may be unable to use the primary. No failover has started yet.",
-		LikelyCauses: "The primary is late in renewing its lease (its time-limited right to be the primary), is " +
-			"unreachable, " +
-			"or reports that its database is not " +
-			"running.",
+		LikelyCauses: "The primary is unreachable, reports that its database is not running, " +
+			"or is late in renewing its lease. The lease is a time-limited right to be the primary.",
 		Clears: "when the primary recovers or a failover starts",
 		Steps: "Check the database and the host of the primary.\n" +
 			"Check the network between the primary and the witnesses.",
@@ -198,7 +196,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a host cannot be fenced",
-		IfIgnored:   "the failover needs an operator if the host fails while it runs a primary",
+		IfIgnored:   "if this host fails while it runs a primary, an operator must intervene to complete the failover",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
 		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +
@@ -214,7 +212,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a fence device appears to control the wrong host",
-		IfIgnored:   "Quorate does not accept this device's power state as confirmation of fencing",
+		IfIgnored:   "Quorate does not consider the host fenced, even when this device reports that the power is off",
 		Impact: "The fence device may power off the wrong machine. Quorate does not trust the power state " +
 			"that the device reports, so a failover may be blocked.",
 		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. " +
@@ -232,7 +230,7 @@ var serviceKinds = []Kind{
 		Impact: "A second machine identifies itself as a cluster member that already runs on another host. The " +
 			"witnesses reject the requests that the second machine sends as that member.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
-		Clears:       "two minutes after the last request from the machine that wrongly claims to be the member",
+		Clears:       "two minutes after the second machine has stopped sending requests under the member's name",
 		Steps: "Stop witness-agent on the machine that wrongly claims to be the member, or correct `member` " +
 			"in that machine's agent.yaml.\n" +
 			"This alert is also raised if the member's real host connects from an IP address that is missing from " +
@@ -242,16 +240,14 @@ var serviceKinds = []Kind{
 		ID:       WeakIdentity,
 		Severity: Info,
 		Title:    "a member could be mistaken for another member",
-		IfIgnored: "Quorate could fence the wrong host if witness-agent on one database host is " +
-			"mistakenly configured with the name of another database instance (`member` in agent.yaml)",
+		IfIgnored: "a wrong `member` name in agent.yaml could go unnoticed, " +
+			"and Quorate could then fence the wrong host",
 		Impact: "Quorate cannot verify which cluster member (database instance) a request comes from, " +
 			"so it could mistake one member for another.",
 		LikelyCauses: "A member connects from an IP address that is not configured for the member's host. " +
 			"Alternatively, a " +
 			"member uses a credential that other members can also use.",
-		Clears: "when every member has reconnected with its own credential, " +
-			"from an IP address that is configured for " +
-			"its host",
+		Clears: "when every member connects with its own credential and from one of its host's configured IP addresses",
 		Steps: "Add the IP address that the member connects from to its host's `addresses`. If the address " +
 			"belongs to a NAT gateway or a proxy, add it to `nat_addresses` instead.\n" +
 			"Give each agent its own credential with `witnessctl access grant NAME cluster:CLUSTER " +
@@ -283,9 +279,9 @@ var serviceKinds = []Kind{
 			"has reached an approval step.",
 		Clears: "when the request is approved or denied, or expires",
 		Steps: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
-			"Approve the request with `witnessctl fence approve` or `witnessctl execution approve`. The second " +
-			"command is for an execution, which is one run of a recovery plan or drill. To deny the " +
-			"request, use `deny` instead of `approve`.",
+			"To approve a power action or a switchover, run `witnessctl fence approve`. " +
+			"To approve a step of a recovery plan or drill, run `witnessctl execution approve`. To deny the request, " +
+			"use `deny` instead of `approve`.",
 	},
 	{
 		ID:          ExecutionStopped,
@@ -294,8 +290,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a recovery plan did not complete all of its steps",
 		IfIgnored:   "the remaining work is not retried automatically",
-		Impact: "The clusters that the plan acts on may not be in the intended state. The last execution " +
-			"(one run of a recovery plan or drill) stopped early, or completed with a failed step.",
+		Impact: "The clusters that the plan acts on may not be in the intended state. " +
+			"The last run of the plan stopped early, or completed with a failed step.",
 		LikelyCauses: "A step failed, timed out or was blocked by one of Quorate's safety rules.",
 		Clears:       "when the plan runs again, or after one day",
 		Steps:        "Run `witnessctl execution show ID` to see the failed step and how to recover.",
@@ -324,10 +320,10 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "a drill is overdue",
-		IfIgnored:   "the witness that is the Raft leader records the drill as missed",
+		IfIgnored:   "Quorate records the drill as missed",
 		Impact:      "A drill (a test of a recovery procedure) has not run on schedule.",
-		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, the witness that " +
-			"raised this alert has a clock that is ahead, so it considers the drill overdue too early.",
+		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, " +
+			"the drill is not really overdue, and the clock of the witness that raised this alert is ahead.",
 		Clears: "when the drill has run or has been recorded as missed",
 		Steps:  "Run `witnessctl doctor` to check that the witnesses have a quorum and that their clocks agree.",
 	},
@@ -340,22 +336,24 @@ var serviceKinds = []Kind{
 		Weight:      WeightOutage,
 		NotifyAfter: 3 * time.Second,
 		Title:       "all targets of a DNS pool are down",
-		IfIgnored:   "clients get the DNS response that the pool's `when_empty` setting selects",
-		Impact: "Clients cannot find a healthy address for the pool's DNS name. The pool's `when_empty` setting " +
-			"determines what the witnesses return instead.",
-		LikelyCauses: "All targets have failed, or the health check is misconfigured.",
-		Clears:       "when all targets are up. While only some are up, the problem is reported as `pool-degraded`",
+		IfIgnored: "clients get the pool's fallback DNS response (the `when_empty` setting), " +
+			"which by default contains no address",
+		Impact: "Clients cannot find a healthy address for the pool's DNS name. " +
+			"The witnesses return the fallback response that is configured in the pool's `when_empty` setting.",
+		LikelyCauses: "All servers in the pool (its targets) have failed, or the health check is misconfigured.",
+		Clears:       "when all targets are up. If only some targets recover, the alert changes to `pool-degraded`",
 		Steps: "Run `witnessctl dns trace NAME` to see the health check results from each witness.\n" +
 			"Fix the targets or the health check.",
 	},
 	{
-		ID:           PoolDegraded,
-		Topic:        "pool",
-		Severity:     Warning,
-		NotifyAfter:  3 * time.Second,
-		Title:        "a target of a DNS pool is down",
-		IfIgnored:    "DNS responses contain only the remaining targets",
-		Impact:       "The target is omitted from DNS responses, so clients use the remaining targets.",
+		ID:          PoolDegraded,
+		Topic:       "pool",
+		Severity:    Warning,
+		NotifyAfter: 3 * time.Second,
+		Title:       "a target of a DNS pool is down",
+		IfIgnored:   "DNS responses contain only the remaining targets",
+		Impact: "One of the pool's servers (targets) is omitted from DNS responses, " +
+			"so clients use the remaining servers.",
 		LikelyCauses: "The target is failing its health checks.",
 		Clears:       "when all targets are up",
 		Steps: "Run `witnessctl dns trace NAME` to see the health check results from each witness.\n" +
@@ -399,8 +397,8 @@ var serviceKinds = []Kind{
 			"is full, the client that uses the key cannot add more records.",
 		LikelyCauses: "The client that uses the key adds records without deleting old records.",
 		Clears:       "when usage falls below 75%",
-		Steps: "Make the client delete its obsolete records, or move permanent records into the Quorate " +
-			"configuration.",
+		Steps: "Delete obsolete records through the client that created them. Alternatively, " +
+			"move permanent records into the Quorate configuration.",
 	},
 	{
 		ID:           StaleNameServer,
@@ -436,7 +434,7 @@ var serviceKinds = []Kind{
 		ID:           AlertDrill,
 		Severity:     Critical,
 		Title:        "test alert from a drill, nothing is wrong",
-		IfIgnored:    "the alert is escalated to the next receiver",
+		IfIgnored:    "the alert is escalated to the next alert receiver in the escalation order",
 		Impact:       "No service is affected.",
 		LikelyCauses: "A drill is testing whether alerts reach the on-call operator.",
 		Clears:       "when the alert is acknowledged, or the drill times out",

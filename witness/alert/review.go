@@ -93,7 +93,7 @@ func (b *State) MonthlyReviewConditions(now time.Time) []Condition {
 		return nil
 	}
 	c := NewCondition(AlertsUnacknowledged, review.Month,
-		"no operator acknowledged %d of the %s in %s. Unacknowledged alerts: %s",
+		"%d of the %s in %s were never acknowledged: %s",
 		count, textutil.FormatCount(review.Alerts, "alert"), review.Month, textutil.JoinFirst(names, 10))
 	c.NextSteps = []api.Remedy{
 		{

@@ -24,11 +24,11 @@ type Alert struct {
 
 	RaisedAt       int64      `json:"raised" doc:"Unix milliseconds"`
 	ResolvedAt     int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
-	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification, on the monotonic clock of the Raft log"`
+	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification, on the witnesses' internal clock, which is not wall-clock time"`
 	// PhaseStartedAt is the time at which the alert was last raised, worsened, escalated or
 	// resolved, on the monotonic clock of the Raft log.
 	PhaseStartedAt   entry.Time `json:"begun"`
-	AwaitingAckSince entry.Time `json:"waits" doc:"time since which the alert has been waiting for acknowledgment, on the monotonic clock of the Raft log"`
+	AwaitingAckSince entry.Time `json:"waits" doc:"time at which the alert started to wait for acknowledgment, on the witnesses' internal clock, which is not wall-clock time"`
 
 	Notification     int    `json:"notification" doc:"sequence number of the latest notification"`
 	NotificationType string `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
@@ -43,7 +43,7 @@ type Alert struct {
 type Assessment struct {
 	RootCause  string      `json:"root" doc:"identifier of the problem that is the root cause of the alert, such as site-down/north"`
 	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"highest severity that the alert has reached"`
-	Rank       int         `json:"rank" doc:"urgency of the alert's worst recent problem as a number; receivers are notified again when it increases"`
+	Rank       int         `json:"rank" doc:"number that rates the urgency of the alert's worst recent problem; a new notification is sent when the number increases"`
 	Since      int64       `json:"since" doc:"time at which the problem was first detected, in Unix milliseconds"`
 	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps recurring; the alert stays open in between"`
 	Conditions []Condition `json:"conditions" doc:"up to ten problems that are grouped in this alert, as of its last update, most severe first"`
@@ -60,7 +60,7 @@ type Stage struct {
 	Cluster      string `json:"cluster,omitempty"`
 	Site         string `json:"site,omitempty"`
 	Tier         string `json:"tier,omitempty"`
-	Notification int    `json:"notification" doc:"sequence number of the notification that announced this entry of the severity history"`
+	Notification int    `json:"notification" doc:"sequence number of the notification that announced this change in the alert's severity or escalation"`
 	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
 }
 

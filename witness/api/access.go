@@ -9,8 +9,8 @@ type Grant struct {
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters whose members are all at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"allows fencing requests only on behalf of this host"`
-	Member  string `json:"member,omitempty" doc:"for the role cluster:NAME: allows acting only as this member of the cluster"`
+	As      string `json:"as,omitempty" doc:"limits the role to fencing requests that name this host as the requester"`
+	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME to requests in the name of this cluster member"`
 }
 
 // Caller is the identity under which the witness authenticated a request.

@@ -25,11 +25,11 @@ type PrincipalView struct {
 	Owner        string      `json:"owner,omitempty" doc:"for a service account: the user who is responsible for it"`
 	Roles        []Grant     `json:"roles"`
 	Tokens       []TokenView `json:"tokens"`
-	Certificates []string    `json:"certificates,omitempty" doc:"additional common names that identify this principal in certificates from your own CA"`
-	Logins       []string    `json:"logins,omitempty" doc:"verified email addresses at the identity provider, or sub:SUBJECT"`
+	Certificates []string    `json:"certificates,omitempty" doc:"additional certificate common names (CN) that identify this user or service account; they apply to certificates from your own CA"`
+	Logins       []string    `json:"logins,omitempty" doc:"the single sign-on accounts of this user, each as a verified email address or as sub:SUBJECT (the OIDC subject)"`
 	// Disabled is true if the principal is blocked from using the API.
 	Disabled bool      `json:"disabled,omitempty"`
-	Version  uint64    `json:"version" doc:"changes with every update; send it as base when you update the principal"`
+	Version  uint64    `json:"version" doc:"changes with every update; to update this user or service account, send the value in the field base"`
 	Created  time.Time `json:"created"`
 	LastUsed time.Time `json:"last_used,omitzero" doc:"the time of the last login, rounded down to the hour"`
 	// Reviewed is the time of the last access review, and Reviewer is the user who did it.
@@ -40,7 +40,7 @@ type PrincipalView struct {
 // TokenView describes a token without its secret, which only the token's owner has.
 type TokenView struct {
 	ID      string    `json:"id"`
-	Roles   []Grant   `json:"roles,omitempty" doc:"restricts the token to a subset of the principal's roles"`
+	Roles   []Grant   `json:"roles,omitempty" doc:"restricts the token to some of the roles of its user or service account"`
 	Expires time.Time `json:"expires,omitzero" doc:"absent if the token never expires"`
 	// By is the user who created the token.
 	By      string    `json:"by"`
@@ -59,7 +59,7 @@ type PrincipalRequest struct {
 	Certificates []string `json:"certificates,omitempty" maxItems:"20"`
 	Logins       []string `json:"logins,omitempty" maxItems:"20"`
 	Disabled     bool     `json:"disabled,omitempty"`
-	BaseVersion  uint64   `json:"base,omitempty" doc:"the version on which this update is based; 0 for a new principal"`
+	BaseVersion  uint64   `json:"base,omitempty" doc:"the version of the user or service account that you last read; 0 to create a new one"`
 	// By and Reason are the author of the change and the reason for it, for the audit log.
 	By     string `json:"by,omitempty" maxLength:"200"`
 	Reason string `json:"reason,omitempty" maxLength:"200"`
@@ -67,7 +67,7 @@ type PrincipalRequest struct {
 
 // TokenRequest creates a token for a principal.
 type TokenRequest struct {
-	Roles       []Grant `json:"roles,omitempty" maxItems:"100" doc:"restricts the token to a subset of the principal's roles"`
+	Roles       []Grant `json:"roles,omitempty" maxItems:"100" doc:"restricts the token to some of the roles of its user or service account"`
 	TTL         string  `json:"ttl,omitempty" doc:"how long the token is valid, such as 720h; by default it never expires"`
 	Description string  `json:"description,omitempty" maxLength:"200" doc:"what the token is for"`
 	// By is the author of the request, for the audit log.
@@ -98,7 +98,7 @@ type AccessReviewRequest struct {
 // BreakGlassCodesRequest replaces the break-glass codes, which are one-time codes for emergency
 // access.
 type BreakGlassCodesRequest struct {
-	Count int `json:"count" minimum:"0" maximum:"50" doc:"how many codes to create; all earlier codes become invalid"`
+	Count int `json:"count" minimum:"0" maximum:"50" doc:"how many break-glass codes to create; all earlier codes become invalid"`
 	// By is the author of the request, for the audit log.
 	By string `json:"by,omitempty" maxLength:"200"`
 }
@@ -114,13 +114,13 @@ type BreakGlassCodesBody struct {
 // authentication method works.
 type BreakGlassRequest struct {
 	Code   string `json:"code" maxLength:"200"`
-	By     string `json:"by" minLength:"1" maxLength:"200" doc:"the name of the operator who uses the code"`
+	By     string `json:"by" minLength:"1" maxLength:"200" doc:"the name of the operator who uses the break-glass code"`
 	Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"recorded in the audit log"`
 }
 
 // BreakGlassSession is the emergency session that a valid [BreakGlassRequest] opens.
 type BreakGlassSession struct {
-	Token string `json:"token" doc:"send it in the header Authorization: Bearer"`
+	Token string `json:"token" doc:"the token to send with later requests, in the header Authorization: Bearer TOKEN"`
 	// Expires is when the session ends.
 	Expires  time.Time `json:"expires"`
 	ReadOnly bool      `json:"read_only_session" doc:"this witness has no quorum, so the token allows only reads, and only on this witness"`

@@ -11,12 +11,12 @@ import (
 type Alert struct {
 	ID         uint64      `json:"id" doc:"the Raft log index at which the alert was raised"`
 	Version    uint64      `json:"version" doc:"the Raft log index of the alert's last update or acknowledgment"`
-	RootCause  string      `json:"root" doc:"the subject of the condition that is the root cause"`
+	RootCause  string      `json:"root" doc:"identifies the problem that is the root cause of the alert, such as site-down/north"`
 	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
-	Rank       int         `json:"rank" doc:"ranks the worst recent condition; a condition with a higher rank causes a new notification"`
+	Rank       int         `json:"rank" doc:"a number that rates the urgency of the alert's worst recent problem; a new notification is sent when the number increases"`
 	Flapping   bool        `json:"flapping,omitempty" doc:"the problem keeps appearing and disappearing, and the alert stays open meanwhile"`
-	Conditions []Condition `json:"conditions" doc:"up to ten conditions as of the last update, most severe first"`
-	Subjects   []string    `json:"subjects,omitempty" doc:"the subjects of all conditions that have belonged to the alert; absent once it is resolved"`
+	Conditions []Condition `json:"conditions" doc:"up to ten problems that are grouped in this alert, as of its last update, most severe first"`
+	Subjects   []string    `json:"subjects,omitempty" doc:"the identifiers of all problems that have been grouped in this alert; absent once the alert is resolved"`
 	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	// Tiers lists the tiers of the affected clusters.
 	Tiers []string `json:"tiers,omitempty"`
@@ -31,7 +31,7 @@ type Alert struct {
 	Notification int `json:"notification"`
 	// NotificationType is the type of the latest notification.
 	NotificationType string       `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved"`
-	Stages           []AlertStage `json:"stages" doc:"one entry for when the alert was raised, and one for each time it worsened or was escalated"`
+	Stages           []AlertStage `json:"stages" doc:"the history of the alert, with one entry for each time that it was raised, worsened or was escalated"`
 	// Ack is nil if the alert was never acknowledged. See [Alert.IsAcknowledged].
 	Ack *AlertAck `json:"acknowledged,omitempty"`
 	// Deliveries has the notification progress of each receiver.
@@ -41,7 +41,7 @@ type Alert struct {
 // Condition is a problem that the witnesses have detected.
 type Condition struct {
 	Kind    string `json:"kind" doc:"the kind of problem; witnessctl explain KIND shows its runbook"`
-	Subject string `json:"subject" doc:"identifies the problem as topic/name, and does not change while the problem lasts"`
+	Subject string `json:"subject" doc:"the identifier of the problem, such as site-down/north; it does not change while the problem lasts"`
 	// Cluster, Host, Witness and Site name the affected objects. Those that do not apply are empty.
 	Cluster      string   `json:"cluster,omitempty"`
 	Host         string   `json:"host,omitempty"`
@@ -75,23 +75,23 @@ type AlertStage struct {
 	Cluster      string    `json:"cluster,omitempty"`
 	Site         string    `json:"site,omitempty"`
 	Tier         string    `json:"tier,omitempty"`
-	Notification int       `json:"notification" doc:"the number of the first notification of this stage"`
+	Notification int       `json:"notification" doc:"the sequence number of the notification that announced this change in the alert's severity or escalation"`
 	Time         time.Time `json:"time"`
 }
 
 // AlertAck records that an operator has acknowledged an alert, which stops its escalation.
 type AlertAck struct {
 	Who          Attribution `json:"who"`
-	Notification int         `json:"notification" doc:"the number of the latest notification when the alert was acknowledged"`
+	Notification int         `json:"notification" doc:"the sequence number of the latest notification when the alert was acknowledged"`
 	Time         time.Time   `json:"time"`
 }
 
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
 	Receiver         string    `json:"receiver"`
-	LastDue          int       `json:"last_due" doc:"the number of the latest notification that this receiver should get"`
-	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the number of the latest notification that this receiver has accepted"`
-	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the number of the first notification that this receiver has accepted"`
+	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification that this receiver should get"`
+	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the sequence number of the latest notification that this receiver has accepted"`
+	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the sequence number of the first notification that this receiver has accepted"`
 	Via              string    `json:"via,omitempty" doc:"the witness that sent the latest delivered notification"`
 	FirstDeliveredAt time.Time `json:"first_delivered_at,omitzero"`
 	LastDeliveredAt  time.Time `json:"last_delivered_at,omitzero"`
@@ -127,7 +127,7 @@ type CheckResult struct {
 
 // LagHistory is the recent replication lag of the replicas of a cluster.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"seconds between two points; it grows from 2 to 32 during the first hour"`
+	Step   int64       `json:"step" doc:"seconds between two data points; the interval grows from 2 to 32 seconds during the first hour of recording"`
 	Series []LagSeries `json:"series"`
 }
 

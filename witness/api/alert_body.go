@@ -16,7 +16,7 @@ type AlertBody struct {
 
 // AcknowledgeRequest acknowledges an alert, which stops its escalation.
 type AcknowledgeRequest struct {
-	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason string `json:"reason,omitempty" doc:"a comment for the audit log"`
 }
 

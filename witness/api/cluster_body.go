@@ -10,7 +10,7 @@ type Explanation struct {
 	Summary      string    `json:"summary" doc:"the result in one sentence"`
 	DecisiveRule string    `json:"deciding_rule" doc:"the ID of the rule that determined the result"`
 	Findings     []Finding `json:"findings" doc:"all rules that were evaluated"`
-	Decision     *Decision `json:"plan,omitempty" doc:"the decision that the Raft leader makes in this state"`
+	Decision     *Decision `json:"plan,omitempty" doc:"what the witnesses decide to do in the cluster's current state"`
 	Ineligible   []string  `json:"ineligible,omitempty" doc:"the members that cannot be promoted, each with the reason"`
 	NextSteps    []Remedy  `json:"next_steps,omitempty" doc:"what an operator has to do; absent if no action is needed"`
 }
@@ -28,7 +28,7 @@ type ClusterHistory struct {
 type ClusterRemoval struct {
 	By    string    `json:"by,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
-	Epoch uint64    `json:"epoch" doc:"the last epoch; if the cluster is configured again, it continues from this epoch"`
+	Epoch uint64    `json:"epoch" doc:"the last value of the cluster's promotion counter (epoch); if the cluster is configured again, counting continues from this value"`
 }
 
 // QnetdInfo describes this witness's qnetd port, on which it acts as the quorum device of corosync
@@ -39,7 +39,7 @@ type QnetdInfo struct {
 	// CertRequired is true if clients must present a TLS certificate.
 	CertRequired   bool    `json:"client_certificate_required"`
 	Clients        int     `json:"clients" doc:"the number of clients connected to this witness"`
-	ContactTimeout float64 `json:"contact_limit" doc:"seconds without contact with the Raft leader after which this witness closes its sessions"`
+	ContactTimeout float64 `json:"contact_limit" doc:"this witness disconnects its corosync-qdevice clients after this many seconds without contact with the Raft leader"`
 }
 
 // QnetdBody is the status of the quorum device. It includes the information that
@@ -68,7 +68,7 @@ type QnetdCluster struct {
 	RoundIndex uint64 `json:"run,omitempty" doc:"the Raft log index at which the current voting round started"`
 	// Epoch is a counter that increases whenever a partition acquires the vote.
 	Epoch        uint64      `json:"epoch"`
-	Partition    string      `json:"partition,omitempty" doc:"the nodes of the partition that has the vote"`
+	Partition    string      `json:"partition,omitempty" doc:"the nodes of the partition that has the quorum device's vote"`
 	NoVoteReason string      `json:"not_voting,omitempty" doc:"why the quorum device does not give its full vote"`
 	Text         string      `json:"text" doc:"the decision in one sentence"`
 	Nodes        []QnetdNode `json:"nodes"`
@@ -106,10 +106,10 @@ type QnetdNode struct {
 	Vote                string  `json:"vote" doc:"the last vote of any kind that was sent to the node"`
 	LastVote            string  `json:"last_vote" doc:"the last ACK or NACK that was sent to the node"`
 	Witness             string  `json:"witness" doc:"the witness to which the node is connected"`
-	Age                 float64 `json:"age" doc:"seconds since the node connected, by the clock of the Raft log"`
+	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
-	NodeTimeout         float64 `json:"node_timeout" doc:"seconds without a message from the node after which its witness closes the session"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"seconds without contact with the node's witness after which the Raft leader closes the session"`
+	NodeTimeout         float64 `json:"node_timeout" doc:"the witness disconnects the node after this many seconds without a message from it"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"the node counts as disconnected after this many seconds without contact between its witness and the Raft leader"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.
@@ -125,7 +125,7 @@ type BatchRequest struct {
 
 // MaintenanceRequest starts or ends the maintenance mode of a lease cluster.
 type MaintenanceRequest struct {
-	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
@@ -167,7 +167,7 @@ type FencePathView struct {
 	Driver string `json:"driver"`
 	// Level is the fencing level of the device. Levels are tried in ascending order.
 	Level  int  `json:"level,omitempty"`
-	Tested bool `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
+	Tested bool `json:"tested" doc:"true if the fence device is known to control this host, because it reported power off when the host stopped"`
 	// Status is the state of the fence path. passive: a manual procedure or a watchdog, which no
 	// witness can switch. wrong: the device reported off while the host was running. none: the host
 	// has no fence device.
@@ -184,20 +184,20 @@ type DNSNameView struct {
 	TTL  int    `json:"ttl" doc:"in seconds; 0 if there are no values"`
 	// Values has the data of the returned records.
 	Values []string `json:"values"`
-	Text   string   `json:"text,omitempty" doc:"why the response differs from the normal one"`
+	Text   string   `json:"text,omitempty" doc:"why the DNS response differs from the normal response"`
 }
 
 // LagBody is the recent replication lag of a cluster's replicas, as this witness has observed it.
 type LagBody struct {
 	Meta
-	Unit string `json:"unit" doc:"bytes of WAL, or positions in the unit that the members of a lease cluster report"`
+	Unit string `json:"unit" doc:"the unit of the lag: bytes of WAL for PostgreSQL, or else the unit in which the members report their replication progress"`
 	LagHistory
 }
 
 // SwitchoverRequest asks the primary of a cluster to hand its role gracefully to a replica.
 type SwitchoverRequest struct {
 	To     string `json:"to,omitempty" maxLength:"63" doc:"the member to promote; by default, the replica with the least lag"`
-	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason string `json:"reason" doc:"recorded in the audit log"`
 	// IdempotencyKey is an idempotency key like the Idempotency-Key header, but shared by all
 	// clients of the cluster and stored only for the latest 500 requests.
@@ -236,7 +236,7 @@ type TransitionSummary struct {
 	From          string  `json:"from,omitempty"`
 	To            string  `json:"to,omitempty"`
 	Outcome       string  `json:"outcome" doc:"running, blocked, completed or failed"`
-	Seconds       float64 `json:"seconds" doc:"the time from the first phase to the last"`
+	Seconds       float64 `json:"seconds" doc:"the total duration, from the first recorded phase to the last"`
 	OutageSeconds float64 `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness observed the outage"`
 }
 
@@ -254,7 +254,7 @@ type MemberView struct {
 	Role     string   `json:"role" enum:"primary,replica,absent"`
 	State    string   `json:"state,omitempty" doc:"the state that Patroni reports"`
 	Lag      *int64   `json:"lag,omitempty" doc:"the minimum replication lag in bytes of WAL, based on the members' reports; absent if unknown"`
-	Position Position `json:"position,omitempty" doc:"for a lease cluster: the last replication position that the member reported; lag uses the same unit"`
+	Position Position `json:"position,omitempty" doc:"the replication progress that the member last reported, in the same unit as lag; only for clusters that use witness-agent or the lease API"`
 	// Timeline is the PostgreSQL timeline that Patroni reports.
 	Timeline         int64  `json:"timeline,omitempty"`
 	Version          string `json:"version,omitempty" doc:"the Patroni version"`
@@ -263,6 +263,6 @@ type MemberView struct {
 	IneligibleReason string `json:"ineligible_reason,omitempty" doc:"why the member cannot be promoted"`
 	Promoted         bool   `json:"promoted,omitempty" doc:"the member is the primary, and reports that its promotion is complete"`
 
-	Warnings    []string `json:"warnings,omitempty" doc:"for a lease cluster: questionable settings and conditions that do not block a failover"`
+	Warnings    []string `json:"warnings,omitempty" doc:"risky settings and other problems that do not block a failover; only for clusters that use witness-agent or the lease API"`
 	Maintenance bool     `json:"maintenance,omitempty" doc:"the member's agent has confirmed maintenance mode"`
 }

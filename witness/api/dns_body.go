@@ -15,7 +15,7 @@ type PoolBody struct {
 // PoolsBody lists the DNS pools.
 type PoolsBody struct {
 	Meta
-	Now                  time.Time  `json:"now" doc:"the current time, for comparison with since and expires; time without a Raft leader does not count"`
+	Now                  time.Time  `json:"now" doc:"the current time on the clock that the fields since and expires use; this clock stops while the witnesses have no Raft leader"`
 	Pools                []PoolBody `json:"pools"`
 	UnreachableWitnesses []string   `json:"unreachable_witnesses,omitempty" doc:"the witnesses that are unreachable; their health check results are ignored"`
 }
@@ -26,11 +26,11 @@ type PoolOverrideRequest struct {
 	// primary selects it. prepare lowers the TTL before a change. hold freezes the DNS responses
 	// until release. clear removes an override.
 	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear"`
-	Target   string `json:"target,omitempty" maxLength:"63" doc:"a target of the pool; omit it for prepare, hold and release, and to clear all overrides"`
+	Target   string `json:"target,omitempty" maxLength:"63" doc:"the pool target (server) to override. Omit it if state is prepare, hold or release. With the state clear, omit it to remove all overrides"`
 	Duration string `json:"for,omitempty" doc:"how long the override lasts, such as 30m; by default, until it is cleared"`
-	By       string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By       string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason   string `json:"reason" doc:"recorded in the audit log"`
-	Force    bool   `json:"force,omitempty" doc:"apply the override even if fewer than min_up healthy targets remain"`
+	Force    bool   `json:"force,omitempty" doc:"apply the override even if it leaves fewer healthy targets than the pool's min_up setting requires"`
 	DryRun   bool   `json:"dry_run,omitempty" doc:"show the resulting DNS response without changing anything"`
 }
 
@@ -45,7 +45,7 @@ type OverrideResponse struct {
 // DNSPreparation records that an operator has lowered the TTL of a cluster's DNS names before a
 // planned change of the primary.
 type DNSPreparation struct {
-	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the TTL returns to normal; absent if it stays low until it is cleared"`
+	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the TTL returns to normal; absent if the TTL stays low until an operator restores it"`
 	By          string  `json:"by"`
 	Reason      string  `json:"reason"`
 }
@@ -53,9 +53,9 @@ type DNSPreparation struct {
 // DNSPrepareRequest lowers or restores the TTL of a cluster's DNS names, so that clients follow a
 // planned change of the primary sooner.
 type DNSPrepareRequest struct {
-	State    string `json:"state" enum:"prepare,clear" doc:"prepare lowers the TTL of the cluster's DNS names before a change, and clear restores it"`
+	State    string `json:"state" enum:"prepare,clear" doc:"use prepare to lower the TTL of the cluster's DNS names before a planned change, and clear to restore the normal TTL"`
 	Duration string `json:"for,omitempty" doc:"how long the TTL stays low, such as 30m; by default, until it is cleared"`
-	By       string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By       string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason   string `json:"reason" doc:"recorded in the audit log"`
 }
 
@@ -79,7 +79,7 @@ type DNSTraceStep struct {
 	Zone   string `json:"zone,omitempty"`
 	Source string `json:"source" doc:"where the records of this name come from"`
 	Reason string `json:"reason,omitempty" doc:"the decision that produced the records"`
-	Index  uint64 `json:"entry,omitempty" doc:"the Raft log index of that decision"`
+	Index  uint64 `json:"entry,omitempty" doc:"the Raft log index of the decision that produced the records"`
 }
 
 // DNSPropagation describes one change of a DNS response, and lists the resolvers that have fetched
@@ -117,7 +117,7 @@ type ZoneKey struct {
 	// Stage is the stage of the key in its life cycle. ending: DNSSEC is disabled once the parent
 	// zone has no DS record. idle: the zone is no longer configured.
 	Stage       string  `json:"stage" enum:"incoming,ready,active,leaving,ending,idle"`
-	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the key can move to the next stage"`
+	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the DNSSEC key can move to the next stage of its rollover"`
 }
 
 // ZoneKeysBody lists the DNSSEC keys of all zones.
@@ -138,5 +138,5 @@ type ZoneKeyRequest struct {
 	// signed.
 	Disable string `json:"disable,omitempty" enum:"start,ds-withdrawn,cancel"`
 	DSTTL   string `json:"ds_ttl,omitempty" doc:"how long resolvers may cache the old DS record; default 24h"`
-	By      string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By      string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 }

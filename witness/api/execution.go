@@ -43,9 +43,9 @@ type Execution struct {
 	FinalState    string `json:"ending,omitempty"`
 	Reason        string `json:"reason,omitempty" doc:"why the execution did not complete"`
 	NextStep      string `json:"next_step,omitempty" doc:"what an operator should do next"`
-	Verdict       string `json:"verdict,omitempty" doc:"the result of a drill that has ended"`
+	Verdict       string `json:"verdict,omitempty" doc:"the result of the drill, such as passed; present after the drill has ended"`
 	VerdictReason string `json:"verdict_reason,omitempty" doc:"why the drill did not pass"`
-	Finalizing    bool   `json:"finalizing,omitempty" doc:"only steps that do not affect clients remain"`
+	Finalizing    bool   `json:"finalizing,omitempty" doc:"true if none of the remaining steps affects clients"`
 	// Paused is the current pause, or nil. State remains running during a pause.
 	Paused *Pause `json:"paused,omitempty"`
 	// Pauses lists the pauses that have ended.
@@ -173,7 +173,7 @@ type Pause struct {
 	// was paused.
 	ResumedBy string    `json:"resumed_by,omitempty"`
 	Started   time.Time `json:"started,omitzero"`
-	Until     time.Time `json:"until,omitzero" doc:"when the execution is aborted unless it is resumed"`
+	Until     time.Time `json:"until,omitzero" doc:"the deadline for resuming the paused recovery plan, after which it is aborted"`
 	Ended     time.Time `json:"ended,omitzero"`
 }
 

@@ -8,9 +8,9 @@ type FailsafeReport struct {
 	// the member does not use failsafe mode.
 	Port uint16 `json:"port,omitempty"`
 
-	Generation uint64 `json:"generation,omitempty" doc:"for the primary: the generation in the last response that it received"`
-	Reached    bool   `json:"reached,omitempty" doc:"for the primary: every standby has recently responded to a failsafe request"`
-	Error      string `json:"error,omitempty" maxLength:"500" doc:"for the primary: which standby does not respond"`
+	Generation uint64 `json:"generation,omitempty" doc:"sent by the primary: the value of generation in the last response that it received from the witnesses"`
+	Reached    bool   `json:"reached,omitempty" doc:"sent by the primary: true if every standby has recently responded to the primary's direct (failsafe) requests"`
+	Error      string `json:"error,omitempty" maxLength:"500" doc:"sent by the primary: which standby does not respond"`
 	// Active is true if the primary's lease renewal is overdue, and it keeps running because the
 	// standbys have promised not to take over.
 	Active bool `json:"active,omitempty"`
@@ -26,7 +26,7 @@ type FailsafeReport struct {
 // FailsafeResponse tells a member how to take part in failsafe mode. Each response replaces the
 // previous one.
 type FailsafeResponse struct {
-	Generation uint64 `json:"generation" doc:"changes with the epoch and with the members of the cluster"`
+	Generation uint64 `json:"generation" doc:"a version number that changes when a primary is promoted or the members of the cluster change"`
 	// Peers is sent to the primary, which may keep running without the witnesses only while all of
 	// these standbys promise not to take over.
 	Peers []FailsafePeer `json:"peers,omitempty"`

@@ -32,7 +32,7 @@ type FenceRequest struct {
 // FailoverTarget is the primary that a power-off is meant to replace.
 type FailoverTarget struct {
 	Cluster string `json:"cluster" maxLength:"63"`
-	Epoch   uint64 `json:"epoch" doc:"the epoch of the cluster when the client decided on the failover"`
+	Epoch   uint64 `json:"epoch" doc:"the cluster's promotion counter (epoch) at the time when the client decided to fail over"`
 }
 
 // These are the values of [FenceRequest.Op].
@@ -129,7 +129,7 @@ type RequestOutcome struct {
 	// changed, or may still change until the deadline. It is absent if the request was not
 	// evaluated.
 	Effect   Effect    `json:"effect,omitempty" enum:"none,pending,started,done,unknown"`
-	Deadline time.Time `json:"deadline,omitzero" doc:"the request will not start after this time; absent if it can no longer start"`
+	Deadline time.Time `json:"deadline,omitzero" doc:"the deadline by which the request must start; absent if the request can no longer start"`
 }
 
 // DeviceView is a fence device of a host, without its settings.

@@ -31,7 +31,7 @@ type DeviceTest struct {
 	State       string   `json:"state"`
 	Identity    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
 	Definitive  bool     `json:"permanent,omitempty" doc:"the device itself reported the error, so a retry would not help"`
-	FollowsHost bool     `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
+	FollowsHost bool     `json:"tested" doc:"true if the fence device is known to control this host, because it reported power off when the host stopped"`
 	Errors      []string `json:"errors" doc:"problems that prevent a power-off through this device"`
 	Warnings    []string `json:"warnings" doc:"problems that do not prevent a power-off"`
 	Duration    float64  `json:"duration" doc:"seconds that the check took"`

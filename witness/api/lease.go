@@ -37,7 +37,7 @@ type ReleaseRequest struct {
 	// Epoch is the epoch to release. If it is omitted, leave must be true, and the session releases
 	// any epoch that it holds.
 	Epoch      uint64 `json:"epoch,omitempty"`
-	Unused     bool   `json:"unused,omitempty" doc:"the service accepted no write in this epoch, so the replicas have missed nothing"`
+	Unused     bool   `json:"unused,omitempty" doc:"true if the service has accepted no write since its promotion, so the replicas have missed nothing"`
 	EndSession bool   `json:"leave,omitempty" doc:"also end the session"`
 }
 
@@ -45,7 +45,7 @@ type ReleaseRequest struct {
 // decide which member may become the primary.
 type MemberReport struct {
 	Ready   bool   `json:"ready,omitempty" doc:"the member is a healthy primary, or a replica that can be promoted"`
-	Primary bool   `json:"primary,omitempty" doc:"the service accepts writes. DNS returns the lease holder only after it has reported this"`
+	Primary bool   `json:"primary,omitempty" doc:"true if the service accepts writes. DNS points clients to a new primary only after that primary has reported true"`
 	Reason  string `json:"reason,omitempty" maxLength:"500" doc:"why the member is not ready"`
 
 	// Unchecked says why the primary's health cannot be checked although it is running. This never
@@ -54,7 +54,7 @@ type MemberReport struct {
 	// Failure is, in a release, the failure that made the primary step down. It is absent if the
 	// release was planned.
 	Failure  string   `json:"failure,omitempty" maxLength:"500"`
-	Warnings []string `json:"warnings,omitempty" maxItems:"8" doc:"questionable settings, up to 500 bytes each. They are shown, and affect no decision"`
+	Warnings []string `json:"warnings,omitempty" maxItems:"8" doc:"warnings about risky settings, up to 500 bytes each. They are shown to operators and do not affect failover"`
 
 	// WritesBlocked says why the primary accepts no writes, if a failover would not fix the cause.
 	// This affects only the health status.
@@ -73,8 +73,8 @@ type MemberReport struct {
 	// Position is the data that the member has received, whether applied or not, as a number for
 	// each replication history. Omit it for a service without data.
 	Position Position `json:"position,omitempty" maxProperties:"32"`
-	Follows  uint64   `json:"follows,omitempty" doc:"the epoch of the primary from which this member currently replicates without having diverged"`
-	After    uint64   `json:"after,omitempty" doc:"the epoch that the member knew to have ended before it read its position"`
+	Follows  uint64   `json:"follows,omitempty" doc:"identifies the primary from which this member replicates, by that primary's epoch (promotion counter). Omit it if the member's data has diverged"`
+	After    uint64   `json:"after,omitempty" doc:"shows that position was read after the old primary had stopped. The value is the epoch (promotion counter) of that old primary"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -158,9 +158,9 @@ const (
 type LeaseResponse struct {
 	// Lease is the name of the lease cluster.
 	Lease      string `json:"lease"`
-	Epoch      uint64 `json:"epoch" doc:"the epoch of the current lease holder, or the last epoch if there is none"`
-	HoldsLease bool   `json:"holds" doc:"this session holds the lease. The lease lasts for ttl, counted from just before the call was sent"`
-	TTL        int64  `json:"ttl" doc:"seconds for which the session is valid; 0 if it has ended"`
+	Epoch      uint64 `json:"epoch" doc:"the cluster's promotion counter (epoch); it keeps its last value while no member holds the lease"`
+	HoldsLease bool   `json:"holds" doc:"true if the caller holds the lease. The lease is valid for ttl seconds, counted from just before the caller sent the request"`
+	TTL        int64  `json:"ttl" doc:"seconds for which the caller's session with the witnesses is valid; 0 if the session has ended"`
 	// Action is what the client must do. serve: run as the primary. release: stop accepting writes,
 	// then release the lease. follow: replicate from the lease holder. acquire: the lease is free,
 	// so try to acquire it. wait: change nothing.
@@ -171,7 +171,7 @@ type LeaseResponse struct {
 	// most a third of ttl, and shorter for a standby and while the lease holder may change.
 	NextCallIn float64 `json:"next_call_in"`
 
-	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"only for members that take part in failsafe mode"`
+	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"instructions for failsafe mode, in which the primary keeps running without the witnesses; present only for members that use this mode"`
 
 	// Holder is the member that holds the lease, or "" if there is none.
 	Holder    string   `json:"holder,omitempty"`
@@ -184,7 +184,7 @@ type LeaseResponse struct {
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 
-	RollBack    bool `json:"roll_back,omitempty" doc:"with the action release: the promotion took too long. Let the former primary acquire the lease"`
+	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller's promotion took too long, so it must let the former primary acquire the lease. Sent only if action is release"`
 	Maintenance bool `json:"maintenance,omitempty" doc:"the cluster is in maintenance mode: do not start or repair the service"`
 }
 

@@ -46,7 +46,7 @@ type Measurement struct {
 // MeasuredPhase is one point in a measured outage.
 type MeasuredPhase struct {
 	Name string   `json:"name"`
-	At   Duration `json:"at" doc:"the time since the last acknowledged write"`
+	At   Duration `json:"at" doc:"the time from the last acknowledged write before the outage until this phase"`
 }
 
 // DataLoss is the data that a failover lost, as measured by a test client that writes numbered
@@ -86,21 +86,21 @@ type PlanForecast struct {
 
 // DrillResult is the result of one drill, which is a scheduled or manual test of recovery.
 type DrillResult struct {
-	ID uint64 `json:"id" doc:"the ID of the drill's execution; if the drill did not run, the Raft log index of this result"`
+	ID uint64 `json:"id" doc:"the ID of this run of the drill (its execution ID); if the drill did not run, the Raft log index of this result"`
 	// Drill is the name of the drill in the configuration.
 	Drill string `json:"drill"`
 	// Kind is the type of the drill, such as dry-run, switchover or fence-test.
 	Kind     string   `json:"kind"`
 	Clusters []string `json:"clusters,omitempty"`
-	Subject  string   `json:"subject,omitempty" doc:"the replica's host, the witness or the scratch host that the drill used"`
+	Subject  string   `json:"subject,omitempty" doc:"the machine that the drill used: a replica's host, a witness, or the host for a restore test"`
 	Outcome  string   `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
 	// Reason explains Outcome.
 	Reason  string `json:"reason,omitempty"`
-	Repeats int    `json:"repeats,omitempty" doc:"the number of earlier dry runs in the same month that had the same result and are not stored separately"`
+	Repeats int    `json:"repeats,omitempty" doc:"the number of earlier dry runs in the same month with the same result; they are only counted here, and not stored separately"`
 	// Text describes the result for operators.
 	Text        string    `json:"text"`
 	Ran         bool      `json:"ran" doc:"false if the drill was missed, refused or skipped"`
-	ScheduledAt time.Time `json:"planned,omitzero" doc:"absent if an operator started the drill"`
+	ScheduledAt time.Time `json:"planned,omitzero" doc:"the time for which the drill was scheduled; absent if an operator started the drill"`
 	// Time is when the drill started or was abandoned.
 	Time          time.Time `json:"time"`
 	AutomaticTime Duration  `json:"automatic_time,omitempty" doc:"the time spent on automatic steps"`
@@ -121,7 +121,7 @@ type DrillResult struct {
 // DrillTrend summarizes the results of a drill.
 type DrillTrend struct {
 	Outcomes map[string]int `json:"verdicts" doc:"the number of drills with each verdict"`
-	Metric   string         `json:"metric" doc:"the measurement that count, median, worst and sparkline refer to"`
+	Metric   string         `json:"metric" doc:"the name of the measurement that the fields count, median, worst and sparkline summarize"`
 	Count    int            `json:"count" doc:"the number of drills that have this measurement"`
 	// Median and Worst are the median and the largest value of Metric.
 	Median Duration `json:"median"`

@@ -7,7 +7,7 @@ type PlanView struct {
 	Name string `json:"name"`
 	// Clusters lists the clusters that the plan moves.
 	Clusters      []string `json:"clusters"`
-	Generated     bool     `json:"generated" doc:"the steps were generated, because none are configured"`
+	Generated     bool     `json:"generated" doc:"true if Quorate generated the plan's steps, because the configuration defines none"`
 	LastExecution uint64   `json:"last,omitempty" doc:"the ID of the plan's latest execution"`
 }
 
@@ -24,7 +24,7 @@ type StartExecutionRequest struct {
 	// Mode is planned or failover. A failover powers off the primaries that are not at the target,
 	// and loses any writes that have not reached a replica.
 	Mode     string   `json:"mode,omitempty" enum:"planned,failover"`
-	By       string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By       string   `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason   string   `json:"reason,omitempty" doc:"recorded in the audit log; required except for a dry run"`
 	Override []string `json:"override,omitempty" maxItems:"19" doc:"the IDs of the rules to override"`
 	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps, and check the preconditions and endpoints, without changing anything"`
@@ -67,7 +67,7 @@ type DrillHistoryBody struct {
 
 // DrillRequest gives the author and the reason of an operation on a drill, such as starting it.
 type DrillRequest struct {
-	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason string `json:"reason" doc:"recorded in the audit log"`
 }
 
@@ -80,7 +80,7 @@ type DrillSkipRequest struct {
 // CommitResponse is the response to a change that was committed to the Raft log.
 type CommitResponse struct {
 	Meta
-	ID uint64 `json:"id" doc:"the Raft log index of the change; for a drill that was started, this is the ID of its execution"`
+	ID uint64 `json:"id" doc:"the Raft log index of the change; if the request started a drill, this is also the ID of that run (its execution ID)"`
 }
 
 // ExecutionBody contains one execution of a recovery plan and its progress.
@@ -90,7 +90,7 @@ type ExecutionBody struct {
 	// and contains the results of its initial checks.
 	Execution  *Execution        `json:"execution"`
 	Waiting    map[string]string `json:"waiting,omitempty" doc:"what each waiting step is waiting for, by step ID"`
-	CanApprove []string          `json:"can_approve,omitempty" doc:"when reading an execution: the approval steps that the caller can approve now"`
+	CanApprove []string          `json:"can_approve,omitempty" doc:"the approval steps that the caller can approve now; present only in the response to a read"`
 	// Queued is true for an abort without a Raft leader. This witness resumes client traffic on its
 	// own, and commits the abort when there is a leader again.
 	Queued    bool           `json:"queued,omitempty"`
@@ -121,13 +121,13 @@ type AbortRequest struct {
 	// Rollback also moves the clusters back, and powers on the hosts that fence steps have powered
 	// off; this requires the same permissions as starting the execution.
 	Rollback bool   `json:"rollback,omitempty"`
-	By       string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By       string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason   string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
 // PauseRequest pauses or resumes an execution.
 type PauseRequest struct {
-	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
@@ -139,14 +139,14 @@ type ReportNoteRequest struct {
 	Text   string `json:"text" maxLength:"500"`
 	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"the owner of an action item"`
 	Due    string `json:"due,omitempty" maxLength:"10" doc:"the due date of an action item, such as 2027-03-31"`
-	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
 	Reason string `json:"reason,omitempty" doc:"recorded in the audit log"`
 }
 
 // TasksBody lists the running steps that one agent has to perform.
 type TasksBody struct {
 	Meta
-	Tasks []Task `json:"tasks" doc:"start or stop a task only after a read with consistent=true, and run each key at most once"`
+	Tasks []Task `json:"tasks" doc:"the recovery plan steps that this agent must run. Before you start or stop a task, read this list with consistent=true. Never run two tasks with the same key"`
 }
 
 // TaskOutcomeResponse is the response to a [TaskOutcome]. Only the first outcome of a step is

@@ -8,7 +8,7 @@ import (
 // Request is a request to fence, power on or reboot a host, to confirm that it is off, or to switch
 // over.
 type Request struct {
-	ID uint64 `json:"id,omitempty" doc:"the index of its entry in the Raft log"`
+	ID uint64 `json:"id,omitempty" doc:"the ID of the request, which is the index of its entry in the Raft log"`
 	// Kind is fence-off, fence-on, reboot, confirm-off or switchover.
 	Kind string `json:"kind"`
 	// Host is the target of every kind except a switchover, which names a Cluster.
@@ -48,7 +48,7 @@ type Request struct {
 	Time    time.Time `json:"time,omitzero" doc:"when the request was recorded"`
 	// EndedAt is zero while the request is open.
 	EndedAt           time.Time `json:"ended,omitzero"`
-	ApprovalExpiresAt time.Time `json:"expires,omitzero" doc:"the deadline for an approval; any time without a Raft leader is added to it"`
+	ApprovalExpiresAt time.Time `json:"expires,omitzero" doc:"the deadline for an approval; it is extended by any period in which the witnesses have no Raft leader"`
 }
 
 // Approval is a second user's approval of a request.
@@ -80,7 +80,7 @@ type Action struct {
 	Rule string `json:"rule,omitempty"`
 	// DecisionReason explains why the action was started.
 	DecisionReason string `json:"decision_reason,omitempty"`
-	Outcome        string `json:"outcome" doc:"only confirmed means that the action succeeded"`
+	Outcome        string `json:"outcome" doc:"the result of the power action; the action succeeded only if the value is confirmed"`
 	// EvidenceKind is the kind of evidence that confirmed a power-off.
 	EvidenceKind Evidence `json:"grade,omitempty"`
 	// Reason explains Outcome.
@@ -90,7 +90,7 @@ type Action struct {
 	PlannedAt time.Time `json:"planned"`
 	// EndedAt is zero while the action is pending.
 	EndedAt    time.Time `json:"ended,omitzero"`
-	Cancelable bool      `json:"revocable,omitempty" doc:"no command has been sent to a device yet"`
+	Cancelable bool      `json:"revocable,omitempty" doc:"true if no command has been sent to a fence device yet"`
 	// DeferIf names a condition under which a power-off ends without a command to the device:
 	// host-answers, device-answers, or "" for none.
 	DeferIf string `json:"defer_if,omitempty"`
@@ -106,7 +106,7 @@ type Preview struct {
 	DecisiveRule string `json:"deciding_rule"`
 	// Findings lists the rules in the order of evaluation.
 	Findings []Finding `json:"findings"`
-	Decision *Decision `json:"plan,omitempty" doc:"absent if the request would have to wait"`
+	Decision *Decision `json:"plan,omitempty" doc:"what the witnesses would decide to do; absent if the request would have to wait"`
 }
 
 // Decision describes the actions that the Raft leader has chosen for a cluster or a request. A

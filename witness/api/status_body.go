@@ -15,7 +15,7 @@ type RoundTrip struct {
 // worst of their measurements.
 type LastDrill struct {
 	Name      string    `json:"name"`
-	Execution uint64    `json:"execution,omitempty" doc:"the ID of the drill's execution, while that is still stored"`
+	Execution uint64    `json:"execution,omitempty" doc:"the ID of this run of the drill (its execution ID); absent once the details of the run are no longer stored"`
 	Time      time.Time `json:"time" doc:"when the drill started"`
 	// Result is the result of the drill. The value passed means that the RTO and RPO that applied
 	// at the time were measured and met.
@@ -40,11 +40,11 @@ type PendingApproval struct {
 	Step      string `json:"step,omitempty" doc:"the ID of the approval step in the execution"`
 	Request   uint64 `json:"request,omitempty"`
 	Text      string `json:"text" doc:"what needs approval, and the reason that its author gave"`
-	By        string `json:"by" doc:"the author, who cannot give the approval"`
+	By        string `json:"by" doc:"the user who made the request, and who therefore cannot approve it"`
 	// Clusters lists the affected clusters.
 	Clusters    []string `json:"clusters"`
 	SecondsLeft float64  `json:"seconds_left" doc:"seconds until the wait for approval times out"`
-	CanApprove  bool     `json:"can_approve" doc:"the caller can approve now; while access control is disabled, this depends on the name that the caller gives"`
+	CanApprove  bool     `json:"can_approve" doc:"true if the caller can approve now. If access control is disabled, the caller is identified by the name that it sends"`
 }
 
 // Activity is a recovery plan execution, a failover or a switchover that is in progress.

@@ -26,7 +26,7 @@ const (
 
 // Task is a running step of a recovery plan that an agent has to perform.
 type Task struct {
-	Key string `json:"key" doc:"identifies this run of the step. Run each key at most once"`
+	Key string `json:"key" doc:"identifies this run of the step. Never run two tasks with the same key"`
 	// Execution is the ID of the execution that contains the step.
 	Execution uint64 `json:"execution"`
 	// Plan is the name of the recovery plan.
@@ -34,7 +34,7 @@ type Task struct {
 	// Mode is the mode of the execution, such as [ExecutionFailover].
 	Mode        string     `json:"mode"`
 	Step        TaskStep   `json:"step"`
-	Epoch       uint64     `json:"epoch" doc:"the epoch of the cluster when the step started"`
+	Epoch       uint64     `json:"epoch" doc:"the cluster's promotion counter (epoch) when the step started"`
 	SecondsLeft float64    `json:"seconds_left" doc:"seconds until the step times out"`
 	Primary     TaskMember `json:"primary,omitzero" doc:"the current primary"`
 	Target      TaskMember `json:"target,omitzero" doc:"the member to which the resources move"`
@@ -50,7 +50,7 @@ type TaskStep struct {
 	ID string `json:"id"`
 	// Kind is the type of the step, such as [StepHook] or [StepCheck].
 	Kind    string `json:"kind"`
-	Command string `json:"command,omitempty" doc:"for a hook: the name of a command in the agent's configuration"`
+	Command string `json:"command,omitempty" doc:"for a step of the kind hook: the name of a command in the agent's configuration"`
 }
 
 // TaskMember is the location of a cluster member.
@@ -69,8 +69,8 @@ type TaskOutcome struct {
 	Host string `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent"`
 	// OK is true if the task succeeded.
 	OK       bool          `json:"ok,omitempty"`
-	Text     string        `json:"text" doc:"one sentence. After a failure, it gives the next step"`
-	From     string        `json:"from,omitempty" maxLength:"200" doc:"for a move: the member that ran the resources before"`
+	Text     string        `json:"text" doc:"a short description of the result. After a failure, it also tells the operator what to do next"`
+	From     string        `json:"from,omitempty" maxLength:"200" doc:"the member that ran the Pacemaker resources before this task moved them"`
 	Findings []TaskFinding `json:"findings,omitempty" maxItems:"20"`
 }
 

@@ -66,10 +66,10 @@ type Transition struct {
 	Request uint64 `json:"request,omitempty"`
 	// Phases are in chronological order.
 	Phases            []Phase  `json:"phases"`
-	Blackout          bool     `json:"blackout,omitempty" doc:"all witnesses were down for a while, so the durations come from wall clocks"`
+	Blackout          bool     `json:"blackout,omitempty" doc:"true if all witnesses were down for part of the time; the durations are then based on system clocks and may be less accurate"`
 	Outage            Duration `json:"outage_seconds,omitempty" doc:"how long clients could not write, if that was observed"`
-	OutageUncertainty Duration `json:"outage_within_seconds,omitempty" doc:"how much shorter the outage may have been"`
-	Duration          Duration `json:"duration_seconds" doc:"the time from the first phase to the last"`
+	OutageUncertainty Duration `json:"outage_within_seconds,omitempty" doc:"the uncertainty of outage_seconds; the real outage may have been shorter by up to this many seconds"`
+	Duration          Duration `json:"duration_seconds" doc:"the total duration of the failover or switchover, from its first phase to its last"`
 }
 
 // Phase is one point in a failover or switchover.

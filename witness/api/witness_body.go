@@ -9,7 +9,7 @@ type BackupStatus struct {
 	Dir        string `json:"dir,omitempty" doc:"the backup directory on this witness"`
 	// Copies is the number of backup files in Dir.
 	Copies  int       `json:"copies"`
-	Last    time.Time `json:"last,omitzero" doc:"when the newest backup was last known to be up to date"`
+	Last    time.Time `json:"last,omitzero" doc:"the last time at which the newest backup still matched the witness's data"`
 	LastAge float64   `json:"last_age,omitempty" doc:"seconds since that time"`
 	Overdue bool      `json:"late" doc:"the newest backup is older than the configuration allows"`
 	Error   string    `json:"error,omitempty" doc:"why the last attempt failed"`
@@ -51,7 +51,7 @@ type SettingsRequest struct {
 type ConfirmSettingsRequest struct {
 	// ID identifies the change to confirm.
 	ID    string `json:"id" maxLength:"64"`
-	Force bool   `json:"force,omitempty" doc:"confirm if this witness reaches a majority of the witnesses; by default it must reach all of them"`
+	Force bool   `json:"force,omitempty" doc:"confirm the new settings even if this witness reaches only a majority of the witnesses; by default it must reach all of them"`
 }
 
 // MembershipRequest has the fields that are common to all changes of the witness cluster's
@@ -105,7 +105,7 @@ type CertRequest struct {
 	// Kind is the kind of certificate. The value qdevice issues a certificate for the nodes of a
 	// corosync cluster, which are not principals.
 	Kind string `json:"kind,omitempty" enum:"principal,qdevice" default:"principal"`
-	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the principal, or the cluster_name in corosync.conf"`
+	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the user or service account, or the cluster_name in corosync.conf"`
 	// TTL is the number of seconds for which the certificate is valid; the default is one year, or
 	// ten years for a corosync cluster.
 	TTL float64 `json:"ttl,omitempty" minimum:"1"`

@@ -134,8 +134,8 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 		return
 	case progress.Seq < old.Seq || progress.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the delivery of event %d to audit collector %s was not recorded. "+
-				"Deliveries are already recorded up to event %d, and the audit log ends at event %d",
+			"a confirmation that event %d reached audit collector %s was ignored. "+
+				"The event number must be between %d (already confirmed) and %d (the newest event)",
 			progress.Seq, progress.Collector, old.Seq, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:

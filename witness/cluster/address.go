@@ -125,7 +125,8 @@ func (w *RemediationBuilder) adviseActualHost() bool {
 		"ran on "+actual+" instead of its configured host")
 	w.AddStep("power off the host on which the primary actually runs:", "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
-	w.AddStep(fmt.Sprintf("then verify that no primary runs on %s, and confirm this:", c.PrimaryHost), "",
+	w.AddStep(fmt.Sprintf("then verify that no primary runs on %s, "+
+		"and confirm this to the witnesses:", c.PrimaryHost), "",
 		"witnessctl fence confirm-off "+c.PrimaryHost+" --reason 'verified that it runs no primary'")
 	return true
 }

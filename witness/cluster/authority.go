@@ -50,9 +50,9 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 	host, known := s.RequesterHost(request.Requester, request.Host)
 	switch {
 	case !known:
-		return false, fmt.Sprintf("the request names %q as its requester, but no configured host, "+
-			"address or member has that name. "+
-			"Add it to the configuration, or omit the requester",
+		return false, fmt.Sprintf("the requester %q is unknown. It matches no host, "+
+			"address or member in the configuration. Add the requester to the configuration, "+
+			"or send the request without a requester",
 			request.Requester)
 	case s.Host(host).Fenced:
 		return false, fmt.Sprintf("%s is fenced, so it is not allowed to request a power action", host)
@@ -62,7 +62,8 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 	if _, targetInCluster := s.Placements[request.Host]; !targetInCluster {
 		checkedHost = host
 	}
-	text := fmt.Sprintf("%[1]s is allowed to make this request. Neither %[1]s nor %[2]s belongs to a cluster",
+	text := fmt.Sprintf("%[1]s is allowed to make this request. No cluster is affected, "+
+		"because neither %[1]s nor %[2]s belongs to a cluster",
 		host, request.Host)
 	for c := range s.MembersOnHost(checkedHost) {
 		if c.Spec.MemberOn(host) == nil {
@@ -73,7 +74,8 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 		var ok bool
 		if ok, text = c.kind.HasVote(s, c, host); !ok {
 			return false, fmt.Sprintf("%s is not allowed to request a power action. "+
-				"It is not on the active side of cluster %s: %s",
+				"Only the primary of cluster %s (or a corosync node with the quorum device's vote) may do so. "+
+				"Details: %s",
 				host, c.Name, text)
 		}
 	}
@@ -99,7 +101,8 @@ func (s *Registry) CheckActionMayStart(action *Action) error {
 		}
 		needsPowerOff := func(other *Cluster, _ string) bool { return other.awaitsPowerOff(action.Host) }
 		if c.Traits().SinglePrimary && s.findClusterOnHost(action.Host, needsPowerOff) == nil {
-			return fmt.Errorf("the primary on %s has stopped accepting writes", action.Host)
+			return fmt.Errorf("the power-off is no longer needed, because the primary on %s has stopped accepting "+
+				"writes", action.Host)
 		}
 		return c.kind.CheckFenceNeeded(c, action.Host)
 	}

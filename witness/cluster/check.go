@@ -22,9 +22,8 @@ func (s *Registry) CheckDecision(decision *Decision) *entry.Error {
 		// decision rules changes.
 		if decision.ClusterVersion != c.Version || decision.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict,
-				"a decision for %s is outdated and was discarded, because the cluster changed in the meantime. "+
-					"No action is needed. Details: decided at version %d and epoch %d, now at version %d and "+
-					"epoch %d",
+				"a planned action for %s was discarded, because the state of the cluster changed in the meantime. "+
+					"No action is needed. Details: decided at version %d and epoch %d, now at version %d and epoch %d",
 				c.Name, decision.ClusterVersion, decision.Epoch, c.Version, c.Epoch)
 		}
 	}
@@ -63,7 +62,8 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"the request was to share the result of power action %s, but that action has already ended",
+				"the request could not be merged with the identical power action %s, "+
+					"because that action has already ended",
 				decision.JoinAction)
 		}
 	}
@@ -159,7 +159,8 @@ func checkPowerOn(s *Registry, decision *Decision, planned *PlannedAction) *entr
 		return entry.Unsafef("the power-on was not started, because it does not match the request")
 	}
 	if planned.RevokeLease {
-		return entry.Unsafef("the Raft leader's decision is invalid, because a power-on cannot revoke a lease")
+		return entry.Unsafef("internal error: the witnesses discarded a power-on that would also have revoked the " +
+			"primary's lease. Report this as a bug")
 	}
 	// If a power-on overtook the power-off that a failover waits for, the confirmation would be
 	// about a machine that is running again.
@@ -181,8 +182,8 @@ func checkSwitchover(s *Registry, c *Cluster, decision *Decision, planned *Plann
 			return nil
 		}
 	}
-	return entry.Unsafef("the switchover was not started. It requires a request, a running primary, " +
-		"and no other failover or switchover in progress")
+	return entry.Unsafef("the switchover was not started. A switchover must be requested, " +
+		"and needs a running primary. It cannot start during a failover or another switchover")
 }
 
 // isRequested reports whether an action matches the request of its decision. That request must be
@@ -236,7 +237,8 @@ func checkPowerOff(s *Registry, c *Cluster, decision *Decision, planned *Planned
 		return checkRequestedBlastRadius(s, decision, planned)
 	}
 	if c == nil {
-		return entry.Unsafef("%s is not powered off, because no request or failover requires that", planned.Host)
+		return entry.Unsafef("%s will not be powered off, because no request or failover requires a "+
+			"power-off", planned.Host)
 	}
 	if c.FormerPrimaryOn(planned.Host) != nil {
 		return checkFormerFence(s, c, planned)

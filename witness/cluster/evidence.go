@@ -79,7 +79,7 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 			*e = EvidenceStatus{
 				Kind: e.Kind,
 				Reason: fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped. "+
-					"See `accepted_evidence`", c.Name, e.Kind),
+					"That safeguard is not listed in the cluster's `accepted_evidence` setting", c.Name, e.Kind),
 				NextSteps: []api.Remedy{{Text: fix}},
 			}
 		}
@@ -231,11 +231,11 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 	e, holds := s.EvidenceOf(c, planned.Evidence)
 	switch {
 	case !holds:
-		return entry.Unsafef("the failover cannot continue without fencing. "+
-			"There is no evidence of type %q that the primary of %s has stopped", planned.Evidence, c.Name)
+		return entry.Unsafef("the failover cannot continue without fencing. The safeguard %q does not guarantee that "+
+			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafef("the failover has to wait another %s. "+
-			"Only then does the primary of %s count as stopped (evidence type %q)",
+		return entry.Unsafef("the failover has to wait another %s. After that, the primary of %s counts as stopped, "+
+			"based on the safeguard %q",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil
@@ -251,7 +251,9 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 		return entry.Unsafef("fast failover cannot start, because it is disabled for %s", c.Name)
 	}
 	if !hasTwoFailureSignals(s, c) {
-		return entry.Unsafef("fast failover requires two independent signals that %s is down", c.PrimaryHost)
+		return entry.Unsafef("fast failover requires two independent signs that %s is down. "+
+			"Two witnesses must be unable to reach the host, and the primary must have lost its connection or missed "+
+			"a lease renewal", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",

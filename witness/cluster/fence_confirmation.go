@@ -217,8 +217,9 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 	// checkFenceSpread fails if too many hosts of the cluster would have been powered off within
 	// the fence window.
 	if ok, _ := checkFenceSpread(s, c, s.Now, next.Host); !ok {
-		step.Text = "wait until `fence_window` (10 minutes by default) has passed since the other hosts were powered " +
-			"off. Then power-cycle " + next.Host + " to test its fence device:"
+		step.Text = "other hosts of this cluster were powered off recently, " +
+			"so first wait for `fence_window` (10 minutes by default) to pass. " +
+			"Then power-cycle " + next.Host + " to test its fence device:"
 	}
 	return hosts, []api.Remedy{step}
 }

@@ -51,6 +51,6 @@ func FormatIneligibleList(members []string) string {
 
 // FormatBlocked says that a failover is blocked for the given reason.
 func FormatBlocked(c *Cluster, reason string) string {
-	return fmt.Sprintf("primary %s has lost its lease, and the failover of %s is blocked: %s",
+	return fmt.Sprintf("primary %s has lost its lease, and the failover of %s is blocked. Cause: %s",
 		c.Primary, c.Name, reason)
 }

@@ -153,7 +153,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 			"It will be fenced only if it is found to accept writes"
 	case former.Evidence == host.EvidenceAssumed && (former.Attempts == 0 || bootGraceEnded):
 		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
-		return item, subject + " is being fenced. The failover assumed that it had stopped, but this is unconfirmed"
+		return item, subject + " is being fenced. The failover only assumed that this member had stopped, " +
+			"and nothing has confirmed that"
 	case former.Attempts == 0:
 		item.DeferIf = DeferIfHostAnswers
 		return item, subject + " is not confirmed off. It will be fenced unless it responds"

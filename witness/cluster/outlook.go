@@ -268,7 +268,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Outcome = health.OutcomeUnknown
 		assessment.Cause = health.CauseReplicaAPIUnreachable
 		assessment.Reason = "a failover may not complete. " +
-			"With quorum commit, the witnesses need Patroni's REST API to fail over. " +
+			"With quorum-based synchronous replication, " +
+			"the witnesses must query Patroni's REST API on the standbys before a failover. " +
 			"No witness has reached that API on " + strings.Join(unreached, ", ")
 		assessment.NextSteps = []api.Remedy{
 			{
@@ -290,7 +291,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Outcome = health.OutcomeManual
 		assessment.Cause = health.CauseManualFailover
 		assessment.Reason = fmt.Sprintf("%s would need a manual failover. "+
-			"The witnesses would be unable to fence %s, and would have no other evidence that it has stopped",
+			"The witnesses would be unable to fence %s, and could not confirm in any other way that it has stopped",
 			failure, failure.Host)
 		assessment.NextSteps = failure.fencingSteps(c, evidence)
 		return assessment

@@ -140,7 +140,8 @@ func (tx Tx) applyRequest(cmd RequestCmd) {
 		tx.ID = old.ID // A repeated request gets the ID of the original.
 		if !request.isRepeatOf(old) {
 			tx.Err = entry.Errorf(entry.CodeConflict,
-				"the idempotency key %q belongs to request %d (%s of %s%s). Use a new key for a different request",
+				"the idempotency key %q was already used for request %d (%s of %s%s). "+
+					"Use a new key for a different request",
 				request.IdempotencyKey, old.ID, message.ActionName(old.Kind), old.Host, old.Cluster)
 		}
 		return

@@ -18,8 +18,8 @@ type SelfFencer interface {
 // an automatic decision and the cluster's kind finds evidence for it in the state.
 func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
 	if c == nil || decision.Request != 0 || len(decision.Actions) != 1 {
-		return entry.Unsafef("the Raft leader's decision is invalid. " +
-			"Recording a watchdog reset must be its only action")
+		return entry.Unsafef("internal error: the Raft leader's decision is invalid. " +
+			"A watchdog reset must be recorded in an automatic decision that has no other action. Report this as a bug")
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok || c.Spec.Member(planned.Member) == nil {

@@ -86,7 +86,7 @@ func ValidatePrefix(v *host.Validator, path string, spec *ClusterSpec) {
 	hasDotSegment := strings.HasPrefix(prefix, "/./") || strings.Contains(prefix, "/../")
 	hasBadSegment := strings.Contains(prefix, "//") || hasDotSegment
 	if strings.Contains(spec.Scope, "/") || hasBadSegment {
-		advice := "The prefix must not have an empty segment or a segment of dots. Check `namespace` and `scope`"
+		advice := "The prefix must not contain `//`, or `.` or `..` between slashes. Check `namespace` and `scope`"
 		if strings.Contains(spec.Scope, "/") {
 			advice = "`scope` must not contain a slash"
 		}
@@ -183,7 +183,7 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 		case seen[evidence]:
 			v.Add(at, "%q is listed twice in `accepted_evidence`", evidence)
 		case evidence == host.EvidenceSyncReplication && !traits.SyncEvidence:
-			v.Add(at, "the evidence %s is supported only for Patroni clusters. Remove it", evidence)
+			v.Add(at, "%s is supported only for Patroni clusters. Remove it from `accepted_evidence`", evidence)
 		}
 		seen[evidence] = true
 	}

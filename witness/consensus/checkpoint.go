@@ -21,7 +21,7 @@ func (n *Node) commitCheckpoints(lead *leadership, raftNode *raft.Raft, checkpoi
 	if _, err := n.commitCommand(lead.ctx, lead, raftNode, cmd); err != nil {
 		n.opts.Log.Warn("a failover may be delayed if the Raft leader changes now. "+
 			"This witness cannot record the remaining TTL of leases in the Raft log, "+
-			"so a new leader might let them expire late",
+			"so the lease of a failed primary might expire late under a new leader",
 			"leases", len(checkpoints), "err", err)
 		return
 	}

@@ -185,7 +185,8 @@ func readRecoveryMarker(marker string, lost []string) (*recoveryMarker, error) {
 	// marker.
 	if !slices.Equal(r.LostWitnesses, lost) {
 		return nil, fmt.Errorf("an earlier recovery was interrupted. "+
-			"To complete it, repeat it and list the same witnesses as lost: %s", strings.Join(r.LostWitnesses, ","))
+			"To complete the recovery, "+
+			"run `witnessd recover` again and list the same witnesses as lost: %s", strings.Join(r.LostWitnesses, ","))
 	}
 	return &r, nil
 }

@@ -235,7 +235,7 @@ func (q *rollbackInquiry) mostUpToDateReport() peerReport {
 func (q *rollbackInquiry) checkComplete() error {
 	if missing, enough, _ := q.countReports(); !enough && len(missing) > 0 {
 		return errors.New(
-			"it is waiting for " + strings.Join(missing, " and ") + " to report the latest Raft log position",
+			"it is waiting for " + strings.Join(missing, " and ") + " to report how far the Raft log has advanced",
 		)
 	}
 	return nil

@@ -217,7 +217,7 @@ func (n *Node) handleSkipStatus(_ context.Context, _ string, req []byte) ([]byte
 	if err := json.Unmarshal(req, &at); err != nil {
 		return nil, &entry.Error{
 			Code: entry.CodeInvalid,
-			Msg:  "another witness sent a malformed position of a Raft log entry",
+			Msg:  "another witness sent a malformed index and term of a Raft log entry",
 		}
 	}
 	return json.Marshal(n.skipStatusOf(at))
@@ -255,8 +255,8 @@ func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) 
 		// applied it anywhere. Another version may have, just before a power cut.
 		if !crashedVersions[statuses[name].Version] {
 			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
-				"On the witnesses that crash, try the Quorate version that %[1]s runs. "+
-				"That version has not crashed at this entry",
+				"%[1]s runs a Quorate version that has not crashed at this entry. "+
+				"Try that version on the witnesses that crash",
 				name)
 		}
 	}

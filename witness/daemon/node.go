@@ -187,7 +187,7 @@ func (c enrollmentAdapter) AddWitness(ctx context.Context, name, peer string) er
 		Name:   name,
 		Peer:   peer,
 		By:     "witness " + c.Name(),
-		Reason: "the witness used an invitation",
+		Reason: "the witness joined with an invitation",
 	})
 	return err
 }

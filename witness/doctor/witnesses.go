@@ -102,7 +102,7 @@ func checkMembership(_ context.Context, responses *WitnessResponses) []api.Condi
 		steps = health.AdaptForAppliances(steps, membership.ApplianceNames(responses.Status[server].Witnesses))
 		out = append(out, api.Condition{
 			Severe:    true,
-			Text:      name + " is running, but does not belong to the witness cluster of the other witnesses",
+			Text:      name + " is running, but is not in the same witness cluster as the other witnesses",
 			NextSteps: steps,
 		})
 	}

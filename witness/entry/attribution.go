@@ -11,14 +11,14 @@ import (
 // Attribution records who sent a command and why. Principal is the authenticated identity. By is
 // the person whom the caller named, which is not verified. Neither field replaces the other.
 type Attribution struct {
-	Principal   string `json:"principal,omitempty" doc:"the authenticated principal"`
+	Principal   string `json:"principal,omitempty" doc:"the authenticated user or service account"`
 	By          string `json:"by,omitempty" doc:"the name that the caller gave; it is not verified"`
 	Reason      string `json:"reason,omitempty"`
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 
-	Accounts Accounts `json:"accounts,omitempty" doc:"the identity provider accounts that could have used the credential"`
+	Accounts Accounts `json:"accounts,omitempty" doc:"the SSO accounts that had access to the credential, any of which could be the caller"`
 }
 
 // String returns the authenticated principal, followed by the unverified name if that differs.

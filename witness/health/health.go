@@ -121,8 +121,9 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseEvidenceLost, Partial,
-		"the cluster has lost the protection of synchronous replication or of a watchdog",
-		"restore synchronous replication or the watchdog, or remove it from `accepted_evidence`",
+		"a failover can no longer rely on synchronous replication or on a watchdog to prevent split-brain",
+		"restore synchronous replication or the watchdog. " +
+			"If you no longer use that protection, remove it from `accepted_evidence`",
 	},
 	{
 		CauseQuorumAtOneSite, Partial, "a failure of the primary's site would leave the witnesses without quorum",
@@ -152,7 +153,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseReplicaAPIUnreachable, Partial,
-		"no witness has reached Patroni's REST API on the standbys. With quorum commit, a failover needs that API",
+		"no witness has reached Patroni's REST API on the standbys. " +
+			"With quorum-based synchronous replication, a failover needs that API",
 		"open Patroni's REST port to the witnesses",
 	},
 	{

@@ -135,9 +135,11 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedRolledBack:
 		return []api.Remedy{
 			{Text: "start the other witnesses. This witness rejoins automatically as soon as they respond"},
-			{Text: "a changed VM generation ID can be a false alarm. If that is the only sign of a rollback, " +
-				"make sure that the VM was not restored from a snapshot. " +
-				"Only then set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and start the witness"},
+			{Text: "a VM generation ID can change without a rollback. " +
+				"If the changed ID is the only sign of a rollback, " +
+				"check whether the VM was restored from a snapshot. " +
+				"Only if it was not, set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, " +
+				"and start the witness"},
 			{
 				Text: "use this last resort only if the missing witnesses are permanently lost. " +
 					"Stop all surviving witnesses. " +

@@ -123,9 +123,10 @@ var applianceAlternatives = []struct{ match, text, command string }{
 		"allow the other witnesses to reach the peer port of NAME. A firewall or the network is blocking them",
 		"",
 	},
-	{"ss -tn", "block those clients with a firewall in front of NAME", ""},
-	{"ss -l", "check the other witnesses. NAME is an appliance and runs no other service", ""},
-	{"nft ", "check the other witnesses. NAME is an appliance and opens only the ports of the witness", ""},
+	{"ss -tn", "block the sources of the unauthenticated connections with a firewall in front of NAME", ""},
+	{"ss -l", "look for the cause on the other witnesses. NAME is an appliance and runs no other service", ""},
+	{"nft ", "check the firewall rules of the other witnesses. " +
+		"NAME is an appliance and opens only the ports that the witness needs", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 

@@ -305,7 +305,7 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = "there is no sign that " + host + " only appears to be down because a witness is overloaded"
+		finding.Text = "there is no sign that overloaded witnesses are the reason why " + host + " appears to be down"
 	} else {
 		reasons := strings.Join(append(rejections, overloads...), ", ")
 		finding.Text = fmt.Sprintf("%s may still be healthy and only appear to be down: %s", host, reasons)

@@ -23,7 +23,8 @@ func getPrincipal(ctx context.Context, s *witness.State, in *principalInput) (ap
 	p := s.Principal(in.Name)
 	if p == nil {
 		return api.PrincipalBody{}, errorf(entry.CodeNotFound,
-			"there is no principal %q. List the principals with `witnessctl access list`", in.Name)
+			"there is no principal %q. A principal is a user or service account. "+
+				"List them with `witnessctl access list`", in.Name)
 	}
 	setVersionETag(ctx, p.Version)
 	return api.PrincipalBody{Principal: viewPrincipal(p)}, nil

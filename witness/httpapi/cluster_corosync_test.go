@@ -122,12 +122,14 @@ func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {
 			assertContains(t, d.expectStatus(200, "GET", "/v1/clusters/files", ""), `"status":"unprotected"`,
 				`"cause":"unconfigured-node"`)
 			for _, path := range []string{"/v1/status", "/v1/conditions"} {
-				assertContains(t, d.expectStatus(200, "GET", path, ""), "vote but are not configured: node 3",
+				assertContains(t, d.expectStatus(200, "GET", path, ""),
+					"are missing from the Quorate configuration: node 3",
 					"node_id: 3}")
 			}
 			configure(3)
 			body := d.expectStatus(200, "GET", "/v1/conditions", "")
-			if strings.Contains(body, "vote but are not configured") || strings.Contains(body, "node_id: 3}") {
+			if strings.Contains(body, "are missing from the Quorate configuration") ||
+				strings.Contains(body, "node_id: 3}") {
 				t.Errorf("the node is still reported: %s", body)
 			}
 		})

@@ -72,6 +72,8 @@ func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseReques
 	m, b := a.newMemberUpdate(ctx, in.Lease, &in.Body.LeaseRequest), &in.Body
 	if b.Epoch == 0 && !b.EndSession {
 		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
+			"Set `epoch` to the number that was returned with the lease, "+
+			"or set `leave` to end the member's session. "+
 			"Otherwise a delayed request could release the lease after the member has acquired it again")
 	}
 	m.Release = true

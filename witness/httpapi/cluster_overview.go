@@ -124,10 +124,11 @@ func viewFencePath(v witness.View, name string, step host.FenceStep) api.FencePa
 	case len(ready) == 0 && len(errs) > 0:
 		out.Status, out.Text = "unreachable", textutil.JoinFirst(errs, 3)
 	case trust.FollowsHost:
-		out.Status, out.Text = "tested", fmt.Sprintf("the device was seen to power off %s (%s)", name, checked)
+		out.Status, out.Text = "tested", fmt.Sprintf(
+			"the witnesses have verified that the device powers off %s (%s)", name, checked)
 	default:
-		out.Status, out.Text = "untested", fmt.Sprintf("the device has never been seen to power off %s (%s)",
-			name, checked)
+		out.Status, out.Text = "untested", fmt.Sprintf(
+			"the witnesses have never verified that the device powers off %s (%s)", name, checked)
 	}
 	return out
 }

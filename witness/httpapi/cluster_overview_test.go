@@ -33,7 +33,8 @@ func TestClusterOverview(t *testing.T) {
 	o := expectJSON[adminapi.ClusterOverview](d, http.StatusOK, "GET", path, "")
 	must.Equal(t, fmt.Sprint(o.Lease.TTL, *o.Lease.SecondsLeft, o.Forecast.Candidates, *o.Forecast.Lag),
 		"20 17 [pg2 pg3] 100")
-	assertContains(t, fmt.Sprint(o.FencePaths), "true tested the device was seen to power off db1 (reachable from w1)",
+	assertContains(t, fmt.Sprint(o.FencePaths),
+		"true tested the witnesses have verified that the device powers off db1 (reachable from w1)",
 		"false unreachable w1: no route", "false wrong off while it lived")
 
 	res, _ := d.doRequest("GET", path, "")

@@ -12,7 +12,7 @@ document:
         An operation that accepts If-None-Match returns an ETag. Errors use the format of RFC 9457.
       - Under /v1, a request with an unknown or duplicate query parameter or body field is refused.
       - From release 1.0 on, the values of an `enum` do not change within /v1. An `x-extensible-enum` lists the current values, and later releases may add more. Responses may gain new fields.
-      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. A duration that is a number has its unit in `x-unit`.
+      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. For a numeric duration, `x-unit` gives the unit.
       - `x-permission` is the permission that an operation requires, and `x-roles` lists the roles that have it. A role can be limited to a cluster, a site or a tier. The admin role has all permissions.
       - This document is at /openapi.json and /openapi.yaml, and as OpenAPI 3.0 at /openapi-3.0.json and /openapi-3.0.yaml.
     license: {name: Apache-2.0, url: "https://www.apache.org/licenses/LICENSE-2.0"}
@@ -107,7 +107,7 @@ document:
     schemas:
       Action:
         properties:
-          evidence: {$ref: "#/components/schemas/Evidence", description: "the commands sent to the fence devices and their readings; absent until the action has ended"}
+          evidence: {$ref: "#/components/schemas/Evidence", description: "the commands sent to the fence devices and the power states that they reported; absent until the action has ended"}
           executor: {description: "the witness that was assigned to run the action; absent if the Raft leader runs it"}
           outcome: {description: "result of the action. Only `confirmed` means success. With `refused`, no command was sent to a device. With `unknown`, treat the host as running"}
           grade: {description: "how the result was confirmed, such as `observed-off`"}
@@ -117,7 +117,7 @@ document:
           kind: {description: "a stable identifier for the type of event; later releases may add more"}
       Health:
         properties:
-          cause: {description: "a stable ID for the reason, which `witnessctl explain` describes. In a role check, it is empty if the caller has no read permission for the cluster"}
+          cause: {description: "a stable ID for the reason, which `witnessctl explain` describes. In a load balancer health check, it is empty unless the caller may read the cluster"}
       Request:
         properties:
           status: {description: "`approval` means that the request is waiting for a second user's approval. `done`, `refused` and `failed` are final"}
@@ -163,10 +163,10 @@ operations:
       "424": {$ref: "#/components/responses/NotKnown"}
   start-failback: *start
   resume-execution:
-    description: Requires the same permissions as starting the execution.
+    description: Requires the same permissions as starting the recovery plan.
   abort-execution:
     responses:
-      "202": {description: "There is no Raft leader, so this witness has queued the abort until there is one.", content: *execution}
+      "202": {description: "There is no Raft leader, so this witness will apply the abort after one is elected.", content: *execution}
   cancel:
     description: Requires the same permission as the original request. A service account can cancel only its own requests.
     x-permission: null
@@ -200,7 +200,7 @@ operations:
       "200": &events {description: "A stream of unnamed server-sent events. The id of each event is its sequence number, and its data is an Event. An event of the kind `gap` means that some events are missing.", content: *stream}
   follow-reads:
     responses:
-      "200": {description: "A stream of server-sent events without names or IDs. It sends the current response to each read, then every changed response, and a heartbeat about once a second.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
+      "200": {description: "A stream of server-sent events without names or IDs. For each requested path, it sends the current response and then every change. A heartbeat arrives about once a second.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
   follow-fence:
     responses:
       "200": *events
@@ -240,7 +240,7 @@ operations:
       "200": {description: "One JSON object per line, or one CEF record per line with format=cef.", content: {application/jsonl: *bytes, <<: *text}}
   put-config: &config
     requestBody:
-      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. A masked secret of an unchanged device keeps its current value."
+      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. If a device is unchanged, you can leave its secrets masked to keep them."
       content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
   patch-config: *config
   validate-config: *config
@@ -319,13 +319,13 @@ descriptions:
   adminapi.ConfigCheckResponse.Warnings: >-
     for a valid configuration: single points of failure for fencing, and DNS records whose target does not exist
   adminapi.HostView.Evidence: >-
-    why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have
-    rejoined its cluster since
+    why Pacemaker may treat the host as fenced now. Absent if the host is not known to be off, or may have rejoined its
+    cluster
   adminapi.HostView.Fenced: >-
     a fence device or an operator has confirmed that the host is off, and it has not been seen running since
   adminapi.HostView.Trust: >-
-    whether each fence device's power readings have matched the state of the host; a device that was never compared is
-    not listed
+    for each fence device: whether the power state that it reports has matched the host's real state. Devices not yet
+    compared are omitted
   adminapi.HostView.Warnings: >-
     single points of failure for fencing this host, and warnings from this witness's latest device check
   adminapi.Overview.RoundTrips: >-
@@ -333,7 +333,8 @@ descriptions:
   adminapi.PlacementCheckBody.RoundTrips: >-
     the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness
   adminapi.ServiceSummary.LastDrill: >-
-    the last drill that ran; a drill that passed without measuring anything does not replace one with measurements
+    the most recent drill. If that drill passed without measuring anything, an earlier drill with measurements is shown
+    instead
   adminapi.SessionBody.CSRF: >-
     the value of the Quorate-CSRF header, which a browser must send with every method except GET
   adminapi.SessionBody.Permissions: >-
@@ -341,128 +342,132 @@ descriptions:
   adminapi.StatusBody.Conditions: >-
     current problems from GET /v1/conditions: up to 100 about clusters, hosts and DNS names, and up to 100 others
   adminapi.StatusBody.Forecasts: >-
-    the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes
-    of all
+    the predicted result of a host, host-and-BMC or site failure for the ten least protected running clusters. GET
+    /v1/clusters covers all clusters
   adminapi.WitnessesBody.PendingWitnesses: >-
     witnesses that may join but have not joined yet; requires unrestricted read permission
   api.AbortRequest.Rollback: >-
-    also move the clusters back, and power on the hosts that fence steps have powered off; this requires the same
-    permissions as starting the execution
+    also move the primaries back, and power on the hosts that the plan powered off. Requires the same permissions as
+    starting the plan
   api.AccessBody.AccessControlDisabled: >-
-    no principal is configured, so any client on an unencrypted port has all permissions
+    no user or service account exists, so any client on an unencrypted port has all permissions
   api.AccessBody.UnenforcedClusters: >-
     clusters whose clients need no credentials on unencrypted ports, because they were running before access control was
     enabled
   api.Alert.Notification: >-
-    the number of the latest notification; it increases with each change that receivers are notified of
+    the sequence number of the alert's latest notification; it increases whenever receivers are notified of a change
   api.Alert.NotificationType: >-
     the type of the latest notification
   api.ApprovalRequest.By: >-
-    the user who approves or denies, who must not be the author of the request; an authenticated principal is recorded
-    under its own name
+    the user who approves or denies, who must not be the author of the request. An authenticated caller's own name is
+    recorded instead
   api.CertRequest.Kind: >-
-    qdevice issues a certificate for the nodes of a corosync cluster, which are not principals
+    set this to qdevice to issue a certificate for the nodes of a corosync cluster instead of an account
   api.CertRequest.TTL: >-
     seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster
   api.CheckStatus.Verdict: >-
-    failing: the check fails from most witnesses. path: it fails from some witnesses and passes from another
+    failing: the check fails on most witnesses. path: it fails on only some witnesses, which suggests a network problem
   api.ChecksBody.Witnesses: >-
-    the witnesses whose results count; if a check has no result from one of them, that witness is unreachable or has not
+    the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    subjects that could be the cause, the most direct one last; the condition joins the alert of the first one that also
-    has a problem
+    the problems that could have caused this one, with the most direct cause last. This problem is added to the alert of
+    the first listed problem that is active
   api.DrillTrend.Sparkline: >-
-    the last 24 results, scaled from 0 to the worst; x means did not pass, ? means not measured, and . means did not run
+    a text chart of the last 24 results, scaled from 0 to the worst; x means did not pass, ? means not measured, and .
+    means did not run
   api.ExecutionBody.Execution: >-
     for a dry run, the execution has no ID, is pending, and contains the results of its initial checks
   api.ExecutionBody.PreviousDurations: >-
     for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent
     waiting for operators
   api.ExecutionBody.Queued: >-
-    for an abort without a Raft leader: this witness resumes client traffic on its own, and commits the abort when there
-    is a leader again
+    the abort is waiting for a Raft leader to be elected. Meanwhile, this witness resumes paused client traffic on its
+    own
   api.FailsafeReport.Active: >-
     for the primary: its lease renewal is overdue, and it keeps running because the standbys have promised not to take
     over
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    for a standby that has stopped promising: seconds until its last promise expires, including the primary's
-    self-fencing time
+    for a standby that no longer promises not to take over: seconds until its last promise has expired and the primary
+    has had time to stop itself
   api.FailsafeReport.Stopped: >-
-    for a standby: the generation in which it stopped promising not to take over, as the witnesses instructed
+    for a standby: the generation value from the response that told it to stop promising not to take over
   api.FailsafeResponse.Key: >-
-    for a standby: the secret that authenticates the primary's failsafe requests. If it is absent, do not promise
-    anything
+    for a standby: the secret that authenticates the primary's failsafe requests. Without it, do not promise the primary
+    not to take over
   api.FailsafeResponse.Peers: >-
     for the primary: it may keep running without the witnesses only while all of these standbys promise not to take over
   api.FailsafeResponse.Stop: >-
-    for a standby: the primary's lease has expired. Stop promising not to take over, and report that in stopped
+    for a standby: the primary's lease has expired. Stop promising not to take over, and confirm this in the field
+    stopped
   api.FencePathView.Status: >-
     passive: a manual procedure or a watchdog, which no witness can switch. wrong: the device reported off while the
     host was running. none: the host has no fence device
   api.FenceRequest.By: >-
-    the author of the request; an authenticated principal is recorded under its own name, and a service account can name
-    the user for whom it acts
+    the author of the request. An authenticated caller is recorded under its own name. A service account can name the
+    user for whom it acts
   api.FenceRequest.Failover: >-
-    for op off: refuse the request unless the host runs this primary, runs no other primary, and a replica can be
-    promoted
+    for a power-off: the primary to replace. The request is refused if the host does not run this primary, also runs
+    another primary, or no replica can be promoted
   api.FenceRequest.IdempotencyKey: >-
     an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the
     latest 500 requests
   api.FenceRequest.Requester: >-
-    the host, address or member on whose behalf a service account sends the request; the request is refused if that node
-    is not in the partition that has the vote
+    the host, address or member that asks for the fencing through a service account. The request is refused if that node
+    is on the losing side of a network partition
   api.FenceRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.LastDrill.Result: >-
     passed means that the RTO and RPO that applied at the time were measured and met
   api.LeaseRequest.BootID: >-
-    identifies the current boot of that machine. After a reboot, the client can only release the session, and only after
-    it has expired
+    identifies the current boot of the caller's machine. A session from before a reboot can only be released, and only
+    after it has expired
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
     a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required
     to release the lease
   api.LeaseRequest.Uptime: >-
-    seconds since that boot when the call is sent. A call that was sent before the latest call of its session is refused
+    the uptime of the caller's machine in seconds. The witnesses refuse a call with a lower uptime than the session's
+    latest call
   api.LeaseResponse.Action: >-
     what the client must do. serve: run as the primary. release: stop accepting writes, then release the lease. follow:
     replicate from the lease holder. acquire: the lease is free, so try to acquire it. wait: change nothing
   api.LeaseResponse.Base: >-
-    the lease holder's position when it acquired the lease. Writes of a former primary beyond this position are lost
+    the replication position at which the current primary was promoted. A former primary's writes beyond this position
+    are lost
   api.LeaseResponse.NextCallIn: >-
-    seconds between sending this call and sending the next. It is at most a third of ttl, and shorter for a standby and
-    while the lease holder may change
+    when to send the next call, in seconds after this call was sent. It is at most a third of ttl, and is shorter for a
+    standby or while the primary may change
   api.MemberReport.ApplyLag: >-
-    seconds for which received changes have been waiting to be applied. Round it down coarsely, and omit short delays,
-    because any value prevents a switchover to this member
+    how many seconds received changes have been waiting to be applied. Any value prevents a switchover to this member,
+    so omit short delays and round down coarsely
   api.MemberReport.Failure: >-
     in a release: the failure that made the primary step down. Absent if the release was planned
   api.MemberReport.HasAllWrites: >-
-    a restarted primary has on disk every write that it has replicated, although its position is only a lower bound. It
-    may be promoted again if its position includes the current positions of its replicas
+    a restarted primary still has every write that it sent to replicas, although its reported position may be too low.
+    It can be promoted again if no replica is ahead of that position
   api.MemberReport.LostWrites: >-
     describes the writes of this former primary that the new primary lacks; it is recorded as an event
   api.MemberReport.MayBePrimary: >-
-    the member has no lease, and its service accepts writes or has not been checked. No other member gets the first
-    lease meanwhile
+    the member has no lease, but its service may be accepting writes. While this is true, no other member can become the
+    cluster's first primary
   api.MemberReport.Mode: >-
-    the primary's replication mode. sync: every acknowledged write is also on another member. alone: the primary no
-    longer waits for replicas, and no other member may be promoted. Report alone and wait for the response before you
-    stop waiting for replicas. Absent: asynchronous
+    the primary's replication mode; absent if asynchronous. sync: every acknowledged write is also on another member.
+    alone: commits no longer wait for replicas, so no replica may be promoted. Keep waiting for replicas until a
+    response confirms alone
   api.MemberReport.Position: >-
-    the data that the member has received, whether applied or not, as a number for each replication history. Omit it for
-    a service without data
+    how much data the member has received, applied or not, as one offset for each GTID domain or replication ID. Omit it
+    for a service without data
   api.MemberReport.SelfFencing: >-
     what stops the service if the client hangs. watchdog: a hardware watchdog. software: a process, a kernel timer or
     softdog
   api.MemberReport.SelfFencingTimeout: >-
-    seconds after the lease expires by which self-fencing is guaranteed to have stopped the service
+    the longest time, in seconds, that self-fencing needs to stop the service after the lease expires
   api.MemberReport.Seq: >-
-    must increase within a session whenever mode changes, and may increase at any time. A report with a lower value is
+    a sequence number. Increase it at least whenever mode changes. Within a session, a report with a lower number is
     ignored as outdated
   api.MemberReport.StartsReadOnly: >-
     after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on
@@ -471,18 +476,19 @@ descriptions:
   api.MemberReport.Unreachable: >-
     the members whose service the primary cannot connect to. A switchover to them is refused, but a failover is allowed
   api.MemberReport.Unreplicated: >-
-    why the primary may have writes that its replicas lack, regardless of their positions. No other member is promoted
-    meanwhile
+    why the primary may have writes that its replicas lack, even if they appear up to date. While this is set, no
+    replica is promoted
   api.MemberReport.WritesBlocked: >-
-    why the primary accepts no writes, if a failover would not fix the cause. This affects only the health status
+    why the primary accepts no writes. Set it only if a failover would not help. It affects only the health status
   api.PoolOverrideRequest.State: >-
-    up and down override the health of a target, and primary selects it. prepare lowers the TTL before a change. hold
-    freezes the DNS responses until release. clear removes an override
+    up and down override the health of a target. primary makes DNS return only that target. prepare lowers the TTL
+    before a change. hold freezes the DNS responses, and release unfreezes them. clear removes an override
   api.PrimaryLease.SecondsLeft: >-
     seconds until the lease expires unless it is renewed; 0 if it has expired or was revoked. Only the Raft leader
-    reports it for a valid lease
+    reports values above 0
   api.ReleaseRequest.Epoch: >-
-    the epoch to release. If it is omitted, leave must be true, and the session releases any epoch that it holds
+    the epoch (promotion number) of the lease to release. To release whichever lease the session holds, omit it and set
+    leave to true
   api.ReportNoteRequest.Kind: >-
     done records the result of an action item. accepted records that the author accepts the result of the report
   api.RequestOutcome.Effect: >-
@@ -503,10 +509,11 @@ descriptions:
   api.StartExecutionRequest.Hash: >-
     the hash from a dry run; the execution is refused if the plan, the primaries or the targets have changed since
   api.StartExecutionRequest.Mode: >-
-    failover powers off the primaries that are not at the target, and loses any writes that have not reached a replica
+    with failover, the plan powers off each primary that is not already at the target. Writes that have not reached a
+    replica are lost
   api.StepApprovalRequest.By: >-
-    the user who approves or denies, who must not be the user who started the execution; an authenticated principal is
-    recorded under its own name
+    the user who approves or denies, who must not have started the plan. An authenticated caller's own name is recorded
+    instead
   api.SwitchoverRequest.IdempotencyKey: >-
     an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the
     latest 500 requests
@@ -515,7 +522,7 @@ descriptions:
   api.ZoneKey.Signs: >-
     keys: a key signing key (KSK). records: a zone signing key (ZSK). everything: a combined signing key
   api.ZoneKey.Stage: >-
-    ending: DNSSEC is disabled once the parent zone has no DS record. idle: the zone is no longer configured
+    ending: DNSSEC will be disabled when the parent zone deletes its DS record. idle: the zone is no longer configured
   api.ZoneKeyRequest.DSPublished: >-
     confirms that the parent zone has the DS record of the newest key. Without ds_published or disable, a new key is
     generated
@@ -541,21 +548,21 @@ descriptions:
   health.Health.Status: >-
     the health status, which says how well the cluster is protected now
   health.ScenarioOutcomes.Host: >-
-    the outcome if the primary's host fails. untested and assumed are automatic too, but rely on an untested fence
-    device or on an assumption
+    the outcome if the primary's host fails. With untested, failover is automatic but relies on an untested fence
+    device. With assumed, it is automatic but risks split-brain
   hw.Disk.MinLifetimeYears: >-
     estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
   hw.Report.SecureBoot: >-
     UEFI Secure Boot state. The value setup means that the firmware is waiting for keys to be enrolled
   timeline.TransitionDetail.Events: >-
-    the retained events of the cluster and its hosts during this time, oldest first. An event has the same index as the
-    phase that it belongs to
+    the events of the cluster and its hosts during the failover or switchover, oldest first. To find an event's phase,
+    match their index fields
   timeline.TransitionDetail.Rules: >-
     the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last
     10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
-    up to 20 affected clusters. For service, this includes dependent clusters. Empty for decisions, which affects all
-    clusters
+    up to 20 affected clusters, including dependent clusters if stops is service. Empty if stops is decisions, which
+    affects all clusters
   topology.SinglePoint.Stops: >-
     what its failure stops. decisions: the witnesses lose quorum. service: a cluster loses all its members. fencing: a
     host cannot be fenced

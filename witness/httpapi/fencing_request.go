@@ -135,7 +135,7 @@ func summarizeDryRun(v *witness.View, verdict *cluster.Verdict) string {
 	case p.AwaitApproval:
 		return "the request would wait for approval from a second user"
 	case p.JoinAction != "":
-		return "the request would share the result of power action " + p.JoinAction + ", which is already in progress"
+		return "the request would wait for power action " + p.JoinAction + ", which is already in progress"
 	}
 	if len(p.Actions) > 0 {
 		item := p.Actions[0]
@@ -167,7 +167,8 @@ func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
 	// replica can be promoted.
 	if o.Failover != nil {
 		if o.Op != api.OpOff {
-			return r, errorf(entry.CodeInvalid, "`failover` is allowed only if `op` is off")
+			return r, errorf(entry.CodeInvalid, "the field `failover` is allowed only in a power-off request, "+
+				"where `op` is `off`")
 		}
 		r.Failover = &cluster.FailoverTarget{Cluster: o.Failover.Cluster, Epoch: o.Failover.Epoch}
 	}

@@ -409,7 +409,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveState(a.getExecution),
-				summary:    "Get a plan execution with the status of its steps",
+				summary:    "Get an execution (one run of a recovery plan) with the status of its steps",
 			},
 			{
 				id:         "approve-execution",
@@ -418,7 +418,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveJSON(a.newStepApprovalHandler(false)),
-				summary:    "Approve an approval step of an execution",
+				summary:    "Approve a step of a running recovery plan that is waiting for approval",
 			},
 			{
 				id:         "deny-execution",
@@ -427,7 +427,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveJSON(a.newStepApprovalHandler(true)),
-				summary:    "Deny an approval step of an execution",
+				summary:    "Deny a step of a running recovery plan that is waiting for approval",
 			},
 			{
 				id:         "pause-execution",
@@ -436,7 +436,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveJSON(a.newPauseHandler(false)),
-				summary:    "Pause an execution for up to one hour",
+				summary:    "Pause a running recovery plan for up to one hour",
 			},
 			{
 				id:         "resume-execution",
@@ -454,7 +454,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveRaw(a.abortExecution),
-				summary:    "Abort an execution, even without a quorum",
+				summary:    "Abort a running recovery plan, even if the witnesses have no quorum",
 			},
 			{
 				id:         "start-failback",
@@ -725,7 +725,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "GET /v1/drills/history",
 				permission: access.PermissionRead,
 				register:   serveState(a.drillHistory),
-				summary:    "Get the results and trends of drills, and what was not tested",
+				summary:    "Get the results and trends of drills, and list what the drills have not tested",
 			},
 			// The actual permission depends on the kind of drill. See
 			// drillInput.requiredPermission.
@@ -886,7 +886,8 @@ func (a *API) operationTable() map[string][]operation {
 				partial:     true,
 				unwatchable: true,
 				register:    serveRaw(a.streamLiveReads),
-				summary:     "Stream the responses of several GET requests whenever they change (server-sent events)",
+				summary: "Watch several GET endpoints, " +
+					"and receive each response again when it changes (server-sent events)",
 			},
 		},
 		"audit": {
@@ -1037,7 +1038,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "GET /v1/access",
 				permission: access.PermissionRead,
 				register:   serveState(a.listAccess),
-				summary:    "List the principals with their roles and last use",
+				summary:    "List the users and service accounts (principals) with their roles and last use",
 			},
 			{
 				id:         "whoami",
@@ -1066,7 +1067,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "DELETE /v1/access/principals/{name}",
 				permission: access.PermissionAccess,
 				register:   serveJSON(a.deletePrincipal),
-				summary:    "Delete a principal and its tokens",
+				summary:    "Delete a user or service account and its tokens",
 			},
 			{
 				id:         "create-token",
@@ -1129,7 +1130,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "POST /v1/access/review",
 				permission: access.PermissionAccess,
 				register:   serveJSON(a.reviewAccess),
-				summary:    "Record that the roles of some principals were reviewed",
+				summary:    "Record that the roles of the given users and service accounts were reviewed",
 			},
 			{
 				id:         "enforce-access",

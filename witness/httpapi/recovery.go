@@ -119,7 +119,7 @@ func canReadAllClusters(canRead func(cluster, host string) bool, clusters []stri
 
 type planInput struct {
 	Plan      string `path:"plan" maxLength:"63" doc:"name of a configured plan or of a cluster"`
-	Generated bool   `query:"generated" doc:"return the generated steps for the plan's clusters, even if the plan defines its own steps"`
+	Generated bool   `query:"generated" doc:"return the default steps that Quorate generates for the plan's clusters, even if the plan defines its own steps"`
 	ReadInput
 }
 
@@ -253,8 +253,9 @@ func (a *API) startExecution(
 	mayHaveStarted := entry.ErrorCode(err) == entry.CodeNoQuorum && !wasNotProposed(err)
 	if mayHaveStarted && start.IdempotencyKey == "" {
 		return nil, errorf(entry.CodeInDoubt,
-			"the execution may have started, but no quorum of witnesses confirmed it. Do not repeat the request. "+
-				"Check GET /v1/executions?consistent=1. To make future requests safe to retry, send an %s header",
+			"the recovery plan may have started, but no quorum of witnesses confirmed it. "+
+				"Do not repeat the request. Check GET /v1/executions?consistent=1. "+
+				"To make future requests safe to retry, send an %s header",
 			api.HeaderIdempotencyKey)
 	}
 	if err != nil {

@@ -108,7 +108,8 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 	switch c := s.Cluster(in.Cluster); {
 	case c == nil || !isAgentsStep:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound,
-			"execution %d has no step %q of cluster %s for the agent on %q",
+			"the result was not accepted. Execution %d has no step %q in cluster %s that is assigned to the agent on "+
+				"%q",
 			in.Execution, textutil.TruncateName(in.Step), in.Cluster, result.Host)
 	case result.From != "" && c.Spec.Member(result.From) == nil:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid,

@@ -55,11 +55,11 @@ func (a *API) acquireSlotFromPool(ctx context.Context, forRequestStatus bool) (r
 	switch {
 	case p.taken+shared > maxStreams:
 		return nil, errorf(entry.CodeExhausted,
-			"this witness has reached its limit of %d waiting requests and event streams. "+
+			"this witness has reached its limit of %d long-polling requests and event streams. "+
 				"Use another witness, or send the request without the `wait` parameter", maxStreams)
 	case hasOwnLimit && p.byPrincipal[name] >= maxStreamsPerPrincipal:
 		return nil, errorf(entry.CodeExhausted,
-			"the limit of %d waiting requests and event streams for %s is reached on this witness. "+
+			"this witness allows at most %d long-polling requests and event streams for %s. "+
 				"Close some of them, or send the request without the `wait` parameter", maxStreamsPerPrincipal, name)
 	}
 	p.taken += shared

@@ -21,8 +21,8 @@ var changeEffects = map[string]string{
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
-	"hosts.site": "the host's site affects failure forecasts, roles limited to a site, " +
-		"and location-based DNS responses",
+	"hosts.site": "the host's site affects the forecast for a site failure and location-based DNS responses. " +
+		"It also affects user roles that are limited to a site",
 	"hosts.addresses":     "the DNS names of services on this host return the new addresses immediately",
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
@@ -33,7 +33,8 @@ var changeEffects = map[string]string{
 		"Test them with `witnessctl fence test HOST`",
 
 	"+clusters": "the witnesses manage this cluster from now on",
-	"-clusters": "the witnesses stop managing this cluster, but keep its history and epochs",
+	"-clusters": "the witnesses stop managing this cluster, but keep its failover history and its promotion counter " +
+		"(epoch)",
 	"clusters.kind": "the kind of a cluster cannot be changed. " +
 		"Configure a cluster with a new name instead",
 	"clusters.namespace": "the etcd keys of a cluster cannot be moved. " +
@@ -51,8 +52,8 @@ var changeEffects = map[string]string{
 	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
 		"With `block`, the failover waits. " +
 		"With `lease-expiry`, the failover continues after the lease has expired, which risks split-brain",
-	"clusters.self_fencing_margin": "a failover waits this much longer for a watchdog or an expired lease to stop " +
-		"the old primary",
+	"clusters.self_fencing_margin": "a failover that relies on a watchdog or on lease expiry waits this extra time " +
+		"before it promotes a replica",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
 		"has no primary",
 	"clusters.max_stale": "after a witness loses quorum, " +
@@ -94,8 +95,8 @@ var changeEffects = map[string]string{
 	"clusters.members.port": "SRV records and health checks use the new port",
 	"clusters.members.node_id": "`node_id` must match `nodeid` in corosync.conf, " +
 		"or the node does not get the quorum device's vote",
-	"clusters.members.dns_records": "these DNS records are served under the primary's name while this member is " +
-		"primary, and under the replicas' name while it is a replica",
+	"clusters.members.dns_records": "while this member is primary, the primary's DNS name returns these records. " +
+		"While it is a replica, the replicas' DNS name returns them",
 
 	"+tiers":                 "clusters can be assigned to this tier",
 	"-tiers":                 "clusters can no longer be assigned to this tier",
@@ -180,8 +181,9 @@ var changeEffects = map[string]string{
 	"providers.settings": "the external records of this provider are written again with the new settings",
 
 	"+witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
-	"-witnesses": "the witness stays in the witness cluster, but the placement warnings no longer use these settings",
-	"witnesses":  "the witness settings are used only to find single points of failure and to forecast site failures",
+	"-witnesses": "the witness stays in the witness cluster. " +
+		"These settings are no longer used to find single points of failure",
+	"witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
 
 	"backup": "the scheduled backups of the witnesses use the new settings",
 
@@ -215,7 +217,8 @@ var changeEffects = map[string]string{
 	"alerts": "the new settings control when alerts fire, how severe they are, and when they resolve",
 
 	"+alerts.maintenance_windows": "notifications for matching alerts are suppressed during this maintenance window",
-	"-alerts.maintenance_windows": "notifications that this maintenance window suppressed are sent",
+	"-alerts.maintenance_windows": "this maintenance window no longer suppresses notifications. " +
+		"Those that it held back are now sent",
 
 	"+receivers": "the receiver is notified of matching alerts, including open ones. " +
 		"Test it with `witnessctl alert test NAME`",

@@ -105,7 +105,8 @@ func (s *Roster) EvaluateMembershipChange(members []Witness, leader string, chan
 	}
 	result.After = QuorumOf(evaluator.members)
 	if result.After.Voters%2 == 0 && result.After.Voters > 0 && result.After.Voters != result.Before.Voters {
-		result.Warnings = append(result.Warnings, fmt.Sprintf("%d voting witnesses tolerate no more failures than %d. "+
+		result.Warnings = append(result.Warnings, fmt.Sprintf("%d voting witnesses tolerate the same number of "+
+			"failures as %d voting witnesses. "+
 			"Add or remove one witness to get an odd number", result.After.Voters, result.After.Voters-1))
 	}
 	return result, err
@@ -144,7 +145,8 @@ func (j *changeEvaluator) findWitness(name string) *Witness {
 func (j *changeEvaluator) recordViolation(rule string, overridable bool, format string, args ...any) {
 	if overridable && slices.Contains(j.change.Override, rule) {
 		j.result.Warnings = append(j.result.Warnings,
-			rule+" was overridden, although it would forbid this change: "+fmt.Sprintf(format, args...))
+			rule+" was overridden. Without the override, this rule would forbid the "+
+				"change: "+fmt.Sprintf(format, args...))
 		return
 	}
 	if j.result.Rule == "" {
@@ -172,12 +174,13 @@ func (j *changeEvaluator) addCheckedStep(before QuorumStatus, transient bool, fo
 			"Start or replace the other witnesses first", after.Alive, after.Voters, after.Majority)
 	case after.Voters > MaxVoters && after.Voters > before.Voters && !transient:
 		j.recordViolation("witness.count", true,
-			"there would be %d voting witnesses. More than %d slow down every decision and add little fault tolerance",
+			"there would be %d voting witnesses. Having more than %d slows down every decision and adds little fault "+
+				"tolerance",
 			after.Voters, MaxVoters)
 	case after.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.recordViolation("witness.spare", true,
 			"after this change, the failure of one more witness would cause a loss of quorum. "+
-				"Currently %d of %d voting witnesses can fail. "+
+				"Currently the quorum survives the failure of %d of the %d voting witnesses. "+
 				"Add a witness first, or use `witnessctl witness replace`", before.FailureTolerance, before.Voters)
 	}
 }
@@ -204,7 +207,7 @@ func (j *changeEvaluator) evaluateAdd(name, peer string) error {
 	if at := j.state.WitnessRemovalIndex(name); at != 0 {
 		j.recordViolation("witness.name", false,
 			"the name %q cannot be reused, because a witness with that name was removed. "+
-				"The removal is Raft log entry %d. Choose a name that was never used", name, at)
+				"Raft log entry %d records the removal. Choose a name that was never used", name, at)
 	}
 	if old == nil {
 		j.members = append(j.members, Witness{Name: name, Peer: peer})
@@ -275,7 +278,7 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. "+
-		"The quorum would depend on the new witness. "+
+		"If it had a vote, its failure would cause a loss of quorum. "+
 		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 

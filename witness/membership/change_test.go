@@ -335,7 +335,7 @@ func TestApplianceUpdateEvents(t *testing.T) {
 		membership.VersionConfirmed:  "info witness w1 is healthy after its upgrade from version 0.2.0 to 0.3.0",
 		membership.VersionRolledBack: "warn witness w1 automatically rolled back to version 0.2.0",
 		membership.VersionLost:       "warn witness w1 still runs version 0.2.0. It lost power before version 0.3.0",
-		membership.VersionRejected:   "warn witness w1 rejected an upgrade: its signature is wrong",
+		membership.VersionRejected:   "warn witness w1 rejected an upgrade. Cause: its signature is wrong",
 		membership.VersionFound: "warn witness w1 changed from version 0.2.0 to 0.3.0. " +
 			"The new version was written directly to its disk",
 	} {

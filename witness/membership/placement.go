@@ -160,7 +160,7 @@ func latencyRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) 
 			case roundTrip < sameSiteRoundTrip && a.Site != b.Site:
 				risk.Kind = "near"
 				risk.Text = fmt.Sprintf("%s and %s may be at the same location and could fail together. "+
-					"Their configured sites differ (%s, %s), but the round trip takes under %s",
+					"Their configured sites differ (%s, %s), but the network round trip between them takes under %s",
 					a.Name, b.Name, formatSite(a.Site), formatSite(b.Site), sameSiteRoundTrip)
 			default:
 				continue

@@ -44,7 +44,7 @@ func TestTruncate(t *testing.T) {
 	failed := New("step.failed", "step", "drain", "cause", Text(strings.Repeat("ä", 5000)))
 	for _, m := range []Message{failed, Join(slices.Repeat([]Message{failed}, 50))} {
 		text := m.Truncate(500).String()
-		if !strings.HasPrefix(text, "step drain failed: ää") || len(text) > 600 || len(text) < 250 {
+		if !strings.HasPrefix(text, "step drain failed. Cause: ää") || len(text) > 600 || len(text) < 250 {
 			t.Errorf("the truncated message has %d bytes: %s", len(text), text)
 		}
 	}

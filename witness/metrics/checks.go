@@ -32,8 +32,9 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"Time at which the newest backup of the cluster finished, as a Unix timestamp.",
 			"check", "driver", "cluster",
 		),
-		"replication_lag_bytes": newGauge("Minimum lag of the replica, "+
-			"based on the members' reports. Lease clusters use their own position unit instead of bytes.",
+		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
+			"The real lag may be higher. For a lease cluster, the unit is that of the replication position that its "+
+			"members report.",
 			"cluster", "member"),
 		"replication_lag_seconds": newGauge("Age of the oldest write that the replica is missing. "+
 			"The real lag may be higher.", "cluster", "member"),

@@ -96,8 +96,8 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of drift findings on this witness. "+
-			"A finding is a difference between the witnesses, or a certificate that expires soon.", "id"),
+		"drift_findings": newGauge("Number of problems that this witness found when it compared the witnesses. "+
+			"A problem is a difference between the witnesses, or a certificate that expires soon.", "id"),
 	}, func(put sink) {
 		count := map[string]float64{}
 		for _, f := range found() {

@@ -83,19 +83,20 @@ var stateMetrics = map[string]metric{
 	"raft_clock_seconds": newGauge("Internal clock of the witness cluster. " +
 		"It counts the total time during which there has been a Raft leader."),
 
-	"cluster_failover_automatic": newGauge("1 if the running cluster would fail over automatically in the scenario "+
-		"(host, host-and-bmc or site). "+
-		"The outcome label is automatic, untested or assumed for 1, and manual or unknown for 0.",
+	"cluster_failover_automatic": newGauge("1 if the running cluster would fail over automatically. "+
+		"The scenario label names what fails: host, host-and-bmc or site. "+
+		"If the value is 1, the outcome label is automatic, untested or assumed. "+
+		"If the value is 0, it is manual or unknown.",
 		"cluster", "scenario", "outcome"),
 	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover in the scenario. "+
 		"The evidence label shows how the failover would prove that the old primary has stopped. "+
 		"With thousands of clusters, each scrape updates only some of the estimates.",
 		"cluster", "scenario", "evidence"),
-	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in the scenario, "+
-		"in bytes of WAL or in the position unit of a lease cluster. "+
-		"It is an upper limit only if replication is synchronous.", "cluster", "scenario", "replication"),
-	"cluster_evidence_lost": newGauge("1 if a settings change has disabled one of the cluster's methods of "+
-		"proving that a failed primary has stopped. The evidence label names the method.", "cluster", "evidence"),
+	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in the scenario, in "+
+		"bytes of WAL. For a lease cluster, the unit is that of the replication position that its members report. "+
+		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),
+	"cluster_evidence_lost": newGauge("1 if the cluster has lost a way to prove that a failed primary has stopped, "+
+		"because its settings changed. The evidence label names the kind of proof.", "cluster", "evidence"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
 		"cluster"),
 }

@@ -135,7 +135,7 @@ func (tx Tx) applyDecision(decision Decision) {
 	if old == nil || old.Version != decision.BaseVersion {
 		tx.Err = entry.Errorf(entry.CodeConflict,
 			"an automatic update of the DNS responses of pool %s was skipped. "+
-				"The pool had just changed", decision.Pool)
+				"The pool changed while the update was being prepared", decision.Pool)
 		return
 	}
 	for _, name := range decision.Chosen {

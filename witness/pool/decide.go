@@ -135,7 +135,8 @@ func evaluateTarget(v View, p *Pool, t *TargetState) (up bool, reason string) {
 func chooseTargets(v View, p *Pool, up []string) (chosen []string, reason string) {
 	if kept, override := heldTargets(v, p); len(kept) > 0 {
 		return kept, fmt.Sprintf(
-			"DNS keeps returning %s regardless of health checks because %s put the pool on hold (comment: %s)",
+			"DNS keeps returning %s regardless of health checks. "+
+				"The pool is on hold at the request of %s (comment: %s)",
 			strings.Join(kept, ", "), override.By, override.Reason,
 		)
 	}
@@ -189,7 +190,7 @@ func describeEmptyResponse(p *Pool) string {
 
 var routingDescriptions = map[string]string{
 	RoutingAll:      "to all clients",
-	RoutingWeighted: "by weight, one per client network",
+	RoutingWeighted: "by weight (each client network gets one target)",
 	RoutingNetwork:  "according to the client's network",
 }
 
@@ -215,7 +216,8 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:
-		return current, fmt.Sprintf(" (priority %d; priority %d is healthy again, but failback is manual)",
+		return current, fmt.Sprintf(" (priority %d). The preferred priority %d is healthy again, but failback is "+
+			"manual",
 			current, best)
 	case FailbackDelayed:
 		after := time.Duration(p.Spec.FailbackAfter)
@@ -227,7 +229,8 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 		}
 		if !slices.ContainsFunc(p.Targets, isStable) {
 			return current, fmt.Sprintf(
-				" (priority %d; priority %d is healthy again, but failback waits until it has been healthy for %s)",
+				" (priority %d). The preferred priority %d is healthy again, but failback waits until it has been "+
+					"healthy for %s",
 				current, best, after,
 			)
 		}

@@ -186,7 +186,7 @@ func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
 			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.TruncateName(target.Cluster))
 		case execution.Mode == ModeAfterFailover && coveredEpoch > target.Epoch:
 			return entry.Errorf(entry.CodeConflict,
-				"the follow-up steps for this change of primary in %s have already been started", target.Cluster)
+				"the steps that follow this failover or switchover of %s have already been started", target.Cluster)
 		case execution.Mode == ModeAfterFailover:
 		case cl.Traits().SinglePrimary && cl.Epoch != target.Epoch:
 			return entry.Errorf(entry.CodeConflict, "the plan was not started, "+
@@ -210,8 +210,8 @@ func (tx Tx) editOpenStep(id uint64, step string, states ...string) (*Execution,
 			id, textutil.TruncateName(step))
 	case !e.IsOpen() || !slices.Contains(states, e.Step(step).State):
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"step %q of execution %d was not changed. "+
-				"The step or the execution is not in a state that allows the change (step state: %s)",
+			"step %q of execution %d was not changed. Either the execution has ended, or the step's state (%s) does "+
+				"not allow the change",
 			step, id, e.Step(step).State)
 	default:
 		e = e.clone()

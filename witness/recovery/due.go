@@ -423,8 +423,8 @@ func (v View) evaluateWaitCondition(execution *Execution, step *Step, c *cluster
 	case UntilRejoined:
 		from := execution.Target(c.Name).From
 		if from != "" && from == primary {
-			return true, "the original primary " + from + " is the primary now. This step does not wait for " +
-				"other members"
+			return true, "the original primary " + from + " is the primary now, so it does not need to rejoin as a " +
+				"replica"
 		}
 		if from == "" || c.Spec.Member(from) == nil {
 			return true, "no former primary needs to rejoin"

@@ -88,7 +88,7 @@ func TestFailures(t *testing.T) {
 		{"stop", "call", recovery.Stopped, "ns", "db now runs on s. To fail back, run `witnessctl execution failback"},
 		{"continue", "call", recovery.Completed, "ns", "the remaining steps"},
 		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s "},
-		{"stop", "hold", recovery.Stopped, "nn", "once the cause no longer applies"},
+		{"stop", "hold", recovery.Stopped, "nn", "when the cause is resolved"},
 	} {
 		r := newFixture(t, plan(c.onFailure))
 		r.failingStep = c.fails

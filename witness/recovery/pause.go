@@ -95,7 +95,7 @@ func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 	case execution.Mode == ModeAfterFailover:
 		tx.Err = entry.Refusedf("pause.needed",
 			"cannot pause execution %d, because the primary has just changed. "+
-				"The execution is redirecting clients and protecting the data, which cannot wait. %s",
+				"Its steps redirect clients and protect the data, and must not be delayed. %s",
 			execution.ID, advice)
 	case len(execution.blockedByPause()) == 0:
 		tx.Err = entry.Refusedf("pause.needed",

@@ -132,7 +132,7 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"%s is subject to rule %s, which is checked only when a plan runs. "+
+					"a direct switchover of %s is refused, because only a plan can check its rule %s. "+
 						"Run the switchover as a plan with `witnessctl switchover %s`", c.Name, rule.Name, name))
 			}
 		}

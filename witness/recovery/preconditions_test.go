@@ -110,7 +110,7 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
   - {name: spare, clusters: [db], invariant: has-replica}`)
-	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "unknown without a working postgres endpoint")
+	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "a working postgres endpoint is needed")
 	r.standbys = []recovery.StandbyLag{{Member: "s", Measured: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0
@@ -124,7 +124,8 @@ func TestRules(t *testing.T) {
 	id := r.startExecution(recovery.StartRequest{Plan: "db"})
 	r.run(id, time.Second)
 	r.standbys[0].Lag = time.Minute // The lag grows while the plan waits for the old TTL to expire.
-	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "step drain-pool failed: rule close")
+	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(),
+		"step drain-pool failed. Cause: rule close")
 }
 
 func TestValidateReturnsAllErrors(t *testing.T) {

@@ -198,8 +198,8 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at its last report; the time lag and sync state are unknown without a working "+
-			"postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at its last report (a working postgres endpoint is needed to see the time lag "+
+			"and whether it is synchronous)", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
 	if s.Sync {

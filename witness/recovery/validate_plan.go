@@ -26,7 +26,8 @@ func (c checker) checkPlan(path string, plan *PlanSpec) {
 	c.CheckName(c.DefinedNames("plan"), path+".name", plan.Name, "plan")
 	if c.config.Cluster(plan.Name) != nil {
 		c.Add(path+".name", "the name %q is already used by a cluster. "+
-			"Quorate generates a default plan with each cluster's name. Choose another name", plan.Name)
+			"Each cluster automatically has a default plan with the same name as the cluster. "+
+			"Choose another name", plan.Name)
 	}
 	if plan.TargetDuration < 0 {
 		c.Add(path+".target_duration", "the target duration must not be negative")

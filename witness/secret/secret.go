@@ -124,9 +124,9 @@ func (tx Tx) addDataKey(c DataKey) {
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
 		tx.Err = entry.Errorf(entry.CodeExhausted,
-			"%d old encryption keys are still in use, which is the maximum. "+
-				"Check `witnessctl secrets status`. "+
-				"To release the old keys, apply the configuration again with all its secrets", maxDataKeys)
+			"cannot rotate the encryption key, because %d old keys are still in use, which is the maximum. "+
+				"Check `witnessctl secrets status`. To stop using the old keys, apply the configuration again with "+
+				"all its secrets", maxDataKeys)
 		return
 	}
 	seen := map[string]bool{}
@@ -167,10 +167,9 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		}
 		usesPublishedKey := tx.State.KeyUsers.WitnessPublicKey(c.Node) == c.PublicKey && c.PublicKey != ""
 		if !usesPublishedKey || !isValidKeyText(c.Key) {
-			tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was not given the key that decrypts "+
-				"stored secrets (key version %d). "+
-				"The key was not encrypted for the current public key of that witness. "+
-				"Check `witnessctl secrets status`", c.Node, c.Version)
+			tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was not given the key that decrypts stored secrets "+
+				"(key version %d). The copy that was sent to it was invalid, or was not encrypted with its current "+
+				"public key. Check `witnessctl secrets status`", c.Node, c.Version)
 			return
 		}
 		if tx.State.WrappedKey(c.Version, c.Node) != "" {

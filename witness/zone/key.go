@@ -245,7 +245,7 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	if tx.State.Now < key.Until {
 		tx.Err = entry.Refusedf("dns.key-time", "the next rollover step for DNSSEC key %s of zone %s is not allowed "+
 			"yet. The key must stay in stage %q for another %s. "+
-			"Resolvers may have older records of the zone in their caches until then",
+			"Until then, resolvers may still cache older records of the zone",
 			key.ID, key.Zone, key.Stage, key.Until.Sub(tx.State.Now))
 		return
 	}

@@ -37,15 +37,18 @@ func (a *app) accessCommand() command {
 				changes: reasonCheckedLater,
 				flags:   a.grantRole,
 				short:   "Grant a role to a new or existing user or service account",
-				long: `Grants a role to a principal, which is a user or a service account. The roles are
-viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME. The role
-cluster:NAME is for the clients of one cluster, such as Patroni. A role applies
-everywhere unless you limit it with --cluster, --site or --tier.
+				long: `Grants a role to a user or service account, and creates the account if it is new.
+The roles are viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME.
+A role applies everywhere unless you limit it with --cluster, --site or --tier.
 
-With the role cluster:NAME, --member restricts the principal to acting as one member of
-that cluster, such as one Patroni node. If the principal has the same name as a member,
---member defaults to that member. With --shared, the principal can act as any member. This
-is less secure, because one compromised host could impersonate the others.
+The role cluster:NAME is for the software that runs on the nodes of one cluster, such
+as Patroni. Give each node its own account, and pass the node's name with --member. For
+example, an account with --member pg1 can connect to the witnesses as pg1, but not as pg2.
+A compromised node then cannot impersonate the other nodes.
+
+You can omit --member if the account has the same name as the node. Otherwise, an account
+without --member can connect as any node of the cluster. To allow that for an account that
+is named after a node, pass --shared.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -59,7 +62,7 @@ access control and prints the admin's token. From then on, requests must be auth
 				args:    cobra.ExactArgs(2),
 				changes: reasonCheckedLater,
 				flags:   a.revokeRole,
-				short:   "Revoke a role from a principal (use the same scope flags as in the grant)",
+				short:   "Revoke a role (repeat any limits from the grant, such as --cluster or --site)",
 				example: "  witnessctl access revoke bob fencer --site north --reason 'moved to another team'",
 			},
 			{
@@ -67,7 +70,7 @@ access control and prints the admin's token. From then on, requests must be auth
 				args:    cobra.ExactArgs(1),
 				changes: reasonCheckedLater,
 				run:     a.setPrincipalDisabled(true),
-				short:   "Disable a principal and all its tokens immediately",
+				short:   "Disable a user or service account and all its tokens immediately",
 				example: "  witnessctl access disable bob --reason 'lost laptop'",
 			},
 			{
@@ -75,7 +78,7 @@ access control and prints the admin's token. From then on, requests must be auth
 				args:    cobra.ExactArgs(1),
 				changes: reasonCheckedLater,
 				run:     a.setPrincipalDisabled(false),
-				short:   "Enable a disabled principal",
+				short:   "Enable a disabled user or service account",
 				example: "  witnessctl access enable bob --reason 'laptop was found'",
 			},
 			{
@@ -93,16 +96,16 @@ access control and prints the admin's token. From then on, requests must be auth
 				flags:   a.reviewAccess,
 				short:   "Review who has access, and find unused or expiring credentials",
 				long: `Lists each principal (user or service account) with its roles and the time of its last
-activity, rounded down to the hour. The review points out unused principals and tokens,
+activity, rounded down to the hour. The review points out unused accounts and tokens,
 tokens that expire soon or never, and unrestricted admin roles.
 
 If you give no NAME, the review also lists the other credentials that grant access: witness
-invitations, break-glass codes, backup keys, and certificates that belong to no principal.
-The review also lists clusters that accept unauthenticated clients, and the DNS keys,
-networks and SSO groups to which each witness's witnessd.yaml grants access.
+invitations, break-glass codes, backup keys, and certificates that belong to no account.
+It also lists the clusters that accept unauthenticated clients. Finally, it lists the DNS
+keys, networks and SSO groups that are allowed in each witness's witnessd.yaml.
 
 With --certify, the audit log records that you have reviewed and approved the access
-of these principals.`,
+of the listed users and service accounts.`,
 				example: "  witnessctl access review --unused 2160h\n  witnessctl access review --markdown > " +
 					"review.md\n  witnessctl access review anna bob --certify --reason 'yearly review'",
 			},
@@ -214,7 +217,8 @@ func (a *app) editPrincipal(
 		request.Certificates = principal.Certificates
 		request.Logins = principal.Logins
 	} else if !create {
-		return fmt.Errorf("principal %q does not exist. List the principals with `witnessctl access list`", name)
+		return fmt.Errorf("user or service account %q does not exist. "+
+			"List the accounts with `witnessctl access list`", name)
 	}
 	if err := change(&request); err != nil {
 		return err
@@ -238,17 +242,17 @@ func (a *app) grantRole(c *cobra.Command) action {
 	var certificates, logins []string
 	var shared bool
 	addScopeFlags(c, &grant)
-	c.Flags().StringVar(&kind, "kind", "", "kind of principal: user or service-account "+
-		"(default: user). The default is service-account if you give --as or --owner, "+
-		"or grant cluster:NAME or etcd-reader")
+	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. "+
+		"The default is service-account with --as, --owner, or the role cluster:NAME or etcd-reader. "+
+		"Otherwise it is user")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"with the role cluster:NAME, let the principal act as any member of the cluster. "+
-			"Without this flag, a user or service account named after a member can act only as that member")
+		"with the role cluster:NAME, let the account connect as any node of the cluster, even if the account is "+
+			"named after one node")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
 		"user who is responsible for this service account (this user cannot approve the account's requests)")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil,
-		"common name of a certificate from your own CA, if it differs from the principal's name")
+		"common name (CN) in the account's certificate from your own CA, if the CN is not the account's name")
 	c.Flags().StringSliceVar(&logins, "login", nil,
 		"SSO identity of the user: a verified email address, or sub:SUBJECT for an OIDC subject")
 	return func(ctx context.Context, args []string) error {
@@ -318,8 +322,9 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"allow only fencing requests that name this host as their sender (see fence off --requester)")
-	c.Flags().StringVar(&g.Member, "member", "", "limit the role cluster:NAME to this member")
+		"with the role fencer, let the account request fencing only on behalf of this host (see fence off --requester)")
+	c.Flags().StringVar(&g.Member, "member", "", "with the role cluster:NAME, the only cluster node that the account "+
+		"may connect as, such as pg1")
 }
 
 // revokeRole defines the flags of `access revoke` and returns its action, which removes the grant

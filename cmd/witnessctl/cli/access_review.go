@@ -38,10 +38,11 @@ func (a *app) reviewAccess(c *cobra.Command) action {
 	var unused, expiring time.Duration
 	var certify, markdown bool
 	c.Flags().DurationVar(&unused, "unused", 90*24*time.Hour,
-		"report principals and tokens that have been unused for this long")
+		"report accounts and tokens that have been unused for this long")
 	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "report tokens that expire within this time")
 	c.Flags().BoolVar(&certify, "certify", false,
-		"record in the audit log that you have reviewed and approved these principals (needs --reason)")
+		"record in the audit log that you have reviewed and approved the access of the listed accounts (needs "+
+			"--reason)")
 	c.Flags().BoolVar(&markdown, "markdown", false, "print the table as Markdown")
 	return func(ctx context.Context, args []string) error {
 		if certify && strings.TrimSpace(a.reason) == "" {
@@ -112,8 +113,8 @@ func (a *app) buildReviewRows(
 	}
 	switch {
 	case len(only) > len(list):
-		return nil, nil, errors.New("at least one of the given principals does not exist. " +
-			"List the principals with `witnessctl access list`")
+		return nil, nil, errors.New("at least one of the names that you gave is not a user or service account. " +
+			"List the accounts with `witnessctl access list`")
 	case len(only) > 0:
 		return list, names, nil
 	}
@@ -229,7 +230,8 @@ func (a *app) reviewNonPrincipalAccess(
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "quorum device", "-", note))
 		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(accessState.Principals, isOwner):
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "-", "-", note,
-				"no principal has this name, but the certificate would give access if such a principal were created"))
+				"this certificate belongs to no account, but would give access if an account with its name were "+
+					"created"))
 		}
 	}
 	if accessState.AccessControlDisabled {
@@ -238,7 +240,7 @@ func (a *app) reviewNonPrincipalAccess(
 	}
 	for _, name := range accessState.UnenforcedClusters {
 		out = append(out, newNonPrincipalRow(access.AnonymousName, "any client", "cluster:"+name, "-",
-			"allowed on unencrypted ports until access control is enforced for this cluster"))
+			"can connect without credentials on unencrypted ports until you run `witnessctl access enforce`"))
 	}
 	if accessState.BreakGlassCodes > 0 {
 		out = append(out, newNonPrincipalRow(access.BreakGlassName, formatCount(accessState.BreakGlassCodes, "code"),

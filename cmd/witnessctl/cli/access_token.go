@@ -29,7 +29,7 @@ func (a *app) tokenCommand() command {
 				short:   "Create an access token for a user or service account",
 				long: `Creates a token and prints it. The token cannot be shown again, because the witnesses
 store only its hash. Use --role to limit the token to certain roles. A token never has more
-permissions than its principal.`,
+permissions than the user or service account that owns it.`,
 				example: "  witnessctl access token create patroni-demo --description 'Patroni of demo'\n" +
 					"  witnessctl access token create anna --ttl 12h --role 'viewer site=north'",
 			},
@@ -53,7 +53,8 @@ func (a *app) createToken(c *cobra.Command) action {
 	var ttl time.Duration
 	var roles []string
 	c.Flags().DurationVar(&ttl, "ttl", 0, "lifetime of the token (default: valid until revoked)")
-	c.Flags().StringArrayVar(&roles, "role", nil, "role and scope to limit the token to (repeatable)")
+	c.Flags().StringArrayVar(&roles, "role", nil, "limit the token to this role, such as viewer or 'viewer "+
+		"site=north' (repeatable)")
 	c.Flags().StringVar(&description, "description", "", "description of the token's purpose")
 	return func(ctx context.Context, args []string) error {
 		tokenRequest := api.TokenRequest{By: a.by, Description: description}

@@ -56,14 +56,16 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 	c.Flags().StringVar(&o.siteFailover, "site-failover", "",
 		"Patroni: how to fail over after a site failure: sync, watchdog, lease-expiry or manual")
 	c.Flags().StringVar(&o.fencing, "fencing", "",
-		"fencing mode: required (default), or self for hosts without a BMC (not with --corosync)")
+		"required (default): the witnesses power off a failed primary; self: the primary must stop itself, for hosts "+
+			"without a BMC (not with --corosync)")
 	c.Flags().StringVar(&o.namespace, "namespace", "",
 		"Patroni: the namespace setting from patroni.yml, which the REST API does not report (default: service)")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false,
 		"print the configuration and the planned changes, and change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "path to the corosync.conf of a node, or - for standard input")
 	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit",
-		"quorum device algorithm: ffsplit, or lms to survive the failure of more than half of the nodes")
+		"corosync quorum device algorithm: ffsplit (fifty-fifty split), or lms (last man standing) to survive the "+
+			"failure of more than half of the nodes")
 	c.Flags().StringToStringVar(&o.addresses, "host-address", nil,
 		"Patroni: IP address of a host, as HOST=IP (default: resolve the host name)")
 	o.patroniAPI.addFlags(c)

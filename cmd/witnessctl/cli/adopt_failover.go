@@ -79,7 +79,8 @@ func (a *app) decideSiteFailover(o *adoptOptions, found *adopt.Cluster, configur
 	if choice == "" && found.SiteFailover == "" {
 		name := found.Config.Clusters[0].Name
 		if !isTerminal(a.stdin) {
-			return fmt.Errorf(noEvidenceMessage+"\nNothing was changed. Choose with --site-failover", name)
+			return fmt.Errorf(noEvidenceMessage+"\nNothing was changed. Run the command again with --site-failover "+
+				"and one of these choices", name)
 		}
 		var err error
 		if choice, err = a.promptSiteFailover(name); err != nil {

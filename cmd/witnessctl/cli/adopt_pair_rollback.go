@@ -115,7 +115,7 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
 			return fmt.Errorf("cannot roll back %s, because the cluster is in use on %s. Nothing was changed. "+
-				"--rollback can undo only an interrupted adoption, and that host has no record of an interruption",
+				"--rollback can undo only an unfinished adoption, and none was found on that host",
 				name, m.Name)
 		}
 	}

@@ -19,18 +19,25 @@ func (a *app) baselineCommand() command {
 	return command{
 		use:   "baselines [NAME]",
 		args:  cobra.MaximumNArgs(1),
-		short: "Compare latency and lag with their usual values, and help choose a lease TTL",
-		long: `Shows the latest value of each measurement next to its usual value (the baseline). The
-values come from the witness that you contact. Give the NAME of a cluster, check, host or
-witness to see only its measurements.
+		short: "Compare current latency and replication lag with their usual values",
+		long: `Each witness measures network latency, replication lag and the duration of health checks.
+It learns the usual value of each measurement, called the baseline, for every hour of the
+week. This command shows the measurements of the witness that you contact. Give the NAME of
+a cluster, health check, host or witness to see only its measurements.
 
-The Week column is a small bar chart of the baseline over a week. Each bar covers six
-hours, starting on Monday at 00:00 UTC. A taller bar means that the value is usually higher
-in those hours. The scale is logarithmic. A dot means that there is no data yet.
+The main columns are:
+  Latest     the most recent value
+  Median     the usual value at this hour of the week
+  Threshold  values above this are abnormal ("learning" until there is enough data)
+  Week       a bar chart of the usual values, from Monday 00:00 UTC to Sunday
 
-The output also helps you choose a lease TTL. If the TTL is too short, a late lease
-renewal causes an unnecessary failover. For several TTL values, the output shows how often
-such a failover would have happened, based on the data of all witnesses.`,
+In the chart, each bar covers six hours, and a taller bar means a higher value (on a
+logarithmic scale). A dot means that there is no data yet.
+
+The output also helps you choose a cluster's failover timeout, the lease TTL. A primary must
+check in with the witnesses (renew its lease) within that time, or the cluster fails over.
+If the TTL is too short, a brief delay causes an unnecessary failover. For several TTLs, the
+output shows how many such failovers the delays measured so far would have caused.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
 			params := buildQuery("name", strings.Join(args, ""))
@@ -109,7 +116,7 @@ func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 			currentMark = " (current setting)"
 		}
 		fmt.Fprintf(w,
-			"  lease TTL of %2g s, renewed every %.3g s%s: a simulation with the observed delays gives %s in %s\n",
+			"  lease TTL of %2g s, renewed every %.3g s%s: the measured delays would have caused %s in %s\n",
 			c.TTL, c.RenewInterval, currentMark, failovers, observed)
 	}
 }

@@ -19,7 +19,7 @@ func (a *app) checkCommand() command {
 	}
 	return command{
 		use:     "check",
-		short:   "Show the results and the usual response times of synthetic health checks",
+		short:   "Show the results and usual response times of the health checks you configured",
 		example: "  witnessctl check list",
 		sub: []command{
 			{

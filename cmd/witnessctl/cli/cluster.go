@@ -105,8 +105,10 @@ normal TTL is restored after the time given with --for, or when you use --clear.
 			{
 				use: "adopt [FILE...|URL]", changes: reasonOptional, flags: a.adoptCluster,
 				short: "Adopt a running Patroni, corosync, MariaDB or Redis cluster",
-				long: `adopt reads the configuration of a Patroni cluster: one file or directory for each
-member, or the REST API of any member. Use the REST API if Patroni gets names or
+				long: `Adopting a cluster adds it to Quorate, so that the witnesses protect it.
+
+For Patroni, pass the configuration file or directory of each member, or the URL of any
+member's REST API. Use the REST API if Patroni gets names or
 addresses from PATRONI_* environment variables instead of its files.
 The command asks for the site and the BMC of each host. It adds the
 cluster to Quorate, and checks that the witnesses can log in to the BMCs. It also turns on

@@ -37,7 +37,8 @@ func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
 		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
-		"file in which this machine stores the highest epoch (promotion number) that it has seen for each cluster")
+		"file in which this machine remembers the latest promotion (epoch) of each cluster, to recognize tokens of "+
+			"former primaries")
 }
 
 // tokenPath returns the path of the token file for a cluster.
@@ -73,7 +74,7 @@ func (f *epochFlags) verifyAndAdvance(
 
 func (a *app) epochCommand() command {
 	return command{
-		use: "epoch", short: "Fetch and verify signed tokens that identify the current primary",
+		use: "epoch", short: "Fetch and verify signed tokens that prove which node is the current primary",
 		example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch verify demo --member pg1",
 		sub: []command{
 			{
@@ -93,21 +94,23 @@ seconds, or when the machine reboots.`,
 				use:   "admit CLUSTER TOKEN",
 				args:  cobra.ExactArgs(2),
 				flags: a.admitEpoch,
-				short: "Check a sender's signed token offline, to reject writes from a former primary",
-				long: `Run this command on the machine that receives the writes, such as a backup server. The
-writer sends a token that contains its epoch, a number that increases with every
-promotion. A witness must have signed the token for the cluster that you specify. If this
-machine has already seen a higher epoch, the token comes from a former primary, and the
-command rejects it. The command keeps the highest epoch in a local file, and contacts no
-witness.
+				short: "Check the token that a writer sent, to reject writes from a former primary",
+				long: `Use this command to protect a shared system, such as a backup server, from a former primary
+that keeps writing after a failover. Run it on that system before you accept a write.
 
-On the primary, the hooks and commands of witness-agent find the token in the environment
-variable QUORATE_EPOCH_TOKEN.
+TOKEN is the writer's proof, signed by a witness, that it was promoted to primary of CLUSTER.
+witness-agent passes the token to your commands and hooks on the primary, in the environment
+variable QUORATE_EPOCH_TOKEN. Send the token along with each write.
+
+Each token contains an epoch, a number that increases with every promotion. This command
+remembers the highest epoch that it has accepted, and rejects tokens with a lower epoch. A
+former primary is therefore rejected as soon as the new primary's token has been accepted
+once. The command does not contact the witnesses.
 
 Exit codes of this command:
-  0  the token is valid, and no newer primary has been seen
-  1  the files cannot be read
-  2  the token is from an earlier epoch, forged, or for another cluster`,
+  0  accept the write: the token is valid, and this machine has seen no newer primary
+  1  an error occurred, such as an unreadable --keys file or --state-file
+  2  reject the write: the token is from a former primary, forged, or for another cluster`,
 				example: "  witnessctl epoch admit backup \"$QUORATE_EPOCH_TOKEN\"",
 			},
 		},
@@ -119,17 +122,20 @@ func (a *app) verifyEpochCommand() command {
 		use:   "verify CLUSTER",
 		args:  cobra.ExactArgs(1),
 		flags: a.verifyEpoch,
-		short: "Verify offline, with a signed token, that this machine is the primary",
-		long: `Verify the token from "witnessctl epoch get". Run this command before an action that only
-the primary may take, such as mounting a volume. The command checks these conditions:
-  - The token must name this cluster and member, and have a witness's signature.
-  - This machine must have fetched the token in the last few seconds, without a reboot since.
-  - This machine must not have seen a token that was issued after a more recent promotion.
+		short: "Verify that this machine is the primary, using a saved, signed token",
+		long: `Run this command before an action that only the primary may take, such as mounting a volume.
+
+First run "witnessctl epoch get". It asks a witness for a token, which is a signed statement
+that this machine is the primary, and saves the token in a file. "epoch verify" then checks
+that file without contacting the witnesses. The check passes if all of these are true:
+  - A witness signed the token for this cluster and for the node named in --member.
+  - This machine fetched the token in the last few seconds, and has not rebooted since.
+  - This machine has not seen the token of a primary that was promoted later.
 
 Exit codes of this command:
-  0  the member is the primary
-  1  the files cannot be read
-  2  the token is outdated, forged, or for another cluster or member`,
+  0  this machine is the primary
+  1  an error occurred, such as an unreadable token file or --keys file
+  2  the token is outdated, forged, or for another cluster or node`,
 		example: "  witnessctl epoch verify demo --member pg1\n" +
 			"  witnessctl epoch verify demo --member pg1 --file /run/demo.token -o json",
 	}

@@ -119,7 +119,7 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 // others to it. Every retry of a power-off reports the same advice.
 func withoutRepeatedError(text string, seen map[string]bool) string {
 	for _, result := range []string{" is unconfirmed", " was not carried out"} {
-		head, cause, found := strings.Cut(text, result+": ")
+		head, cause, found := strings.Cut(text, result+". Cause: ")
 		if !found {
 			continue
 		}
@@ -133,7 +133,7 @@ func withoutRepeatedError(text string, seen map[string]bool) string {
 		if len(fresh) == 0 {
 			return head + result + " (same error as above)"
 		}
-		return head + result + ": " + strings.Join(fresh, ". ")
+		return head + result + ". Cause: " + strings.Join(fresh, ". ")
 	}
 	return text
 }

@@ -14,7 +14,7 @@ func TestHistoryPrintsARepeatedErrorOnce(t *testing.T) {
 	transition := &timeline.TransitionDetail{Transition: &api.Transition{}}
 	rules := []api.Finding{{Rule: "fence.device", Text: "db1 has a fence device"}}
 	for i := range 3 {
-		cause := fmt.Sprintf(" is unconfirmed: Error %d. Check the BMC.", i/2)
+		cause := fmt.Sprintf(" is unconfirmed. Cause: Error %d. Check the BMC.", i/2)
 		transition.Phases = append(transition.Phases, api.Phase{Text: "the attempt" + cause, Findings: rules})
 		transition.Events = append(transition.Events, &api.Event{Text: "the power-off" + cause})
 	}

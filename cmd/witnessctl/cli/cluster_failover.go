@@ -33,7 +33,7 @@ and asks for confirmation. For a planned change, use "witnessctl switchover" ins
 
 What happens depends on the state of the cluster:
   healthy primary       refused, unless you pass --force
-  suspect primary       the primary is unresponsive or unhealthy, and the command fences its host
+  suspect primary       the command powers off the host of the unresponsive or unhealthy primary
   failover in progress  the command only waits for the new primary
   failover blocked      the command prints the cause and the next step
 
@@ -203,7 +203,7 @@ func (f *failoverRun) blockedError(c *adminapi.ClusterView) error {
 	}
 	return &exitError{
 		code,
-		fmt.Errorf("cannot fail over %s without an operator's action. Current state: %s", c.Name, c.Health.Reason),
+		fmt.Errorf("cannot fail over %s until an operator resolves this problem: %s", c.Name, c.Health.Reason),
 	}
 }
 
@@ -240,10 +240,10 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended",
 			c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
-		return switchover, failoverRefusal("cannot fail over %s with this command, "+
-			"which powers off the primary's host. "+
-			"The cluster has `fencing: %s`, so the witnesses do not power off its hosts. "+
-			"If the primary fails, a failover can start only after the primary has lost its lease",
+		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's "+
+			"host. The cluster has `fencing: %s`, so the witnesses do not power off its hosts. "+
+			"If the primary fails, the failover can start only after its lease (its time-limited right to be the "+
+			"primary) has ended",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
 		check := api.Remedy{
@@ -259,7 +259,7 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 				c.Name, strings.TrimSuffix(view.Forecast.Summary, "."))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. "+
-			"The cluster is suspect for this reason: %s. Pass --force to power off %s anyway",
+			"The cluster's status is `suspect` for another reason: %s. Pass --force to power off %s anyway",
 			c.Primary, c.Health.Reason, c.PrimaryHost)
 	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
@@ -502,9 +502,8 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 	case c.Primary == r.PreviousPrimary && c.Epoch == r.Epoch:
 		return true, fmt.Errorf("%s did not fail over. %s is still the primary", c.Name, c.Primary)
 	case c.Primary == r.PreviousPrimary:
-		return true, fmt.Errorf("%s did not fail over to a replica. "+
-			"The old primary %s lost its lease, but acquired the lease again and is the primary once "+
-			"more", c.Name, c.Primary)
+		return true, fmt.Errorf("%s did not fail over to a replica. The old primary %s lost the primary role, but "+
+			"then became the primary again", c.Name, c.Primary)
 	}
 	r.Primary = c.Primary
 	r.Epoch = c.Epoch

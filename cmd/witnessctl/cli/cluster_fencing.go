@@ -36,9 +36,9 @@ while a synchronous standby is off. If a fence device is misconfigured, the test
 off the wrong machine.
 
 Hosts that are already tested are skipped, so an interrupted test can be resumed.
-For safety, the witnesses limit how many hosts of a cluster are powered off within the
-period set by fence_window.
-If that limit is reached, the command waits until another power-off is allowed.
+For safety, the witnesses limit how many hosts of a cluster are powered off in a short time
+(the setting fence_window, 10 minutes by default). If that limit is reached, the command
+waits until another power-off is allowed.
 
 ` + exitHelp,
 		example: "  witnessctl cluster test-fencing demo --dry-run\n  witnessctl cluster test-fencing demo --yes",
@@ -88,8 +88,8 @@ func (a *app) testFencing(c *cobra.Command) action {
 	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
 		"switch over to the original primary again after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"safety limits to ignore, so that the test does not wait for them: fence.blast-radius (how many hosts "+
-			"of a cluster may be powered off within fence_window), fence.rate (how often a host may be powered off)")
+		"ignore these limits on power-offs instead of waiting: fence.blast-radius (too many hosts of the cluster), "+
+			"fence.rate (the same host too often)")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")
@@ -285,9 +285,9 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 		return &exitError{
 			ExitUnconfirmed,
 			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw it go down. "+
-				"Quorate therefore has no proof that %[1]s controls this host. "+
-				"Check that the witnesses can reach %[2]s, and that the fence device is set up for the right machine. "+
-				"Then repeat this command",
+				"The fence device %[1]s may therefore control another machine. "+
+				"Check that the witnesses can reach %[2]s, and that the fence device is set up for the right "+
+				"machine. Then repeat this command",
 				strings.Join(h.Devices, ", "), h.Host),
 		}
 	}
@@ -301,7 +301,7 @@ func isRateLimit(rule string) bool { return rule == "fence.blast-radius" || rule
 // awaitRateLimit repeats the power-off as a dry run until no rate limit would refuse it.
 func (t *fencingTest) awaitRateLimit(ctx context.Context, request api.FenceRequest) error {
 	request.DryRun = true
-	return t.awaitCondition(ctx, "the limit on power-offs to allow a test", func() (obstacle, error) {
+	return t.awaitCondition(ctx, "the safety limits to allow another power-off", func() (obstacle, error) {
 		var body adminapi.RequestStatusBody
 		if err := t.app.send(ctx, postCall("/v1/fences", request).asRepeatable(), &body); err != nil {
 			return noObstacle, err
@@ -334,7 +334,7 @@ func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *ap
 			staleUntil = time.Time{}
 		}
 		if !isBack || time.Now().Before(staleUntil) {
-			return obstacle(h.Host + " has not reported since its power-off"), nil
+			return obstacle(h.Host + " has not been seen running since its power-off"), nil
 		}
 		return noObstacle, nil
 	})

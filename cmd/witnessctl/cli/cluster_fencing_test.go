@@ -46,7 +46,7 @@ func TestFencingTestWaitsForTheRateLimit(t *testing.T) {
 	}
 	const test = "cluster test-fencing demo --yes --timeout 1s"
 	out := fx.runCommand(test)
-	if !strings.Contains(out, "Waiting for the limit on power-offs") || strings.Contains(out, "Power-cycling") {
+	if !strings.Contains(out, "Waiting for the safety limits to allow") || strings.Contains(out, "Power-cycling") {
 		t.Error(out)
 	}
 	fx.triggerEvent("two hours pass")

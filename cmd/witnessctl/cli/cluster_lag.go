@@ -27,7 +27,8 @@ func writeLag(w io.Writer, body *api.LagBody) {
 		}
 	}
 	if to == 0 {
-		fmt.Fprintf(w, "no lag data is available. No replica has reported its position since witness %s was started\n",
+		fmt.Fprintf(w, "no lag data is available. No replica has reported its replication progress since witness %s "+
+			"was started\n",
 			body.Node)
 		return
 	}

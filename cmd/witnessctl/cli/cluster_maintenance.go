@@ -20,7 +20,7 @@ func (a *app) pauseCommand() command {
 	return command{
 		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
 		flags: a.setMaintenance("pause"), short: "Put a cluster that runs under witness-agent into maintenance mode",
-		long: `Stop automatic failover of a lease cluster (a cluster that runs under witness-agent), like
+		long: `Stop automatic failover of a cluster that runs under witness-agent. This works like
 "patronictl pause". You can then stop, restart and reconfigure the servers. During the
 pause, witness-agent does not start servers or repair replication, and no host is fenced
 automatically. A switchover is still possible.
@@ -42,8 +42,8 @@ func (a *app) resumeCommand() command {
 		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
 		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a cluster that runs under witness-agent",
 		long: `Allow automatic failover again. On each host, the agent starts the database server if it
-is stopped. The primary then has as long as one lease (its time-limited right to accept
-writes) to start. If the primary is not running after that time, a replica is promoted.
+is stopped. The primary must then start within the cluster's lease TTL (the ttl value in
+"witnessctl cluster show"). If it does not, a replica is promoted.
 
 ` + exitHelp,
 		example: "  witnessctl cluster resume shop --reason 'the upgrade is finished'",

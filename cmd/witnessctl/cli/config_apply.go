@@ -42,7 +42,8 @@ type changeOptions struct {
 func (ch *changeOptions) addFlags(c *cobra.Command) {
 	ch.cmd = c
 	c.Flags().StringSliceVar(&ch.confirmed, "yes", nil,
-		"confirm a disruptive change to the named cluster, zone, pool or external record")
+		"confirm a disruptive change without a prompt, by naming the affected cluster, DNS zone, DNS pool or "+
+			"external DNS record")
 	c.Flags().Uint64Var(&ch.baseVersion, "base-version", 0,
 		"apply only if the configuration is still at this version, as printed by --dry-run")
 	c.Flags().BoolVar(&ch.dryRun, "dry-run", false, "show each change and its effect, and change nothing")
@@ -89,7 +90,7 @@ const confirmHelp = `Disruptive changes need confirmation. A change is disruptiv
 
 - It removes a cluster that is in use, or a member that is connected.
 - It turns off fencing for a cluster that is in use, or leaves one of the cluster's hosts
-  with fewer fencing levels.
+  with fewer ways to be fenced (fencing levels).
 - It gives a running Patroni cluster a name that differs from Patroni's "scope" setting,
   and Patroni would lose access to its etcd keys as a result.
 - It removes or changes the DNS name of a cluster or pool that is in use.
@@ -116,8 +117,8 @@ are not in the files are kept, unless you pass --prune.
 ` + confirmHelp + `
 All errors are reported at once, with file and line. If there is an error, nothing is
 applied. You can edit and apply the output of "witnessctl config show". That output shows
-each secret as asterisks. If you leave the asterisks in a device's entry, the stored secret
-is kept, provided that the rest of the entry is unchanged.
+each secret as asterisks. To keep a device's stored secret, leave the asterisks in place.
+This works only if you change nothing else in that device's entry.
 
 ` + exitHelp,
 		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'

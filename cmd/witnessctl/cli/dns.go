@@ -17,7 +17,7 @@ import (
 
 func (a *app) dnsCommand() command {
 	return command{
-		use: "dns", short: "Inspect and manage the DNS zones and pools that the witnesses serve",
+		use: "dns", short: "Inspect and manage the DNS zones and records that the witnesses serve",
 		example: "  witnessctl dns show db.example.org",
 		sub: []command{
 			{
@@ -69,8 +69,9 @@ numbers, and imports nothing.
 				args:    cobra.RangeArgs(2, 3),
 				changes: reasonCheckedLater,
 				flags:   a.overridePool,
-				short:   "Override the health checks of a pool or one of its targets",
-				long: `An override takes precedence over health checks until it expires or is cleared.
+				short:   "Override which servers a health-checked DNS name (pool) returns",
+				long: `A pool is a DNS name that returns the addresses of healthy servers, called its targets.
+An override takes precedence over health checks until it expires or is cleared.
 
   up, down  Treat the target as healthy or as down.
   primary   Return only this target, as long as it is healthy.
@@ -82,8 +83,8 @@ numbers, and imports nothing.
   release   End a hold.
   clear     Remove overrides.
 
-You need --force to mark a target as down if that would leave the pool with fewer than
-min_up healthy targets. Even with an override, DNS never returns a target whose host is
+Marking a target as down needs --force if too few healthy targets would remain (fewer than
+the pool's min_up setting). Even with an override, DNS never returns a target whose host is
 confirmed off.
 
 ` + exitHelp,

@@ -52,7 +52,8 @@ func (a *app) dnsKeyCommand() command {
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags: a.confirmDSChange(api.ZoneKeyRequest{DSPublished: true},
-					"the old DS record's TTL or your zone's longest TTL, whichever is longer"),
+					"how long to keep the old key; use the old DS record's TTL or your zone's longest TTL, whichever "+
+						"is longer"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
 every five minutes. Use this command if they cannot query the parent zone. The witnesses remove
@@ -87,8 +88,9 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags: a.confirmDSChange(api.ZoneKeyRequest{Disable: "ds-withdrawn"},
-					"TTL that the DS record had in the parent zone"),
-				short: "Confirm that the parent zone has deleted the DS record, so that signing can end",
+					"how long resolvers may still cache the deleted DS record; use the TTL that it had in the parent "+
+						"zone"),
+				short: "Confirm that the parent zone has deleted the DS record, to finish DNSSEC removal",
 				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
 					"parent zone. The witnesses stop signing the zone after its DS records\nhave expired from caches.",
 				example: "  witnessctl dns key ds-withdrawn db.example.org --ds-ttl 24h",

@@ -44,12 +44,13 @@ func (a *app) testLocalMachine(
 	connections := resolverReport{
 		Resolver:  "local connections",
 		HonorsTTL: len(stayed) == 0,
-		Result:    fmt.Sprintf("no connection to a member other than the primary stayed open (checked: %v)", endpoints),
-		Stale:     stayed,
+		Result: fmt.Sprintf("no connection to a replica or former primary stayed open during the test (checked: "+
+			"%v)", endpoints),
+		Stale: stayed,
 	}
 	if len(stayed) > 0 {
 		list := strings.Join(stayed, "\n  ")
-		connections.Result = fmt.Sprintf("%s to a member other than the primary stayed open:\n  %s",
+		connections.Result = fmt.Sprintf("%s to a replica or former primary stayed open during the test:\n  %s",
 			formatCount(len(stayed), "connection"), list)
 	}
 	return []resolverReport{testLocalLookup(ctx, answer), connections}, err

@@ -195,7 +195,8 @@ func testResolver(
 		return resolverReport{Resolver: resolver, HonorsTTL: ok, Result: result}
 	case ok:
 		result = "the resolver honors the TTL, so caching is not the cause. " +
-			"The resolver or an upstream server has its own record for the name, which overrides the witnesses' record"
+			"Look for a local record for this name on the resolver or its upstream server. " +
+			"Such a record overrides the witnesses' record"
 	}
 	return resolverReport{Resolver: resolver, Result: answer.describeStale(stale) + "; " + result, Stale: stale}
 }

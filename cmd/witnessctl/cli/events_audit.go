@@ -29,7 +29,7 @@ func (a *app) auditCommand() command {
 			{
 				use:   "status",
 				run:   showPath(a, "/v1/audit", writeAudit),
-				short: "Show how much of the audit log is archived and signed",
+				short: "Show which audit log events the witnesses have archived and signed",
 			},
 			{
 				use: "export", flags: a.exportAudit, short: "Write the audit log to standard output",
@@ -67,7 +67,7 @@ Exit codes of this command:
 			{
 				use:   "keys",
 				run:   showPath(a, "/v1/audit/keys", writeAuditKeys),
-				short: "List the current and former public signing keys of the witnesses",
+				short: "List the current and former public keys that verify the witnesses' signatures",
 				long: `List the public keys with which the witnesses sign the audit log. Store the JSON output in
 a safe place, and update it after you add or replace a witness. With that copy, you can
 verify earlier signatures even if all witnesses are later compromised.`,
@@ -257,8 +257,8 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		case !r.IsComplete():
 			return &exitError{
 				ExitUnconfirmed,
-				errors.New("no tampering was found, but the file is not fully covered by trusted signatures. " +
-					"Changes to the unsigned part cannot be detected"),
+				errors.New("no tampering was found, but part of the file has no trusted signature. " +
+					"Changes to that part cannot be detected"),
 			}
 		case !r.Trusted:
 			return &exitError{

@@ -29,9 +29,9 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		request := api.FenceRequest{Op: op}
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
-			"cluster node (host or member) on whose behalf you make the request. "+
-				"The request is refused unless this node runs the primary, "+
-				"or has the quorum vote in a corosync cluster")
+			"cluster node that is asking for the power action. "+
+				"The request is refused unless that node is the primary (corosync: unless it has the vote of the "+
+				"quorum device)")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within this time (default 30s)")
 		var yes bool
@@ -171,7 +171,7 @@ func addRequestFlags(c *cobra.Command, timeout time.Duration) *requestOptions {
 	o.addKeyFlag(c)
 	o.addWaitFlags(c, timeout)
 	c.Flags().StringSliceVar(&o.override, "override", nil,
-		"IDs of the safety rules to override, as named in a refusal (recorded in the audit log)")
+		"safety rules to override, by the IDs shown when a request is refused (recorded in the audit log)")
 	return o
 }
 

@@ -61,7 +61,7 @@ the drill passes.
 				use:     "abort",
 				changes: reasonRequired,
 				flags:   a.abortDrill,
-				short:   "Abort the running drill and roll it back (works without a quorum)",
+				short:   "Abort and roll back the running drill, even if the witnesses have no quorum",
 				example: "  witnessctl drill abort --reason 'customers report errors'",
 			},
 			{
@@ -119,7 +119,7 @@ func (a *app) runDrill(c *cobra.Command) action {
 		// that entry.
 		params := buildQuery("index", fmt.Sprint(started.ID-1), "wait", "5s")
 		if err := a.get(ctx, apiPath("executions", fmt.Sprint(started.ID)), params, &body); err != nil {
-			return fmt.Errorf("the drill started as execution %d, but its status cannot be read. "+
+			return fmt.Errorf("the drill has started (execution ID %d), but its status cannot be read. "+
 				"Check the drill with `witnessctl execution show %[1]d`. Cause: %[2]w",
 				started.ID, withoutServerAdvice(err))
 		}

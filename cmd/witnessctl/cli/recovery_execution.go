@@ -47,7 +47,7 @@ func (a *app) executionCommand() command {
 				args:    one,
 				changes: reasonRequired,
 				flags:   a.respondToApprovalStep("approve"),
-				short:   "Approve the step that an execution is waiting at",
+				short:   "Approve a waiting step of a running recovery plan or drill",
 				long: executionHelp + "\n\nThe user who started the execution cannot approve its steps.\n\n" +
 					exitHelp,
 				example: "  witnessctl execution approve 412 --reason 'the shop works from Dublin' --ticket CHG-4711",
@@ -57,7 +57,7 @@ func (a *app) executionCommand() command {
 				args:    one,
 				changes: reasonRequired,
 				flags:   a.respondToApprovalStep("deny"),
-				short:   "Deny a pending approval in an execution (one run of a recovery plan or drill)",
+				short:   "Deny approval for a waiting step of a running recovery plan or drill",
 				example: "  witnessctl execution deny 412 --reason 'not before the sale is over'",
 			},
 			{
@@ -65,12 +65,12 @@ func (a *app) executionCommand() command {
 				args:    one,
 				changes: reasonRequired,
 				run:     a.pauseExecution,
-				short:   "Pause an execution for up to one hour",
+				short:   "Pause a running recovery plan or drill for up to one hour",
 				long: executionHelp + `
 
-Running steps finish, but no new steps start. However, if the execution has already paused
-client connections at a proxy or begun a switchover, stopping would leave clients waiting.
-In that case, the execution continues until clients can reach the primary again.
+Running steps finish, but no new steps start. There is one exception, to avoid leaving
+clients waiting. If the execution has begun a switchover or paused client connections at a
+proxy, it first continues until clients can reach the primary again.
 
 The execution is aborted if it has been paused for a total of one hour. It is also aborted
 if one of its clusters fails over during the pause.`,
@@ -81,7 +81,7 @@ if one of its clusters fails over during the pause.`,
 				args:    one,
 				changes: reasonRequired,
 				flags:   a.resumeExecution,
-				short:   "Resume a paused execution",
+				short:   "Resume a paused recovery plan or drill",
 				long:    executionHelp + "\n\n" + exitHelp,
 				example: "  witnessctl execution resume 412 --reason 'dashboards look normal'",
 			},
@@ -90,7 +90,7 @@ if one of its clusters fails over during the pause.`,
 				args:    one,
 				changes: reasonRequired,
 				flags:   a.abortExecution,
-				short:   "Abort an execution (works without a quorum)",
+				short:   "Abort a running recovery plan or drill, even if the witnesses have no quorum",
 				long: executionHelp + `
 
 If a switchover or failover has already started, the abort lets it finish. The abort then
@@ -104,7 +104,7 @@ recorded once the quorum is back.`,
 				args:    one,
 				changes: reasonCheckedLater,
 				flags:   a.failBack,
-				short:   "Move the clusters of an execution back to their original primaries",
+				short:   "Move clusters back to the primaries they had before a recovery plan or drill",
 				long:    executionHelp + "\n\n" + runHelp,
 				example: "  witnessctl execution failback 412 --reason 'Cork has power again'",
 			},
@@ -115,9 +115,9 @@ recorded once the quorum is back.`,
 // listExecutions defines the flags of `execution list` and returns its action. An execution is one
 // run of a recovery plan.
 func (a *app) listExecutions(c *cobra.Command) action {
-	plan := c.Flags().String("plan", "", "list only executions of this plan")
-	clusterName := c.Flags().String("cluster", "", "list only executions that include this cluster")
-	limit := c.Flags().Int("limit", 20, "maximum number of executions to list")
+	plan := c.Flags().String("plan", "", "list only the runs of this recovery plan")
+	clusterName := c.Flags().String("cluster", "", "list only the runs that include this cluster")
+	limit := c.Flags().Int("limit", 20, "maximum number of runs to list")
 	return func(ctx context.Context, _ []string) error {
 		params := buildQuery("plan", *plan, "cluster", *clusterName, "limit", fmt.Sprint(*limit))
 		return sendAndPrint(ctx, a, getCall("/v1/executions", params), func(w io.Writer, body *api.ExecutionsBody) {
@@ -161,7 +161,7 @@ func formatExecutionState(e *api.Execution) string {
 // execution or follows it until it ends.
 func (a *app) showExecution(c *cobra.Command) action {
 	follow := c.Flags().Bool("follow", false,
-		"print each step as it finishes, and keep waiting during approvals until the execution ends")
+		"print each step as it finishes, and wait until the run ends, even while a step needs approval")
 	return func(ctx context.Context, args []string) error {
 		if !*follow {
 			return sendAndPrint(ctx, a, getCall(apiPath("executions", args[0]), nil), writeExecution)
@@ -270,7 +270,7 @@ func (a *app) respondToApprovalStep(verb string) func(*cobra.Command) action {
 func (a *app) abortExecution(c *cobra.Command) action {
 	o := &requestOptions{}
 	rollback := c.Flags().Bool("rollback", false,
-		"move the clusters back to their original primaries, and power on the hosts that the execution has fenced")
+		"move the clusters back to their original primaries, and power on the hosts that this run has powered off")
 	o.addWaitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
 		request := postCall(apiPath("executions", args[0], "abort"), api.AbortRequest{
@@ -314,9 +314,9 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 			_ = a.withServer(server).send(ctx, request, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach a leader among the witnesses. The "+
-				"execution will be aborted when the witnesses have elected a leader.\nIf the execution has paused "+
-				"client connections, this witness resumes them now.\n",
+			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach the leader of the witnesses. "+
+				"The abort takes effect as soon as the witnesses have elected a leader.\n"+
+				"If the execution has paused client connections, this witness resumes them now.\n",
 				body.Node)
 		})
 	}

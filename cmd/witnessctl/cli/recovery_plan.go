@@ -284,7 +284,7 @@ func (a *app) previewAndConfirm(options *startOptions, body *api.ExecutionBody) 
 	}
 	fmt.Fprint(a.err, "Continue? [y/N] ")
 	if line, _ := a.readLine(); !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
-		return errors.New("the execution was not confirmed, and nothing was changed")
+		return errors.New("the plan was not started, because you did not confirm it. Nothing was changed")
 	}
 	return nil
 }
@@ -353,7 +353,7 @@ func writeExecutionForecast(w io.Writer, body *api.ExecutionBody) {
 	if len(body.PreviousDurations) == 0 {
 		fmt.Fprintln(w, "The duration is unknown, because this plan has not been completed before.")
 	} else {
-		fmt.Fprintln(w, "Duration of the last executions: "+formatDurations(body.PreviousDurations))
+		fmt.Fprintln(w, "Duration of the last runs of this plan: "+formatDurations(body.PreviousDurations))
 	}
 }
 

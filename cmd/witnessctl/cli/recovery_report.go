@@ -51,7 +51,7 @@ before you run the drill or plan. You cannot add an objective afterward with a n
 				use:     "accept ID",
 				args:    cobra.ExactArgs(1),
 				changes: reasonRequired,
-				short:   "Accept the result of a drill or plan run, and clear the warning about it",
+				short:   "Accept the result of a drill or recovery plan run, and clear any warning",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
 					return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{
@@ -68,7 +68,7 @@ before you run the drill or plan. You cannot add an objective afterward with a n
 // signed report of one execution, or of all drills in a year.
 func (a *app) writeReport(c *cobra.Command) action {
 	year := c.Flags().Bool("year", false,
-		"report on all drills of a year (the argument is then the year, not an execution ID)")
+		"report on all drills of a year; give the year in place of the ID")
 	return func(ctx context.Context, args []string) error {
 		id, format := optionalArg(args, 0), "html"
 		if a.format == "json" {
@@ -79,7 +79,8 @@ func (a *app) writeReport(c *cobra.Command) action {
 		}
 		switch _, err := strconv.ParseUint(id, 10, 64); {
 		case err != nil:
-			return errors.New("an execution ID or --year is required. Find the ID with `witnessctl execution list`")
+			return errors.New("give the ID of a drill or recovery plan run, or --year. " +
+				"Find the ID with `witnessctl execution list`")
 		case a.format == "yaml":
 			return errors.New("reports are not available as YAML, " +
 				"because conversion would invalidate the signatures. " +

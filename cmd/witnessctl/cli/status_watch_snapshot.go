@@ -80,7 +80,7 @@ func (v *statusSnapshot) writePendingApprovals(w io.Writer) {
 			g.Text, g.By, textutil.FormatAge(time.Duration(g.SecondsLeft)*time.Second))
 		doctor.WriteRemedies(w, []api.Remedy{
 			{
-				Text:    "a second user must approve or deny this. To approve:",
+				Text:    "a second user must approve or deny this request. To approve:",
 				Command: "witnessctl " + approve + " --reason 'reviewed and approved'",
 			},
 		})

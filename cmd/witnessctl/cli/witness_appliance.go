@@ -82,9 +82,8 @@ func (a *app) connectToWitness(ctx context.Context, name string) (*app, error) {
 		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
 	if body.Witnesses[i].API == "" {
-		return nil, fmt.Errorf("the API address of %s is unknown. "+
-			"The other witnesses have not reached %[1]s since their last start. "+
-			"Use --server to give the address of %[1]s", name)
+		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have had no contact with %[1]s "+
+			"since they were started. Use --server to give the address of %[1]s", name)
 	}
 	return a.withServer(body.Witnesses[i].API), nil
 }
@@ -209,8 +208,8 @@ func (a *app) confirmTrial(ctx context.Context, trial *hw.Trial, force bool) (ad
 	lastPrinted := ""
 	for {
 		if !retry.Sleep(ctx, time.Second) {
-			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting, and the new settings are " +
-				"not confirmed. Unless the witness passes its health check with these settings, the appliance " +
+			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting, so it is unknown whether " +
+				"the new settings were kept. If the witness is not confirmed healthy with them, the appliance " +
 				"restores its previous settings automatically. " +
 				"To see the outcome, check `witnessctl events` and the appliance's console")
 		}

@@ -163,11 +163,11 @@ func (a *app) printBackup(b *backup.Backup, file string) error {
 		fmt.Fprintf(w, "%s: %s, as of %s, created by %s (%s)\n",
 			file, formatBytes(int64(b.Size)), taken, b.Witness, b.Version)
 		fmt.Fprintf(w, "witness cluster %s (ID %s), Raft log index %d\n", b.Cluster, b.ClusterID, b.Index)
-		fmt.Fprintf(w, "incarnation %d (increases with each restore or recovery of the witness cluster)\n",
+		fmt.Fprintf(w, "incarnation %d (a counter that increases each time the witnesses are restored or recovered)\n",
 			b.Incarnation+1)
 		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.FeatureLevel)
 		fmt.Fprintf(w, "state hash %s\n", b.StateHash)
-		signed := "NOT SIGNED, because the witness had not published a signing key yet"
+		signed := "NOT SIGNED, because the signing key of the witness was not registered yet when the backup was made"
 		if b.Signature != nil {
 			signed = "signed with key " + b.Signature.KeyID + " (check the signature with `witnessctl backup verify`)"
 		}

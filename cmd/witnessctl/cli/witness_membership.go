@@ -61,9 +61,9 @@ cause the command to exit with 2.`,
 once it has copied the Raft log. You can safely repeat the command while the log is being
 copied.
 
-An additional voter can increase the number of votes that a quorum needs. If a voter is
-down and the quorum would depend on the untested new witness, the command therefore adds
-the new witness as a non-voter.
+While another witness is down, the new witness may be added as a non-voter instead. This
+happens if the witnesses would otherwise need the vote of the new, untested witness to keep
+their quorum.
 
 A witness that has lost its disk must join under a new name, so that it cannot vote
 twice in the same election.`,
@@ -80,9 +80,9 @@ twice in the same election.`,
 witness, and makes it a voter once it has copied the Raft log. The command then removes
 the old witness. The new witness needs a name that has never been used.
 
-If the old witness is down, the command removes the old witness before the new witness
-becomes a voter, so that the quorum does not depend on the new witness. If both have the
-same address, the old witness is removed first, because witnesses cannot share an address.
+The order differs in two cases. If the old witness is down, it is removed before the new
+witness becomes a voter. This keeps the quorum from depending on the new witness. If both
+witnesses have the same address, the old witness is removed before the new one is added.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
@@ -117,7 +117,7 @@ witnesses could not tolerate a failure, unless you add --override witness.spare.
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags:   a.changeMembership(setVoteCall(true)),
-				short:   "Make a non-voting witness a voter",
+				short:   "Make a non-voting witness a voter, so that it counts toward the quorum",
 				example: "  witnessctl witness promote w4",
 			},
 			{
@@ -125,7 +125,7 @@ witnesses could not tolerate a failure, unless you add --override witness.spare.
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags:   a.changeMembership(setVoteCall(false)),
-				short:   "Make a witness a non-voter that still replicates the Raft log",
+				short:   "Make a witness a non-voter, which keeps its data but does not count for quorum",
 				example: "  witnessctl witness demote w4 --reason 'unreliable network link'",
 			},
 			{
@@ -152,7 +152,8 @@ func (a *app) changeMembership(
 	return func(c *cobra.Command) action {
 		var request api.MembershipRequest
 		c.Flags().StringSliceVar(&request.Override, "override", nil,
-			"IDs of the rules to override, as named in a refusal (rules that protect the quorum cannot be overridden)")
+			"safety rules to override, by the IDs shown when a change is refused (rules that protect the quorum "+
+				"cannot be overridden)")
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false,
 			"show the steps and their effect on the quorum without changing anything")
 		return func(ctx context.Context, args []string) error {

@@ -54,12 +54,12 @@ func newConfirmMoveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "confirm-move",
 		Short: "Confirm that this witness has moved to this machine",
-		Long: `A witness that starts on another machine, or from another directory, does not vote,
+		Long: `If you copy or move a witness to another machine or directory, the copy does not vote,
 because the original may still be running. Run confirm-move on the machine that should
 run the witness from now on. You do not need to stop the witness first.
 
-The witness votes again after the other witnesses have recorded the move. From then on
-they refuse the original and every other copy.`,
+The witness votes again after the other witnesses have recorded the move. From then on,
+they reject the original witness and any other copy of it.`,
 		Example: "  witnessd confirm-move\n" +
 			"  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
 	}
@@ -90,25 +90,26 @@ func newSkipEntryCommand() *cobra.Command {
 		Use:   "skip-entry --index INDEX --term TERM",
 		Short: "Skip a Raft log entry that crashes every witness",
 		Long: `Run skip-entry on every witness, with the index and the term from the crash message.
-Then start the witness, unless its supervisor does that.
+Then start the witness, unless a service manager such as systemd restarts it.
 
-A witness that has not crashed needs --force. It then exits, and does not vote or serve
-clients until the entry is skipped or the request is cancelled.
+On a witness that has not crashed, add --force. That witness then exits. It does not vote or
+serve clients until the entry is skipped or you run skip-entry --cancel.
 
-Each witness then waits for all the others. The entry is skipped only if none of them has
-ever applied it, so their states stay identical and no client has seen its result.`,
+The entry is skipped only after you have run the command on all witnesses, and only if no
+witness has ever applied the entry. This keeps the data on all witnesses identical, and
+ensures that no client has seen a result of the entry.`,
 		Example: "  witnessd skip-entry --index 18234 --term 7\n  witnessd skip-entry --cancel",
 	}
 	var request consensus.SkipRequest
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"skip the entry without these permanently lost witnesses; safe only if they never ran a different Quorate "+
-			"version than the others")
+		"permanently lost witnesses that the others should not wait for; safe only if they always ran the same "+
+			"Quorate version as the others")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel the request to skip an entry, if the witnesses have not agreed on it yet")
 	force := c.Flags().Bool("force", false,
-		"required if this witness has not crashed; the witness stops serving until the entry is skipped")
+		"required if this witness has not crashed; it then stops serving clients until the entry is skipped")
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {

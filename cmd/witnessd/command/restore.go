@@ -27,9 +27,11 @@ Use this command only if all witnesses are lost. The old witnesses must never ru
 The new witness cluster rejects them, but a quorum of old witnesses could still serve
 clients and cause split-brain.
 
-After the restore, no cluster has a primary until its primary reconnects. All epochs are
-higher than before, and pending requests are discarded. New epochs, etcd revisions and
-DNS serials are based on the time of the restore, so the clock must be correct.`,
+After the restore, the witnesses recognize no primary for a database cluster until its
+primary reconnects. Pending requests are discarded.
+
+Make sure that this machine's clock is correct. Counters that must never go backward are
+set from the current time: epochs (promotion numbers), etcd revisions and DNS serials.`,
 		Example: "  witnessd restore --config /etc/quorate/witnessd.yaml --backup quorate-20261217T050000Z.backup " +
 			"--key backup.key",
 		Args: cobra.NoArgs,
@@ -78,8 +80,9 @@ You must list every other witness as lost, and those witnesses must never run ag
 If they returned, they could form a quorum of the old witness cluster and cause
 split-brain.
 
-Raft log entries that only this witness has are treated as committed. After the
-recovery, no cluster has a primary until its primary reconnects.`,
+Changes that only this witness has stored take effect, even if the other witnesses never
+confirmed them. After the recovery, the witness recognizes no primary for a database cluster
+until its primary reconnects.`,
 		Example: "  witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost w2,w3",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

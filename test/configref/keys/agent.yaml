@@ -18,14 +18,14 @@
   text: A file with an access token, as an alternative to `cert` and `key`.
   example: /etc/quorate/agent.token
 - key: state_dir
-  text: The directory for the agent's state, which must be on persistent storage. The state identifies this machine to the witnesses, so do not copy the directory, and move it only while the agent is stopped.
+  text: The directory for the agent's state, on persistent storage. Do not copy the directory, because it identifies this machine to the witnesses. Stop the agent before you move it.
   default: /var/lib/witness-agent
   example: /srv/witness-agent
 - key: watchdog
   text: The watchdog device for self-fencing. No other process may use this device. A hardware watchdog allows a safe failover when no fence device is reachable.
   example: /dev/watchdog0
 - key: watchdog_timeout
-  text: The requested watchdog timeout, from 1s to 10m. It cannot be shorter than `stop_timeout`. If a failover relies on the watchdog to stop the old primary, the failover waits for twice this timeout.
+  text: The timeout that the agent sets on the watchdog, from 1s to 10m. It must be at least `stop_timeout`. A failover that relies on the watchdog waits for twice this timeout.
   default_text: "`stop_timeout` plus 1s, but at least `4s`"
   example: 10s
 - key: stop_timeout
@@ -50,11 +50,11 @@
 - key: leases
   text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker` or `script`. `agent.yaml` must have at least one entry in `leases` or `tasks`."
 - key: leases[].name
-  text: The name of a cluster of the kind `lease`.
+  text: "The name of the cluster to which this service belongs. The cluster must have `kind: lease`."
   required: true
   example: shop
 - key: leases[].member
-  text: The name of this host's member in that cluster.
+  text: The name under which this host appears in the cluster's `members`.
   required: true
   example: db1
 - key: leases[].timeout
@@ -159,10 +159,10 @@
   text: The new names of commands that `rename-command` has changed. Use the same names on all members.
   example: {CONFIG: ADMINCONFIG}
 - key: leases[].valkey.synchronous
-  text: Makes the primary refuse writes while it has no replica. Writes resume after the witnesses have recorded that the primary runs without a replica.
+  text: Makes the primary refuse writes when it loses its last replica. The primary accepts writes again once the witnesses have recorded that it has no replica.
   example: true
 - key: leases[].valkey.discard_diverged_data
-  text: Lets a former primary become a replica without first saving the writes that the new primary lacks. Those writes are then lost, so use this setting only for caches.
+  text: Lets a former primary rejoin as a replica without saving its unreplicated writes. Those writes are lost, so use this setting only for caches.
   example: true
 - key: leases[].redis
   text: The driver for Redis. It has the same keys as `valkey`.
@@ -185,20 +185,20 @@
 - key: leases[].redis.discard_diverged_data
   like: leases[].valkey.discard_diverged_data
 - key: leases[].pacemaker
-  text: The driver for Pacemaker resources. The resources may run only on the node or at the site to which the witnesses have granted the lease.
+  text: Runs a Pacemaker resource group on only one node at a time. The witnesses give the lease to one node, and the group can start only there. The group's first resource must be of the type `ocf:quorate:lease`.
 - key: leases[].pacemaker.ticket
-  text: The Pacemaker ticket that the agent grants while this node holds the lease. With a ticket, the witnesses choose the site that runs the resources. Without a ticket, Pacemaker chooses the node, and the agent requests the lease when Pacemaker starts the resource.
+  text: The name of a Pacemaker ticket, for failover between two Pacemaker clusters (as with booth). The witnesses choose the node that runs the resource group, and the agent on that node grants the ticket. Without this key, Pacemaker chooses the node.
   typical: true
   example: shop
 - key: leases[].script
   text: The driver for a custom service that your own program controls.
 - key: leases[].script.command
-  text: The absolute path of the program, and its first arguments. The agent appends an action such as `monitor`, `promote` or `stop`. The action `stop` must succeed only if the service can no longer write.
+  text: The absolute path of your program, and its first arguments. The agent appends an action such as `monitor`, `promote` or `stop`. For `stop`, report success only if the service can no longer write.
   required: true
   example: [/usr/local/bin/shop-service]
 
 - key: tasks
-  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses send only the name of a command, never a command line, so the agent runs only commands that this file defines. Each entry in `tasks` must set at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
+  text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines, because the witnesses send only a command's name. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
 - key: tasks[].cluster
   text: The name of the cluster. Each cluster can have only one entry.
   required: true
@@ -208,7 +208,7 @@
   default_text: the host name up to the first dot
   example: db1
 - key: tasks[].commands
-  text: The commands that `hook` steps can run, by name. Each command is an absolute path followed by arguments. Commands named `backup` and `restore` replace the built-in pgBackRest backup and restore test.
+  text: The commands that a recovery plan's `hook` steps can run. Each entry maps a name to an absolute path and arguments. Commands named `backup` and `restore` replace the built-in pgBackRest backup and restore test.
   typical: true
   example: {flush-cache: [/usr/local/bin/flush-cache, --all]}
 - key: tasks[].confirm
@@ -250,10 +250,10 @@
   default: postgres
   example: shop
 - key: tasks[].pgbackrest.check_query
-  text: An SQL query that must return true in the restored copy.
+  text: An SQL query that must return true in the restored database for a restore test to pass.
   example: select count(*) > 0 from orders
 - key: tasks[].pgbackrest.settings
-  text: PostgreSQL settings for the restored copy. The copy does not inherit the settings of the production server. Settings that could connect the copy to production are rejected.
+  text: PostgreSQL settings for the database copy in a restore test. The copy does not inherit the production settings. Settings that could connect it to production are rejected.
   example: {shared_buffers: 1GB}
 - key: tasks[].barman
   text: Reports the age of Barman's backups. The agent does not take or restore backups with Barman.

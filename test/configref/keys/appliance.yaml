@@ -40,7 +40,7 @@
   default_text: from DHCP, or `pool.ntp.org`
   example: [ntp1.example.org]
 - key: unhealthy_timeout
-  text: How long the witness can be unhealthy before the machine reboots. The minimum is 1m. The timeout doubles after each reboot that leaves the witness unhealthy.
+  text: How long the witness can be unhealthy before the machine reboots. The minimum is 1m. If a reboot does not help, the timeout doubles.
   default: 5m
   example: 10m
 - key: syslog

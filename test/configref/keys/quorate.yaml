@@ -14,7 +14,7 @@
   text: A label for the region of the site. It is informational only.
   example: eu-west
 - key: sites[].jurisdiction
-  text: "A label for the site's legal jurisdiction. If a DNS pool with `routing_policy: network` has no healthy target at a client's site, it returns targets at other sites in the same jurisdiction."
+  text: "A label for the site's legal jurisdiction, for DNS pools with `routing_policy: network`. If no server at a client's site is healthy, the pool returns servers at other sites with the same label."
   example: EU
 - key: sites[].networks
   text: "The networks of the clients at this site. DNS pools with `routing_policy: network` send these clients to the targets at this site."
@@ -99,7 +99,7 @@
   required: true
   example: redfish
 - key: devices[].site
-  text: The site whose network the witnesses need in order to reach the device. Quorate uses this key only to predict the effect of a site failure.
+  text: The site whose network must be up for the device to be reachable. Quorate uses this key only to predict the effect of a site failure.
   default_text: the site of the host
   example: north
 - key: devices[].power_feed
@@ -305,7 +305,7 @@
   text: The write community, which SNMP versions 1 and 2c require. It is sent unencrypted, so an attacker on the network can switch every outlet.
   example: CHANGE-ME
 - key: devices[].settings(pdu).timeout
-  text: How long the driver waits for a response before it retries an SNMP request. The driver stops waiting for the response to a power command after three times this value, or after 3 seconds if that is longer.
+  text: How long the driver waits for a response before it retries an SNMP request. For a power command, it waits up to three times this value in total, but at least 3 seconds.
   default: 1s
   example: 3s
 - key: devices[].settings(pdu).call_timeout
@@ -313,7 +313,7 @@
   default: 5s
   example: 10s
 - key: devices[].settings(pdu).confirm_off_time
-  text: How long the outlets must stay off before the driver confirms the power-off. The driver waits only if the outlets were already off, or if the PDU did not respond to the command. The time must be longer than a power cycle of this PDU, or a reboot could be mistaken for a power-off.
+  text: How long the outlets must stay off before the driver confirms the power-off. This wait applies only if the outlets were already off, or if the PDU did not respond to the command. Choose a time longer than the PDU's power cycle, so that a reboot is not mistaken for a power-off.
   default_text: "`20s`, or `5s` for a PDU that reports pending commands and its uptime"
   example: 30s
 - key: devices[].settings(pdu).object_id
@@ -472,13 +472,13 @@
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
-  text: Declares that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. A watchdog can reset its host whether or not you declare it here.
+  text: Records that a host has a watchdog, for information only. Quorate never uses this entry to confirm that the host is off, and the watchdog works without it.
 - key: devices[].settings(watchdog).timeout
   text: "The timeout of the watchdog, as shown by `wdctl`, from 1s to 10m. With `on_unconfirmed_fencing: lease-expiry`, the cluster's `self_fencing_margin` must be at least this long."
   required: true
   example: 15s
 - key: devices[].settings(watchdog).feed_interval
-  text: The longest time after a lease renewal during which the host still resets (feeds) the watchdog timer.
+  text: How long the host can keep restarting (feeding) its watchdog timer after its last lease renewal.
   default: 0s
   example: 5s
 - key: devices[].settings(watchdog).margin
@@ -517,20 +517,20 @@
   default_text: the strictest settings of the services that list the cluster in `depends_on`
   example: gold
 - key: clusters[].depends_on
-  text: The clusters that this cluster needs. Recovery plans move those clusters first.
+  text: The clusters that this cluster needs. Recovery plans switch over or fail over those clusters first.
   example: [billing]
 - key: clusters[].fencing
-  text: The fencing policy. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as the quorum device gives its vote to another partition. With `off`, Quorate fences no node.
+  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as it loses the quorum device's vote to other nodes. With `off`, Quorate fences no node.
   values: [required, self, none, on-request, proactive, "off"]
   default_text: "`required`, or `on-request` for corosync"
   example: required
 - key: clusters[].fast_failover
-  text: For Patroni and lease clusters, whether a failover can start before the primary's lease expires. With `on`, the failover starts as soon as two independent signals show that the primary is down. With `observe`, the witnesses only record when they would have started it. With `off`, they wait for the lease to expire.
+  text: For Patroni and lease clusters, whether a failover can start before the primary's lease expires. With `on`, it starts after two independent signs of failure, such as failed probes and lost connections. With `off`, it waits for the lease to expire. With `observe`, it also waits, but the witnesses record when it could have started.
   values: ["on", observe, "off"]
   default_text: "`on`, unless `fencing` is `none`"
   example: observe
 - key: clusters[].accepted_evidence
-  text: The ways in which Quorate can confirm that the old primary has stopped, so that a failover can proceed. The glossary explains each value. Only Patroni clusters accept `sync-replication`.
+  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters accept `sync-replication`.
   values: [observed-off, feeds-off, sync-replication, self-fenced, confirmed-by-operator]
   default_text: all values
   example: [observed-off, feeds-off, confirmed-by-operator]
@@ -540,7 +540,7 @@
   default: block
   example: lease-expiry
 - key: clusters[].self_fencing_margin
-  text: For Patroni and lease clusters, an extra wait before Quorate concludes that a watchdog or an expired lease has stopped the old primary. The maximum is 1h.
+  text: For Patroni and lease clusters, an extra wait before a failover that relies on a watchdog or on lease expiry. The maximum is 1h.
   default_text: "`0s` for Patroni, `1s` for a lease"
   example: 5s
 - key: clusters[].power_on
@@ -557,7 +557,7 @@
   default: 10m
   example: 30m
 - key: clusters[].approval
-  text: Which requests need approval from a second user. The value `overrides` covers requests that override a safety rule, and manual confirmations of a power-off. The value `two-person` also covers every requested power-off. Automatic failovers never wait for approval.
+  text: Which requests need approval from a second user. With `overrides`, approval is needed to override a safety rule or to confirm manually that a host is off. With `two-person`, every requested power-off needs approval too. Automatic failovers never wait for approval.
   values: [none, overrides, two-person]
   default_text: the tier's value, or `none`
   example: two-person
@@ -571,15 +571,15 @@
   default: last-good
   example: nodata
 - key: clusters[].max_stale
-  text: How long a witness that has lost quorum keeps telling DNS clients and load balancers which member is primary. During this time, its responses can be outdated.
-  default_text: "`10s` for DNS, no limit for role checks"
+  text: How long a witness without quorum keeps reporting the last known primary to DNS clients and load balancers. That information can be outdated.
+  default_text: "`10s` for DNS, no limit for load balancers"
   example: 30s
 - key: clusters[].namespace
   text: For Patroni clusters, the `namespace` from Patroni's configuration. It cannot be changed later.
   default: service
   example: patroni
 - key: clusters[].scope
-  text: For Patroni clusters, the `scope` from Patroni's configuration. If the two values differ, Patroni runs without fencing. This key cannot be changed later.
+  text: For Patroni clusters, the `scope` from Patroni's configuration. If this key does not match Patroni's value, Quorate does not fence the cluster's hosts. It cannot be changed later.
   default_text: the cluster's `name`
   example: shop-prod
 - key: clusters[].corosync_cluster_name
@@ -587,35 +587,35 @@
   default_text: the cluster's `name`
   example: hacluster
 - key: clusters[].wait_for_all
-  text: For corosync clusters with the quorum device algorithm `lms`, whether `wait_for_all` is on in `corosync.conf`. If you set `no` although the option is on in corosync, two partitions can both get quorum, which causes split-brain.
+  text: For corosync clusters with the quorum device algorithm `lms`, whether `wait_for_all` is on in `corosync.conf`. Set `no` only if it is off there. Otherwise, two partitions can both get quorum, which causes split-brain.
   values: ["yes", "no"]
   default: "yes"
   example: "no"
 - key: clusters[].strict_lms
-  text: For corosync clusters, whether the quorum device algorithm `lms` behaves exactly as in corosync-qnetd, including the known defects of corosync-qnetd.
+  text: For corosync clusters, makes the quorum device algorithm `lms` (last man standing) decide exactly as corosync-qnetd does, including its known defects.
   values: ["yes", "no"]
   default: "no"
   example: "yes"
 - key: clusters[].ttl
-  text: For lease clusters, how long the lease lasts without a renewal, in whole seconds from 2s to 10m. With less than 5s, the lease can expire while the witnesses elect a new Raft leader, which causes a failover.
+  text: For lease clusters, how long the primary's lease lasts without a renewal, in whole seconds from 2s to 10m. Below 5s, a Raft leader election among the witnesses can outlast the lease and cause a failover.
   example: 15s
 - key: clusters[].grace_period
   text: For lease clusters, how long Quorate waits after the lease expires before it fences the primary. A primary that steps down in this time is not fenced. A grace period turns `fast_failover` off. The maximum is 1h.
   default: 0s
   example: 10s
 - key: clusters[].self_fencing
-  text: "For lease clusters, the weakest method that Quorate trusts to stop a primary that has lost its lease. With `software`, Quorate also trusts an agent without a hardware watchdog, which can cause split-brain if the primary's kernel hangs during a network partition. With `fencing: self`, a member that lacks the required method is never promoted."
+  text: "For lease clusters, what Quorate trusts to stop a primary that has lost its lease. With `watchdog`, it trusts only a hardware watchdog. With `software`, it also trusts `witness-agent` alone, which risks split-brain if the primary's kernel hangs. With `fencing: self`, only members that have this protection are promoted."
   values: [watchdog, software]
   default: watchdog
   example: software
 - key: clusters[].preferred_site
-  text: For lease clusters, the site whose members get the first chance to become primary. There is no automatic failback to this site.
+  text: For lease clusters, the site whose members are preferred when a primary is chosen. The primary does not move back to this site automatically.
   example: north
 - key: clusters[].colocation_group
   text: For lease clusters, the name of a group of clusters whose primaries must run on the same host. A group can have up to 16 clusters. The clusters must have the same hosts and the same `preferred_site`.
   example: shop-stack
 - key: clusters[].max_lag
-  text: For lease clusters, how far a replica can be behind and still be promoted. The unit is that of the service's replication position, such as bytes for Redis. A higher value allows more data loss.
+  text: For lease clusters, how far a replica can lag and still be promoted. The unit depends on the service, such as bytes for Redis. A higher value allows more data loss.
   default_text: no limit
   example: 1048576
 - key: clusters[].max_lag_time
@@ -648,10 +648,10 @@
   text: The `nodeid` from `corosync.conf`. Corosync clusters require it.
   example: 1
 - key: clusters[].members[].dns_records
-  text: Additional DNS records for this member, by record type. They are published under the primary's DNS name while the member is primary, and under the replicas' DNS name while it is a replica.
+  text: Additional DNS records for this member, by record type. They appear under the DNS name for the member's current role (primary or replica).
   example: {TXT: rack-4}
 - key: clusters[].primary_dns_policy
-  text: Sets the TTL of the primary's DNS name, and defines how the witnesses answer DNS queries for that name during a failure.
+  text: The TTL of the primary's DNS name, and the responses for that name during a failure.
 - key: clusters[].primary_dns_policy.ttl
   text: The TTL of the DNS name. Clients can keep an old address for this long after a failover.
   unit: seconds
@@ -681,7 +681,7 @@
   text: The IP addresses to return if `when_empty` or `when_stale` is `fixed`.
   example: [192.0.2.80]
 - key: clusters[].replica_dns_policy
-  text: Sets the TTL of the replicas' DNS name, and defines how the witnesses answer DNS queries for that name during a failure.
+  text: The TTL of the replicas' DNS name, and the responses for that name during a failure.
 - key: clusters[].replica_dns_policy.ttl
   like: clusters[].primary_dns_policy.ttl
 - key: clusters[].replica_dns_policy.degraded_ttl
@@ -913,12 +913,12 @@
   default_text: the pool's `name`
   example: shop
 - key: pools[].routing_policy
-  text: Which healthy targets a DNS response contains. With `ordered`, it contains the targets with the lowest `priority` number. With `all`, it contains all healthy targets. With `weighted`, each client network gets one target, in proportion to `weight`. With `network`, a client gets the targets whose `networks` contain its address.
+  text: Which healthy targets a DNS response contains. With `ordered`, it contains the targets with the lowest `priority` number. With `all`, it contains all healthy targets. With `weighted`, it contains one target, and client networks are spread across the targets by `weight`. With `network`, a client gets the targets whose `networks` contain its address.
   values: [ordered, all, weighted, network]
   default: ordered
   example: all
 - key: pools[].failback
-  text: "When a preferred target that has recovered is used again: immediately (`auto`), after `failback_after` (`delayed`), or on an operator's request (`manual`)."
+  text: "When DNS returns to a preferred target after the target recovers: immediately (`auto`), after `failback_after` (`delayed`), or on an operator's request (`manual`)."
   values: [auto, delayed, manual]
   default: auto
   example: delayed
@@ -1018,7 +1018,7 @@
   default: 2
   example: 3
 - key: pools[].dns_policy
-  text: Sets the TTL of the pool's DNS name, and defines how the witnesses answer DNS queries for that name during a failure.
+  text: The TTL of the pool's DNS name, and the responses for that name during a failure.
 - key: pools[].dns_policy.ttl
   like: clusters[].primary_dns_policy.ttl
 - key: pools[].dns_policy.degraded_ttl
@@ -1180,7 +1180,7 @@
   default: 1m
   example: 5m
 - key: alerts.flap_window
-  text: An alert that returns within this time counts as flapping. A flapping alert resolves only after the problem has been gone for this long.
+  text: An alert counts as flapping if it fires again within this time. A flapping alert resolves only after the problem has been gone for this long.
   default: 2h
   example: 1h
 - key: alerts.escalate_after
@@ -1334,7 +1334,7 @@
   like: devices[].settings(redfish).spki_sha256
 
 - key: receivers[].settings(ntfy)
-  text: Publishes alerts to an ntfy topic. Set `url` to the topic's URL. If the URL must stay confidential, use `secret` instead.
+  text: Publishes alerts to an ntfy topic. Put the topic's URL in `url`, or in `secret` if it is confidential.
 - key: receivers[].settings(ntfy).url
   text: The URL of the topic.
   typical: true
@@ -1396,7 +1396,7 @@
   required: true
   example: https://hooks.example.org/quorate
 - key: receivers[].settings(webhook).secret
-  text: The key that signs each request, as Standard Webhooks specifies. It consists of `whsec_` and random bytes in base64.
+  text: The key that signs each request according to the Standard Webhooks specification. Write it as `whsec_` followed by random bytes in base64.
   example: whsec_Q0hBTkdFLU1FLUNIQU5HRS1NRS1DSEFOR0UtTUU=
 - key: receivers[].settings(webhook).token
   like: receivers[].settings(alertmanager).token
@@ -1456,7 +1456,7 @@
   default: 14
   example: 30
 - key: checks[].settings(tls).starttls
-  text: The protocol that negotiates TLS before the handshake.
+  text: The application protocol, if the server starts unencrypted and then switches to TLS (STARTTLS).
   values: [postgres]
   example: postgres
 - key: checks[].settings(tls).ca
@@ -1595,7 +1595,7 @@
   example: 170h
 
 - key: endpoints
-  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. For a database endpoint, Quorate runs a test client (synthetic client) that writes continuously to measure downtime (RTO) and data loss (RPO). A cluster can have only one synthetic client.
+  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one such test client (synthetic client).
 - key: endpoints[].name
   text: The name of the endpoint.
   required: true
@@ -1605,7 +1605,7 @@
   required: true
   example: postgres
 - key: endpoints[].cluster
-  text: The cluster whose generated recovery plan uses the endpoint. This key is required for every driver except `webhook`.
+  text: The cluster to which the endpoint belongs. The recovery plan that Quorate generates for that cluster uses the endpoint. Every driver except `webhook` requires this key.
   typical: true
   example: shop
 - key: endpoints[].settings
@@ -1642,7 +1642,7 @@
   text: Up to 20 tables whose row counts and checksums a `verify` step compares. Write each name as `SCHEMA.TABLE`, and separate the names with commas. Each table is read in full at every switchover or failover.
   example: "public.orders,public.items"
 - key: endpoints[].settings(postgres).interval
-  text: The time between the synthetic client's attempts while the cluster is healthy, from 100ms to 1h. After a sudden failure, the measured downtime can be overstated by up to this interval.
+  text: The time between test writes or test connections while the cluster is healthy, from 100ms to 1h. The measured downtime of a sudden failure can be too long by up to this interval.
   default: 1s
   example: 200ms
 - key: endpoints[].settings(postgres).timeout
@@ -1670,7 +1670,7 @@
 - key: endpoints[].settings(mariadb)
   text: Writes test data to MariaDB to measure downtime and data loss.
 - key: endpoints[].settings(mariadb).database
-  text: The database that contains the synthetic client's table.
+  text: The database that contains the table for test writes.
   default: quorate
   example: monitoring
 - key: endpoints[].settings(mariadb).user
@@ -1710,7 +1710,7 @@
   default: quorate-client
   example: monitor
 - key: endpoints[].settings(redis).password
-  text: The password of `user`. To prevent sending it unencrypted by accident, you must also set `ca`, `client_cert` or `tls`.
+  text: The password of `user`. You must also set `ca`, `client_cert` or `tls`, so that the password is not sent unencrypted by accident.
   typical: true
   example: CHANGE-ME
 - key: endpoints[].settings(redis).address
@@ -1741,7 +1741,7 @@
   like: endpoints[].settings(postgres).client_key
 
 - key: endpoints[].settings(tcp)
-  text: Opens TCP connections to a service to measure downtime. This driver writes no data, so it cannot measure data loss. To connect to a fixed address, set `address`. To connect to whichever member is the primary, set `port` instead.
+  text: Opens TCP connections to a service to measure downtime, but not data loss. Set `address` to connect to a fixed address, or `port` to connect to the current primary.
 - key: endpoints[].settings(tcp).address
   like: endpoints[].settings(postgres).address
   example: "10.0.1.100:2049"
@@ -1868,7 +1868,7 @@
   default_text: the previous step
   example: [start]
 - key: plans[].steps[].when
-  text: "The modes in which the step runs: `planned` for a switchover, `failover` for a run with `--failover`, and `drill` for a drill. A drill also runs the steps that are marked `planned`."
+  text: "The kinds of run that include this step: `planned` (a switchover), `failover` (a run with `--failover`) or `drill`. A drill also runs the `planned` steps."
   values: [planned, failover, drill]
   default_text: all modes
   example: [failover]
@@ -1902,14 +1902,14 @@
   text: For a `hook` step, the name of a command in the host's `agent.yaml`. To call a webhook instead, set `endpoint`.
   example: flush-cache
 - key: plans[].steps[].checks
-  text: For a `verify` step, the data checks to run. Every check except `loss` requires a `postgres` endpoint. A `check` step accepts only the value `agent`, with which `witness-agent` asks Pacemaker whether the move is possible.
+  text: "For a `verify` step, what to check: downtime and data loss (`loss`), the PostgreSQL `timeline`, table contents (`rows`, `checksums`), or diverged standbys (`rejoin`). All but `loss` require a `postgres` endpoint. A `check` step accepts only `agent`, which asks Pacemaker whether the resources can move."
   values: [loss, timeline, rows, checksums, rejoin, agent]
   example: [loss, timeline]
 - key: plans[].steps[].duration
   text: For a `wait` step, how long to wait. To wait for a state instead of a fixed time, set `until`.
   example: 30s
 - key: plans[].steps[].until
-  text: For a `wait` step, the state to wait for. The value `writable` means that the primary accepts writes. The value `rejoined` means that the previous primary could take over again. The value `protected` means that the cluster would survive another failure.
+  text: For a `wait` step, the state to wait for. With `writable`, the step waits until the primary accepts writes. With `rejoined`, it waits until the previous primary is a usable replica. With `protected`, it waits until the cluster would survive another failure.
   values: [writable, rejoined, protected]
   example: protected
 - key: plans[].steps[].message
@@ -1946,7 +1946,7 @@
   example: Year-end closing
 
 - key: rules
-  text: Safety rules that you define for recovery plans. A plan checks these rules before it switches a cluster over or powers off a host. Each rule is either a `precondition` or an `invariant`. A precondition must be true before a step starts. An invariant must stay true, so a step that would violate it is not started. Rules do not block automatic failovers.
+  text: Your own safety rules, which a recovery plan checks before it switches a cluster over or powers off a host. A `precondition` must be true before the step starts. An `invariant` must stay true, so it blocks any step that would violate it. Rules do not block automatic failovers.
 - key: rules[].name
   text: The name of the rule.
   required: true
@@ -1966,7 +1966,7 @@
   values: [protected, at-site, has-replica, low-lag, synchronous]
   example: low-lag
 - key: rules[].condition_clusters
-  text: The clusters for which the condition is evaluated.
+  text: The clusters that must meet the condition, if they differ from `clusters`.
   default_text: "`clusters`"
   example: [billing]
 - key: rules[].at_least
@@ -2031,7 +2031,7 @@
   text: The time windows in which the drill is never scheduled.
   example: ["2030-12-20..2031-01-05"]
 - key: drills[].announce_before
-  text: How long before a scheduled drill starts the witnesses record an event that announces it.
+  text: How far in advance the witnesses announce a scheduled drill in the event log.
   default_text: for disruptive kinds, `24h` or a quarter of `interval`, whichever is shorter
   example: 2h
 - key: drills[].timeout
@@ -2053,7 +2053,7 @@
 - key: backup
   text: Scheduled, encrypted backups of the witnesses' own state. Each witness writes them to its own disk. They do not contain your databases.
 - key: backup.recipients
-  text: The public keys, in the format of the encryption tool age, with which backups are encrypted. Create a key pair with `witnessctl backup key create`. A backup cannot be restored without one of the private keys.
+  text: The public keys with which backups are encrypted, in the format of the tool `age`. Create a key pair with `witnessctl backup key create`. To restore a backup, you need one of the private keys.
   required: true
   example: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
 - key: backup.interval

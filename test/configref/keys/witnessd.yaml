@@ -19,7 +19,7 @@
   text: Makes a new witness wait until it is added to an existing witness cluster.
   example: true
 - key: peers
-  text: The names and `peer` port addresses of the initial witnesses, including this witness. The list must be identical on all initial witnesses. This key is required unless `join` is set.
+  text: The name and Raft address (`peer` port) of each initial witness, including this one. The list must be identical on all initial witnesses. This key is required unless `join` is set.
   typical: true
   example: {w1: "10.0.1.11:7400", w2: "10.0.2.11:7400", w3: "10.0.3.11:7400"}
 - key: plaintext_ports
@@ -69,7 +69,7 @@
   default_text: derived from `listen`
   example: https://w1.example.org:2379
 - key: etcd.max_connections
-  text: The maximum number of connections from identified etcd clients. Each Patroni member uses two connections. Set this key if the witness runs in a container with little memory.
+  text: The maximum number of authenticated etcd connections. Each Patroni member uses two connections. Set this key if the witness runs in a container with little memory.
   default_text: derived from the open file limit and the memory
   example: 5000
 - key: etcd.tls
@@ -166,7 +166,7 @@
   typical: true
   example: true
 - key: dns.keys[].publish_only
-  text: Publishes the key in the DNSKEY set without signing with it, for a key rollover.
+  text: Publishes the key in the DNSKEY set, but signs nothing with it. Use this during a key rollover.
   example: true
 - key: dns.transfer
   text: Zone transfers (AXFR and IXFR) to secondary name servers. Transfers are refused unless `keys` or `allow` is set.
@@ -239,7 +239,7 @@
 - key: access
   text: Authentication and request limits for the HTTP API.
 - key: access.role_checks
-  text: Who can query the HTTP role checks, which are the URLs that load balancers use to find the primary. With `public`, these URLs require no credentials.
+  text: Who can query the health check URLs that load balancers use to find the primary. With `public`, these URLs require no credentials.
   typical: true
   values: [public, authenticated]
   default: public
@@ -271,7 +271,7 @@
   default: groups
   example: roles
 - key: access.oidc.roles
-  text: The RBAC roles for each group. A role can be followed by a scope, such as `cluster=`, `site=` or `tier=`.
+  text: The Quorate roles for each SSO group. To limit a role, append `cluster=NAME`, `site=NAME` or `tier=NAME`.
   typical: true
   example: {dba: [operator, fencer site=north]}
 
@@ -303,7 +303,7 @@
   default: 1.5s
   example: 3s
 - key: probe.fall
-  text: How many consecutive probes must be refused on all ports of a host before the host counts as down.
+  text: The number of consecutive probes in which a host must refuse connections on every port to count as down.
   default: 3
   example: 5
 - key: probe.clusters_per_second
@@ -319,7 +319,7 @@
   default: 5m
   example: 1m
 - key: fencing.allow_local
-  text: Lets this witness connect to fence devices, alert receivers and other services on its own machine, and at loopback, link-local and cloud metadata addresses. Turn it on only for tests, or for a service that really runs on this machine.
+  text: Allows fence devices, alert receivers and other services to be on the witness's own machine, or at loopback, link-local or cloud metadata addresses. Turn it on only for tests, or for a service that really runs there.
   example: true
 
 - key: audit
@@ -369,7 +369,7 @@
   text: The LED that shows the state of the witness. Use a name from `/sys/class/leds`, or `auto`.
   example: auto
 - key: hardware.ignore_vm_generation_id
-  text: Ignores the VM generation ID, which a hypervisor changes when it restores a snapshot. Set this key only if the VM has no such ID, or if the ID also changes at normal starts. The witness then cannot use the ID to detect that it was restored from a snapshot.
+  text: Stops the witness from using the VM generation ID to detect that it was restored from a snapshot. Set this key only if the VM has no such ID, or if the hypervisor also changes the ID at normal starts.
   example: true
 
 - key: log

@@ -140,7 +140,7 @@ func (r *fixture) checkDNSTest(t *testing.T, routes []route) {
 			says: []string{
 				"10.0.9.1: honors",
 				"local lookup: returns " + ipB,
-				"no connection to a member other than the primary stayed open (checked: [" + ipA + ":5433]",
+				"no connection to a replica or former primary stayed open during the test (checked: [" + ipA + ":5433]",
 			},
 		},
 		{on: "floor", args: "app." + zone + " --local --resolver 10.0.9.3,10.0.9.5", code: 1, says: []string{
@@ -152,7 +152,7 @@ func (r *fixture) checkDNSTest(t *testing.T, routes []route) {
 			args: primaryName + " --local --resolver 10.0.9.5",
 			code: 1,
 			says: []string{
-				"has its own record", ipA + ":5433 (haproxy)", ipA + ":5433 (pgbouncer)", ipA + ":5433 (python3)",
+				"Look for a local record", ipA + ":5433 (haproxy)", ipA + ":5433 (pgbouncer)", ipA + ":5433 (python3)",
 			},
 		},
 		{on: "a", args: primaryName + " --local", code: 1, says: []string{"  10.0.9.1:", "  10.0.9.3:"}},

@@ -42,8 +42,8 @@ func TestLeaseIsReleasedAfterAgentExits(t *testing.T) {
 	// Only the service was stopped on purpose. The commands were stopped because their leases ran
 	// out.
 	const (
-		clean   = "has ended (it stepped down)"
-		expired = "has ended (it stepped down after a failure: the lease could not be renewed in time"
+		clean   = "). Details: it stepped down\n"
+		expired = "). Details: it stepped down after a failure: the lease could not be renewed in time"
 	)
 	for name, cause := range map[string]string{"command": expired, "service": clean, "container": expired} {
 		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
@@ -51,7 +51,7 @@ func TestLeaseIsReleasedAfterAgentExits(t *testing.T) {
 			if len(events) == 0 {
 				return "", err
 			}
-			return events[0].Text, err
-		}, "the primary of "+name+",", cause)
+			return events[0].Text + "\n", err
+		}, "the primary of "+name+" (epoch ", cause)
 	}
 }

@@ -73,8 +73,10 @@ func TestSystemdUnit(t *testing.T) {
 	expectOutput(t, host,
 		sh("systemctl stop witness-agent && flock -n /run/a.writes true && ! grep 10.0.1.100 /run/address && "+
 			"systemctl show -p Result witness-agent"), 0, "success")
-	witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "primary of billing, and epoch 3 has ended (it stepped down)",
-		"events")
+	const steppedDown = "primary of billing (epoch 3). Details: it stepped down"
+	if strings.Contains(witnesses.WaitCtlOutput(t, lab.DefaultTimeout, steppedDown, "events"), steppedDown+" after") {
+		t.Error("the primary stepped down because of a failure")
+	}
 	if info, err := os.Stat(host.RootDir() + "/var/lib/witness-agent/billing.session"); err != nil ||
 		info.Mode().Perm() != 0o600 {
 		t.Errorf("the session is no secret: %v, %v", info, err)

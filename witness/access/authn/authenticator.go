@@ -194,8 +194,8 @@ func (g *Authenticator) AuthenticateCertificate(cert *x509.Certificate, from str
 	// as it.
 	if p == nil || name == access.BreakGlassName {
 		return access.Caller{}, g.rejectUnauthenticated("access.certificate", from, "",
-			"the client certificate is for %q, which is not a principal. "+
-				"An admin can create the principal with `witnessctl access grant`", name)
+			"the client certificate is for %q, but no user or service account has that name. "+
+				"An admin can create one with `witnessctl access grant`", name)
 	}
 	caller := access.Caller{Name: p.Name, Kind: p.Kind, AuthMethod: access.AuthCertificate}
 	if hasQuorateURI {
@@ -279,7 +279,7 @@ func (g *Authenticator) rejectUnauthenticated(rule, from, tokenID, format string
 // could catch up in between, and reject a valid credential as unknown.
 func (g *Authenticator) rejectAsStale(from, credentialKind, reason string) error {
 	err := newError(entry.CodeNoQuorum, "access.behind",
-		"this witness cannot verify the %s, because it has not caught up with the others", credentialKind)
+		"this witness cannot verify the %s, because it has not caught up with the other witnesses", credentialKind)
 	g.activity.addDenial(access.DenialRecord{Kind: access.DenialLogin, Rule: err.Rule, Reason: err.Msg}, from)
 	err.Msg += ". Use another witness, try again, or start the witnesses that are down"
 	if reason != "" {

@@ -203,7 +203,8 @@ func (c *Core) failsafeReport() api.FailsafeReport {
 		if p.missed > maxMissedRounds {
 			report.Error = truncateReportText(fmt.Sprintf("%s gets no reply to its failsafe requests from %s at %s, "+
 				"UDP port %d. "+
-				"Check the firewall, and the agent's log on %[2]s",
+				"Check the firewall, and the agent's log on %[2]s. "+
+				"Failsafe mode keeps a primary writable without the witnesses, but only with these replies",
 				c.Member, p.Member, strings.Join(p.Addresses, ", "), p.Port))
 		}
 	}

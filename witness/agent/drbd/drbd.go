@@ -84,7 +84,8 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 			return h.refuseWrites(ctx, err)
 		}
 		if strings.TrimSpace(string(markedEpoch)) == strconv.FormatUint(epoch, 10) {
-			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %s continues without its peer in epoch %d. "+
+			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %s continues without its peer in epoch %d (the "+
+				"number of the current promotion). "+
 				"No other member can acquire the lease until the peer is in sync again", h.Resource, epoch)
 		}
 		select {
@@ -109,7 +110,7 @@ func (h Handler) refuseWrites(ctx context.Context, leaseErr error) (ExitCode, st
 	switch {
 	case err != nil:
 		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
-			"Querying the witnesses for the lease holder failed: %v", h.Resource, leaseErr, err)
+			"The witnesses could not be asked which host has the lease: %v", h.Resource, leaseErr, err)
 	case other != "":
 		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. "+
 			"%s holds the lease and is writing without replicating to this host. "+

@@ -48,7 +48,8 @@ func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) 
 		return a.acceptEvidence(host.Name, evidence)
 	}
 	if selfFences {
-		return fmt.Errorf("%w. The node may still be running. Its SBD watchdog is not yet known to have reset it. "+
+		return fmt.Errorf("%w. The node may still be running. "+
+			"The witnesses cannot confirm yet that SBD has reset the node. "+
 			"Details: %s", err, host.SelfFencing.Reason)
 	}
 	return err

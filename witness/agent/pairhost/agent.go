@@ -76,8 +76,8 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 		p.Problemf("The systemd unit %s is missing or masked. Install the package quorate-agent.", agentUnit)
 	}
 	if _, err := os.Lstat(agentConfigPath); err == nil || agentService.isRunning() {
-		p.Problemf("The agent is already configured in %s. The adoption would restart the agent, and a restart "+
-			"moves this host's primaries to other hosts. Add this pair to the file manually. If the file "+
+		p.Problemf("The agent is already configured in %s. Adopting this pair would restart the agent, which would "+
+			"move every primary on this host to another host. Add the pair to that file manually. If the file "+
 			"is not in use, remove it instead.", agentConfigPath)
 	}
 	config := agentConfig{

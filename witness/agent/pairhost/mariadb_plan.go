@@ -225,7 +225,8 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 		return
 	}
 	if s.request.Peer.Synchronous {
-		p.Warnf("Commits on the primary wait for up to rpl_semi_sync_master_timeout while the replica restarts.")
+		p.Warnf("While the replica restarts, commits on the primary can stall for as long as " +
+			"rpl_semi_sync_master_timeout.")
 	}
 	restart := func(ctx context.Context) error {
 		if err := systemctl(ctx, "restart", s.unit.name); err != nil {

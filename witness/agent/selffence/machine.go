@@ -115,8 +115,8 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	if c.Reset == "sysrq" {
 		if m.sysrq, err = os.OpenFile(sysrqTrigger, os.O_WRONLY, 0); err != nil {
-			return nil, fmt.Errorf("reset: the agent has no access to sysrq. "+
-				"It needs sysrq to reset this host if a service fails to stop. "+
+			return nil, fmt.Errorf("reset: the agent has no access to sysrq, the kernel interface that forces a "+
+				"reboot. It needs sysrq to reset this host if a service fails to stop. "+
 				"Run the agent as root, or set `reset: none` at the top level of agent.yaml. Cause: %w", err)
 		}
 	}

@@ -243,7 +243,7 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	switch {
 	case request.Term != term.Term:
 		w.sendReply(request.ID, "the self-fencing process rejected the request. "+
-			"It is tracking an earlier or later promotion of this service")
+			"The request belongs to a different promotion of this service than the one that the process is monitoring")
 		return
 	case request.Disarm:
 		term.ended = true
@@ -258,8 +258,7 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 		term.group = 0
 	case term.ended || term.mayWrite && now >= term.Deadline:
 		w.sendReply(request.ID, "the service is not allowed to accept writes. "+
-			"The self-fencing deadline has already passed or the service "+
-			"was demoted, so this member can no longer rely on its lease")
+			"Either its lease was not renewed in time, or the service was demoted")
 		return
 	case request.Group != nil:
 		term.group = *request.Group

@@ -65,7 +65,7 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 	if !textutil.IsValidName(c.Cluster) || c.Cluster[0] == '.' {
 		errs = append(errs, "cluster: must be the name of a cluster in the Quorate configuration")
 	} else if seenClusters[c.Cluster] {
-		errs = append(errs, "cluster: must be unique among the tasks, but an earlier task has the same cluster")
+		errs = append(errs, "cluster: must be unique, but an earlier entry in `tasks` already names this cluster")
 	}
 	seenClusters[c.Cluster] = true
 	name, _ := os.Hostname()
@@ -153,13 +153,14 @@ func (c *Config) runCommand(ctx context.Context, task api.Task) (api.TaskOutcome
 	text := name + " ran on " + c.Host
 	if c.Confirm[name] == nil {
 		return api.TaskOutcome{
-			Text: text + ". Its effect was not checked, because it has no entry under `confirm` in agent.yaml",
+			Text: text + ". Its effect was not checked, because agent.yaml has no check for this command under " +
+				"`confirm`",
 		}, nil
 	}
 	if _, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
-		return api.TaskOutcome{}, failure(name+" exited with 0, but the check of its effect", err)
+		return api.TaskOutcome{}, failure(name+" exited with 0, but its `confirm` check", err)
 	}
-	return api.TaskOutcome{Text: text + ", and its effect is confirmed"}, nil
+	return api.TaskOutcome{Text: text + ", and its `confirm` check confirmed the effect"}, nil
 }
 
 // runRestoreTest restores the latest backup into the scratch directory and checks the copy. It

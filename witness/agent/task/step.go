@@ -49,7 +49,7 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	case rec != nil:
 		return w.interruptedOutcome(name)
 	case !known:
-		return w.failedOutcome("the agent has no command %s. It has only %s. "+
+		return w.failedOutcome("the agent has no command %s. The available commands are %s. "+
 			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml",
 			name, textutil.JoinFirst(textutil.SortedKeys(w.jobs), 10), w.Cluster)
 	case ctx.Err() != nil:
@@ -75,8 +75,8 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 			"Check what the command has already changed, "+
 			"and increase the step's timeout", name, textutil.FormatAge(time.Since(rec.Started))).Text
 	case errors.Is(context.Cause(ctx), errStepEnded):
-		outcome.Text = w.failedOutcome("%s was killed, because the witnesses no longer wait for its result. "+
-			"The step was canceled or has already ended, for example by a timeout", name).Text
+		outcome.Text = w.failedOutcome("%s was killed, because its recovery plan step was canceled or has already "+
+			"ended, for example by a timeout", name).Text
 	default:
 		outcome.Text = w.interruptedOutcome(name).Text
 	}
@@ -120,7 +120,7 @@ func (w *Worker) finishInterruptedSteps() {
 // interruptedOutcome returns the outcome of a job that was running when the agent stopped.
 func (w *Worker) interruptedOutcome(name string) api.TaskOutcome {
 	return w.failedOutcome("%s was interrupted, because the agent stopped. It will not be retried. "+
-		"Check what the command has already changed, then start a new execution of the recovery plan", name)
+		"Check what the command has already changed, then run the recovery plan again", name)
 }
 
 // failedOutcome returns a failed outcome whose text starts with the name of this host.

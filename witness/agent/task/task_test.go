@@ -137,7 +137,7 @@ func TestCommands(t *testing.T) {
 		`${QUORATE_KEY#*-}" = "s web a $QUORATE_EXECUTION-s"`)
 	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Done, "job ran on n1")
 	m.expectStepEnds(m.startHookExecution("reboot", time.Hour), recovery.Failed,
-		"has no command reboot. It has only job")
+		"has no command reboot. The available commands are job")
 	must.WriteFile(t, m.dir+"/fail", "")
 	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Failed, "exit code 1")
 }
@@ -147,10 +147,10 @@ func TestCommandWithoutEffect(t *testing.T) {
 	m := newTestAgent(t)
 	m.confirm = map[string][]string{"job": {"/bin/sh", "-c", "echo hunter2 >&2; test -e " + m.dir + "/$QUORATE_KEY"}}
 	m.startWorker(`test -e ignore || touch $QUORATE_KEY`)
-	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Done, "its effect is confirmed")
+	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Done, "check confirmed the effect")
 	must.WriteFile(t, m.dir+"/ignore", "")
 	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Failed,
-		"the check of its effect failed with exit code 1")
+		"its `confirm` check failed with exit code 1")
 }
 
 func TestTimeLimit(t *testing.T) {

@@ -57,14 +57,14 @@ type TTLCandidate struct {
 	TTL           float64 `json:"ttl" doc:"lease TTL in seconds"`
 	RenewInterval float64 `json:"pause" doc:"seconds between lease renewals with this TTL (Patroni's loop_wait)"`
 	IsCurrent     bool    `json:"present,omitempty"`
-	Failovers     int     `json:"failovers" doc:"number of times that a primary would have lost its lease with this TTL although it later recovered"`
-	IsLowerBound  bool    `json:"more,omitempty" doc:"true if the real number may be higher, because only a limited history is kept"`
+	Failovers     int     `json:"failovers" doc:"number of unnecessary failovers that this TTL would have caused, because a working primary renewed its lease too late"`
+	IsLowerBound  bool    `json:"more,omitempty" doc:"true if the real number of failovers may be higher, because only a limited history is kept"`
 }
 
 // TTLAnalysis evaluates possible lease TTLs for one cluster against its observed renewal delays.
 type TTLAnalysis struct {
 	Cluster      string         `json:"cluster"`
-	Observed     float64        `json:"observed" doc:"seconds for which lease renewals were observed in the last 90 days"`
+	Observed     float64        `json:"observed" doc:"total time for which lease renewals were monitored during the last 90 days, in seconds"`
 	LongestDelay float64        `json:"latest" doc:"longest delay of a lease renewal, in seconds"`
 	Candidates   []TTLCandidate `json:"candidates" doc:"evaluated TTL values, shortest first"`
 }
@@ -114,7 +114,7 @@ func AnalyzeTTLs(
 // Report holds the baselines of one witness, and the TTL analyses that combine the data of all
 // witnesses.
 type Report struct {
-	Series      []SeriesSummary `json:"series" doc:"baselines as measured by the responding witness, abnormal series first"`
+	Series      []SeriesSummary `json:"series" doc:"usual values (baselines) of each measurement on the responding witness; measurements that are currently abnormal come first"`
 	Omitted     int             `json:"omitted,omitempty" doc:"number of series that were omitted; request a series by name to see it"`
 	TTLAnalyses []TTLAnalysis   `json:"timeouts" doc:"TTL analysis for each cluster that uses a lease"`
 	// UnreachableWitnesses lists witnesses that did not respond; the TTL analysis lacks the periods

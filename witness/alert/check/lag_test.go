@@ -119,5 +119,5 @@ func TestLagNeedsNoCheck(t *testing.T) {
 	}})
 	must.Equal(t, c.Conditions(log.View())[0].SuppressedBy, "", "no step has started")
 	log.State().OpenExecutionFor("demo").Steps[0].Dispatched = true
-	must.Contain(t, c.Conditions(log.View())[0].SuppressedBy, "of plan move is running")
+	must.Contain(t, c.Conditions(log.View())[0].SuppressedBy, "recovery plan move is running")
 }

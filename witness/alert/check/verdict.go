@@ -158,7 +158,7 @@ func AddClusterContext(s *witness.State, name string, c alert.Condition) alert.C
 	}
 	c.Causes = append(c.Causes, alert.Subject(alert.Failover, name))
 	if e := s.OpenExecutionFor(name); e != nil && executionExplains(e, name, c.Kind) {
-		c.SuppressedBy = fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
+		c.SuppressedBy = fmt.Sprintf("recovery plan %[2]s is running (execution %[1]d)", e.ID, e.Plan)
 	} else if run := cl.CurrentTransition(); run != nil && run.Kind == cluster.TransitionSwitchover {
 		c.SuppressedBy = "a switchover is in progress"
 	}

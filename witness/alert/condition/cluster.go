@@ -235,7 +235,7 @@ func suppressionReason(v witness.View, c *cluster.Cluster, kind string) string {
 	case isSwitchingOver, transition == nil && c.IsSwitchoverDue(v.State.Wall):
 		return "a switchover is in progress"
 	case isPlanRunning && slices.ContainsFunc(execution.Steps, explainsCondition):
-		return fmt.Sprintf("execution %d of plan %s is running", execution.ID, execution.Plan)
+		return fmt.Sprintf("recovery plan %[2]s is running (execution %[1]d)", execution.ID, execution.Plan)
 	case kind == alert.Failover:
 		return ""
 	}

@@ -40,7 +40,7 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 	for _, f := range s.ExternalRecords() {
 		if !f.Written && f.Reason != "" {
 			c := alert.NewCondition(alert.ExternalRecordFailing, f.Spec.Provider,
-				"this DNS record has not been updated to %s at DNS provider %s. Cause: %s",
+				"the DNS record is out of date. It could not be set to %s at DNS provider %s. Cause: %s",
 				strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
 			add(c, f.Spec.Record, f.Spec.Zone)
 		}
@@ -50,8 +50,8 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		for _, w := range s.DynamicRecordsByKey(name) {
 			if text := w.QuotaWarning().String(); text != "" {
 				remedy := api.Remedy{
-					Text: "make the client that uses this DNS update key delete its obsolete records, " +
-						"or move permanent records into the Quorate configuration. To see the records, run:",
+					Text: "delete obsolete records through the client that uses this DNS update key. Alternatively, " +
+						"move permanent records into the Quorate configuration. To see the records, run:",
 					Command: "witnessctl dns show " + name,
 				}
 				add(withSteps(alert.NewCondition(alert.ZoneQuotaHigh, name, "%s", text), remedy), "@", name)

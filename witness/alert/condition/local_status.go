@@ -206,7 +206,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 			}
 		case u.Resource == "load":
 			c.Text = "this witness is overloaded and rejects some status updates from database members. " +
-				"The replication positions that it shows may be out of date. Lease renewals and failovers have priority"
+				"The replication progress that it shows for those members may be out of date. " +
+				"Lease renewals and failovers have priority"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. " +
@@ -233,8 +234,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "connections" && u.Port == "etcd":
-			c.Text += " used by all clients together. If another witness fails, this witness must also accept the " +
-				"connections of that witness's clients"
+			c.Text += " used by all clients together. Spare capacity is needed, " +
+				"because more clients connect to this witness when another witness fails"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "give the witness more memory and a higher open-file limit, " +

@@ -27,7 +27,7 @@ func protectionConditions(
 			if e.Lost {
 				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind),
 					"failover may be blocked if the primary fails and the witnesses cannot power it off. "+
-						"They can no longer rely on %s to prevent split-brain in that case. Cause: %s",
+						"The fallback protection against split-brain (%s) is no longer available. Cause: %s",
 					cluster.DescribeEvidence(e.Kind), e.Reason)
 				out = append(out, withSteps(lost, e.NextSteps...))
 			}

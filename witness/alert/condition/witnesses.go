@@ -87,7 +87,8 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 		out = slices.Insert(out, 0, c)
 	case n%2 == 0:
 		out = append(out, withSteps(alert.NewCondition(alert.WitnessCount, "",
-			"%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{
+			"the number of voting witnesses is even. %d witnesses tolerate no more failures than "+
+				"%d", n, n-1), api.Remedy{
 			Text: "add or remove one witness to get an odd number",
 		}))
 	}
@@ -154,10 +155,10 @@ func formerAddressConditions(s *witness.State, o *Observed, wall time.Time) (out
 		if len(s.Config.Clusters) > 0 && !former.Reverted && isRecent {
 			out = append(out, withSteps(alert.NewCondition(alert.StaleWitnessAddress, former.Peer,
 				"clients may still be configured to use %s", former), api.Remedy{
-				Text: "remove the old witness address from `etcd3.hosts` in Patroni, " +
-					"the quorum device's `host` in corosync.conf, " +
-					"the server lists of witness-agent and fence_witness, and any DNS forwarders. " +
-					"Quorate cannot read these files, so it shows this reminder for one day",
+				Text: "remove the old witness address from all clients. Check `etcd3.hosts` in Patroni, " +
+					"the quorum device's `host` in corosync.conf, the server lists of witness-agent and " +
+					"fence_witness, and any DNS forwarders. Quorate cannot see these settings, " +
+					"so it shows this reminder for one day even if you have updated them",
 			}))
 		}
 		var zones []string

@@ -127,8 +127,8 @@ func (s sender) bodyLines(a *alert.Alert) (out []string) {
 	}
 	out = append(out, description)
 	if s.isLocal && isOpen {
-		out = append(out, fmt.Sprintf("Witness %s sent this alert on its own. "+
-			"The other witnesses may still have a quorum.", s.witness))
+		out = append(out, fmt.Sprintf("Witness %s sent this alert on its own, because it cannot reach a majority of "+
+			"the witnesses. The other witnesses may still have a quorum.", s.witness))
 	}
 	if len(a.Clusters) > 0 {
 		out = append(out, fmt.Sprintf("Affected clusters: %s", textutil.JoinFirst(a.Clusters, 20)))

@@ -49,7 +49,8 @@ func NewMetrics(reg prometheus.Registerer) Metrics {
 	}
 	return Metrics{
 		counter("notifications_total",
-			"Number of notifications that the receiver accepted, counted by the witness responsible for the delivery."),
+			"Number of notifications that the receiver accepted. Each is counted only on the witness that is "+
+				"responsible for its delivery."),
 		counter("notifications_failed_total",
 			"Number of failed delivery attempts. An attempt counts as failed only if none of the "+
 				"witnesses that tried could deliver the notification."),

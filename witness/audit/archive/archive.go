@@ -129,10 +129,9 @@ func (a *Archive) reopenNewestSegment() (bool, error) {
 		return false, errors.Join(err, f.Close())
 	}
 	if lostLines > 1 { // A crash damages at most one line, so keep a copy for investigation.
-		a.opts.Log.Error("a file of the audit archive is damaged. "+
-			"The witness removes the first damaged line and all later lines from the file. "+
-			"It archives those events again if they are still in the event log. "+
-			"Older ones are missing from the archive of this witness, but other witnesses may have them. "+
+		a.opts.Log.Error("a file of the audit archive is damaged. The witness removes the first damaged line and all "+
+			"later lines from the file. Recent events from those lines are archived again from the event log. "+
+			"Older events are lost on this witness, but other witnesses may have them. "+
 			"A copy of the damaged file is kept",
 			"file", path, "discarded_lines", lostLines, "kept", path+".damaged")
 		if err := copyFile(path, path+".damaged"); err != nil {

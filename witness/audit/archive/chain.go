@@ -47,8 +47,8 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
-			return nil, fmt.Errorf("the file was edited or is damaged. "+
-				"It lists events %d to %d as missing, which is not a valid range starting at the next event, %d",
+			return nil, fmt.Errorf("the file was edited or is damaged. It records a gap from event %d to event %d, "+
+				"but a gap at this line must be a range that starts at event %d",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To

@@ -204,7 +204,8 @@ func (v *verifier) verifyLine(raw []byte) {
 		return
 	}
 	if line.Header != nil && line.Header.FirstSeq == 1 && line.Header.PrevHash != initialHash(line.Header.ClusterID) {
-		v.recordError("the hash chain does not start with the initial hash of witness cluster %s",
+		v.recordError("the file was edited or is damaged. Its hash chain does not start with the initial hash of "+
+			"witness cluster %s",
 			line.Header.ClusterID)
 	}
 	if line.Checkpoint != nil {
@@ -262,7 +263,7 @@ func (v *verifier) checkPendingCheckpoints() {
 		switch head, known := v.recentHashes[c.Seq]; {
 		case !known: // The event precedes the file, or was read too long ago.
 		case c.HeadHash != head:
-			v.recordError("witness %s signed a different hash for event %d. "+
+			v.recordError("the file was tampered with: witness %s signed a different hash for event %d. "+
 				"Events after number %d were changed, and their hashes recomputed",
 				c.Witness, c.Seq, v.report.VerifiedThrough)
 		default:

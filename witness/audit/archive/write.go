@@ -80,8 +80,8 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 			before, ok := state.HashBefore(seq)
 			if !ok {
 				return nil, false, errors.New(
-					"cannot start a new audit archive. The archive must begin with the hash of the preceding audit " +
-						"event, which this witness no longer has",
+					"cannot start a new audit archive. A new archive must be linked to the hash of the last audit " +
+						"event before it, and this witness no longer has that hash",
 				)
 			}
 			next.header = &Header{

@@ -225,7 +225,8 @@ func (w *worker) awaitDelivery(ctx context.Context, conn *syslog.Conn) error {
 		case err != nil:
 			return err
 		case unacknowledged > 0 && time.Now().After(deadline):
-			return fmt.Errorf("the audit collector has stopped reading. %d bytes are still unacknowledged after %s",
+			return fmt.Errorf("the audit collector has stopped reading from the connection. "+
+				"It has not acknowledged %d bytes after %s",
 				unacknowledged, writeTimeout)
 		case unacknowledged > 0:
 			acknowledgedAt = time.Time{}

@@ -148,7 +148,7 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 	if oldDeviceHost := oldDevice.firstChild("net").values["host"]; oldDeviceHost != "" {
 		out.Notes = append(out.Notes,
 			"the witnesses replace the quorum device at "+oldDeviceHost+
-				". Its certificates are kept on the nodes as a backup")
+				". The certificates for the old quorum device are kept on the nodes as a backup")
 	}
 	return out, errors.Join(errs...)
 }

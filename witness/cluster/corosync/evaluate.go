@@ -95,8 +95,7 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 		explainWithdrawal(eval)
 	default:
 		eval.AddFinding("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", quorum.RoundIndex),
-			"every node that lost the quorum device's vote has confirmed this, "+
-				"and no other node can still use the vote")
+			"the nodes that lost the quorum device's vote have all stopped using it")
 		text := fmt.Sprintf("the quorum device votes for %[1]s in cluster %[2]s (epoch %[3]d)",
 			c.Primary, c.Name, c.Epoch)
 		if c.Primary == "" {
@@ -170,17 +169,20 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 			why = fmt.Sprintf("%s has not yet confirmed that it has stopped using the vote", name)
 		case node.Session != nil: // The node has neither won nor lost yet.
 			why = fmt.Sprintf(
-				"%s may still use the vote, and does not agree with the other nodes on the membership yet", name,
+				"%s may still be using the vote. It does not yet agree with the other nodes on which nodes are in "+
+					"the cluster", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s is in the winning partition, but is disconnected and keeps its old vote. "+
-				"The quorum device cannot vote again until %[1]s reconnects or is confirmed off",
+			why = fmt.Sprintf("%[1]s is disconnected and may still be using an earlier vote. "+
+				"The quorum device cannot vote again, even for the partition of %[1]s, "+
+				"until that node reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
-			why = fmt.Sprintf("%s is disconnected but keeps the vote (%s with wait_for_all). "+
-				"The node may still be running, so it must be confirmed off first. Run `witnessctl fence off %s`. "+
-				"If wait_for_all is off in corosync.conf, set `wait_for_all: no` in Quorate instead",
+			why = fmt.Sprintf("%s is disconnected but keeps the vote, because the algorithm %s with wait_for_all "+
+				"never lets a vote expire. The node may still be running, so it must be confirmed off first. "+
+				"Run `witnessctl fence off %s`. If wait_for_all is off in corosync.conf, "+
+				"set `wait_for_all: no` in Quorate instead",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may still be using the vote, for up to %s after it disconnected (%s)", name,
@@ -259,7 +261,7 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
 		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can vote for %[3]s in cluster %[2]s. "+
-			"Node %[1]s is disconnected but keeps the vote until its host is off",
+			"Node %[1]s is disconnected, and could go on using the vote until its host is off",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)
@@ -317,7 +319,7 @@ func checkFencingPreconditions(eval *cluster.Evaluator, node *QuorumNode, hostNa
 		retryIn := node.RetryAt.Sub(eval.View.Now).Round(100 * time.Millisecond)
 		eval.AddFinding("fence.backoff", health.Wait,
 			fmt.Sprintf("attempts=%d retry_in=%s", node.FenceAttempts, retryIn),
-			"the last power-off of "+hostName+" is unconfirmed")
+			"the witnesses are waiting to retry, because the last power-off of "+hostName+" is unconfirmed")
 		return false
 	}
 	return true
@@ -426,8 +428,8 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 	text := fmt.Sprintf("%s does not have the quorum device's vote in cluster %s", member, c.Name)
 	switch {
 	case isProtected && hasVote:
-		text = fmt.Sprintf("powering off %[1]s could cause an outage. "+
-			"It is in the partition of %[3]s that has the quorum device's vote (%[2]s)",
+		text = fmt.Sprintf("powering off %[1]s could cause an outage. That node is in the active partition of %[3]s "+
+			"(%[2]s), which has the quorum device's vote",
 			member, c.Primary, c.Name)
 	case isProtected:
 		text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. "+

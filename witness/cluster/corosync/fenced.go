@@ -152,7 +152,8 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 	}
 	if !quorum.isQuorate() {
 		return 0, fmt.Errorf("%[2]s might still have quorum, in which case SBD does not reset it. "+
-			"The remaining partition (%[1]s) is not quorate, even with the quorum device's vote",
+			"The witnesses cannot rule this out, because the other partition (%[1]s) has no quorum even with the "+
+			"quorum device's vote",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
@@ -222,7 +223,8 @@ func evaluateSelfFencing(eval *cluster.Evaluator) {
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || !QuorumOf(c).awaitsSelfFencing(n) {
-		return entry.Unsafef("%s does not count as self-fenced. It has not dropped out of %s with SBD armed",
+		return entry.Unsafef("%s does not count as self-fenced. Only a node that left cluster %s while its watchdog "+
+			"(SBD) was armed can count as self-fenced",
 			member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)

@@ -48,8 +48,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 		if err == nil {
 			return health.New(c.Name, health.CauseSelfFencing, "",
 				"%s has lost quorum. Its watchdog (SBD) will reset it within %s. "+
-					"Pacemaker then recovers the node's resources. "+
-					"Recovery starts sooner if the node is confirmed to be powered off",
+					"Pacemaker then recovers the node's resources. Recovery starts sooner if a power-off of the node "+
+					"is confirmed before then",
 				member.Name, textutil.FormatAge(max(left, 0))), true
 		}
 		noSBD = err.Error()
@@ -100,12 +100,14 @@ func adviseOnLostNode(v cluster.View, builder *cluster.RemediationBuilder, membe
 		return false
 	case node.isSelfFenced():
 		builder.AddIneligible(member, "was reset by SBD")
-		builder.AddStep("when "+member.Host+" is reachable again, start the cluster there, unless it starts at boot:",
+		builder.AddStep("when "+member.Host+" is reachable again, start Pacemaker on it (unless Pacemaker starts at "+
+			"boot):",
 			member.Host, "systemctl start pacemaker")
 	case node.Session == nil && node.Unreachable:
 		builder.AddIneligible(member, "is unreachable")
 		builder.AddStep(
-			"restore power and network for "+member.Host+", and start the cluster there, unless it starts at boot:",
+			"restore power and network for "+member.Host+", and then start Pacemaker on it (unless Pacemaker starts "+
+				"at boot):",
 			member.Host, "systemctl start pacemaker",
 		)
 	default:

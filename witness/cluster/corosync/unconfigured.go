@@ -38,14 +38,14 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 		names = append(names, name)
 	}
 	h := health.New(c.Name, health.CauseUnconfiguredNode, "",
-		"the witnesses cannot fence some corosync nodes of %s. "+
-			"Quorate does not know their hosts. These nodes vote but are not configured: %s",
+		"the witnesses cannot fence some corosync nodes of %s. The following nodes vote in corosync, "+
+			"but are missing from the Quorate configuration: %s",
 		c.Name, textutil.JoinFirst(names, 5))
 	h.NextSteps = []api.Remedy{{
 		Text: fmt.Sprintf(
-			"add the host of each node, and a member such as {name: NAME, host: HOST, node_id: %d}, to the "+
-				"configuration of %s. If the node is retired, remove it from corosync.conf instead. "+
-				"Then apply the file:",
+			"for each node, add a host and a member such as {name: NAME, host: HOST, "+
+				"node_id: %d} to the configuration of %s. If a node is retired, "+
+				"remove it from corosync.conf instead. Then apply the file:",
 			ids[0], c.Name,
 		),
 		Command: "witnessctl apply -f FILE",

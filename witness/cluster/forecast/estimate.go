@@ -49,12 +49,13 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 		inputs := fmt.Sprintf("detected=%s released=%s promotion=%s", detected, released, promotion)
 		powerOff := cmp.Or(t.before.State.Host(t.host).MedianPowerOffTime(), powerOffTime)
 		f.addFinding("forecast.time", inputs,
-			"no failover of this kind has been recorded, so the time is an estimate. A power-off is assumed to take %s",
+			"no failover of this kind has been recorded, so the time is an estimate. "+
+				"The estimate assumes that a power-off takes %s",
 			textutil.FormatAge(powerOff))
 	default:
 		f.addFinding("forecast.time", "",
-			"the time is estimated from the heartbeat interval of the quorum device. "+
-				"Recovery can take longer, because corosync must form a new ring before Pacemaker moves resources")
+			"the time is estimated from the heartbeat interval of the quorum device. Recovery can take longer, "+
+				"because corosync must agree on a new cluster membership before Pacemaker moves resources")
 	}
 	if backlog := t.model.applyLag(t); backlog > 0 {
 		took += backlog
@@ -193,7 +194,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 		f.Lag = new(slices.Min(lags))
 	}
 	amount := ""
-	source := "the positions that the members last reported"
+	source := "the replication progress that the members last reported"
 	switch {
 	case len(timed) > 0:
 		f.Loss = new(slices.Min(timed).Round(time.Millisecond).Seconds())
@@ -203,7 +204,8 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 		}
 	case f.Lag == nil:
 		f.addFinding("forecast.loss", "",
-			"no eligible replica has reported a position that can be compared with the primary's")
+			"the data loss is unknown. No promotable replica has reported replication progress that can be compared "+
+				"with the primary's")
 		return "An unknown amount of data would be lost. "
 	case *f.Lag > 0 && c.Traits().WALPositions:
 		amount = baseline.FormatValue("bytes", float64(*f.Lag)) + " of WAL"

@@ -40,12 +40,12 @@ type Forecast struct {
 	// absent if it is based on the settings.
 	MeasuredFailovers int      `json:"measured,omitempty"`
 	Loss              *float64 `json:"loss,omitempty" doc:"the expected data loss in seconds of writes; 0 with synchronous replication; absent if unknown"`
-	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
+	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss in bytes of WAL for PostgreSQL, or else in the unit in which the members report their replication progress"`
 
 	Findings  []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
 	NextSteps []api.Remedy  `json:"next_steps" doc:"the steps that would improve the outcome"`
 
-	Scenarios []Scenario `json:"scenarios" doc:"the scenarios host, host-and-bmc and site. The other fields of the forecast describe the host scenario"`
+	Scenarios []Scenario `json:"scenarios" doc:"the forecasts for three failures: the primary's host (host), the host and its BMC (host-and-bmc), and its whole site (site). The other fields describe only the first of these failures"`
 	Warnings  []string   `json:"warnings,omitempty" doc:"additional risks, for example that all synchronous standbys are at the primary's site"`
 
 	lossText string // lossText is the expected data loss as text.
@@ -112,7 +112,8 @@ func forecastScenario(
 	case c.Traits().SinglePrimary:
 		t = runTrial(v, c, scenario, c.Primary)
 	case len(votingNodes(c)) == 0:
-		f.Summary = "After a failure, the cluster would depend on the votes of its own nodes. Status: " +
+		f.Summary = "After a failure, the quorum device would not help, so the nodes would need a quorum of their " +
+			"own. Status: " +
 			current.Reason + "."
 	case current.Cause == health.CauseNoVote || current.Cause == health.CauseNoCandidate:
 		// The corosync nodes count the votes and run the service themselves, so a trial of the
@@ -162,8 +163,8 @@ func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
 		duration, basis := f.estimateTime(t)
 		prediction = takeover + " in " + duration + ". " + f.estimateLoss(t, standbys) + t.describeWait() + ". " + basis
 		if len(t.original.Members) > 2 && len(t.State.ColocationGroup(t.original)) > 1 && t.model.hasData(t) {
-			prediction += ". The clusters in the colocation group fail over together. " +
-				"This requires one host that has the newest data of all of them"
+			prediction += ". This cluster fails over together with the other clusters in its colocation group. " +
+				"The failover needs a host that has the newest data of all these clusters"
 		}
 		if t.waitsForDeviceTest() {
 			_, _, steps := t.before.State.UntestedHosts(t.original.Name)
@@ -205,7 +206,7 @@ func (t *trial) describeBlocker() string {
 	case !c.LacksLivePrimary():
 		return "the leader key has no lease, so it would never expire"
 	case i < 0 || t.verdict.DecisiveRule == "fence.unconfirmed":
-		return "no witness could fence " + t.host + ", and there would be no other evidence that it has stopped"
+		return "no witness could fence " + t.host + ", and nothing else would guarantee that it has stopped"
 	}
 	return t.verdict.Findings[i].Text
 }
@@ -242,14 +243,15 @@ func (t *trial) describeWait() string {
 	}
 	switch {
 	case t.rule == "" && !t.original.Traits().SinglePrimary:
-		return "The failover would wait for the quorum device session of " + t.member + " to time out"
+		return "The failover would wait for the quorum device's connection to " + t.member + " to time out"
 	case t.rule == "":
 		return "The failover would wait for " + lease + " to expire, and no host would be fenced"
 	case t.releaseEvidence() == host.EvidenceSyncReplication && t.fast:
 		return "The failover would not wait for fencing, because " + t.member +
 			" cannot commit without its synchronous standby"
 	case t.releaseEvidence() == host.EvidenceSyncReplication:
-		return "Primary " + t.member + " cannot commit without its synchronous standby, but " + lease +
+		return "Primary " + t.member + " cannot commit without its synchronous standby, " +
+			"so the failover would not wait for fencing. However, " + lease +
 			" would have to expire first"
 	case t.releaseEvidence() == host.EvidenceSelfFenced:
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"

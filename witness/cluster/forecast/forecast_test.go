@@ -110,8 +110,8 @@ func TestSummaries(t *testing.T) {
 			memlog.PutDemoKey("status", `{"optime":9000000}`, 0)),
 		"An unknown amount of data would be lost": newDemo(t, nil, putReplica(2, 0, "")),
 
-		"no automatic failover. " +
-			"Reason: no witness could fence h1, and there would be no other evidence that it has stopped.": newDemo(t,
+		"no automatic failover. Reason: no witness could fence h1, " +
+			"and nothing else would guarantee that it has stopped.": newDemo(t,
 			nil, deviceBroken),
 		"no automatic failover. Reason: no replica of demo can take over from pg1": newDemo(t, nil,
 			putReplica(2, 3000, `"nofailover":true`)),
@@ -127,8 +127,8 @@ func TestSummaries(t *testing.T) {
 			gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
 		"is in progress. Status: h1 will be fenced after its lease TTL has run out": newDemo(t, nil,
 			cluster.LeaseRevoke{ID: 1}),
-		"The cluster is already down. Status: primary pg1 has lost its lease, " +
-			"and the failover of demo is blocked: demo is in maintenance mode": newDemo(t, nil,
+		"The cluster is already down. Status: primary pg1 has lost its lease, and the failover of demo is blocked. " +
+			"Cause: demo is in maintenance mode": newDemo(t, nil,
 			config(`{"pause":true}`), cluster.LeaseRevoke{ID: 1},
 			observationFrom("w1", host.Observation{Kind: host.SignalReach, Down: true}),
 			observationFrom("w2", host.Observation{Kind: host.SignalReach, Down: true})),

@@ -22,16 +22,16 @@ type Scenario struct {
 	Outcome    string        `json:"outcome" enum:"automatic,manual,unknown"`
 	Summary    string        `json:"summary"`
 	Site       string        `json:"site,omitempty" doc:"the site that is assumed to fail"`
-	Evidence   host.Evidence `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
-	Assumption bool          `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
-	Untested   bool          `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
+	Evidence   host.Evidence `json:"evidence,omitempty" doc:"how an automatic failover would confirm that the old primary can no longer commit writes"`
+	Assumption bool          `json:"assumption,omitempty" doc:"true if a failover would only assume that the old primary has stopped, which risks split-brain"`
+	Untested   bool          `json:"untested,omitempty" doc:"true if a failover would rely on an untested fence device"`
 	Candidates []string      `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Seconds    float64       `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
+	Seconds    float64       `json:"seconds,omitempty" doc:"expected time until the new primary accepts writes; the actual time can be longer"`
 	// MeasuredFailovers is the number of past failovers on which the estimate is based. It is
 	// absent if it is based on the settings.
 	MeasuredFailovers int          `json:"measured,omitempty"`
 	Loss              *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
-	Lag               *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
+	Lag               *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL. A lease cluster uses the unit of its replication offset, such as bytes for Redis"`
 	LossText          string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
 	NextSteps         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
 }

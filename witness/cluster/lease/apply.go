@@ -92,8 +92,10 @@ func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entr
 // SessionEndedError returns the refusal for a request whose session has ended.
 func (m *MemberUpdate) SessionEndedError() *entry.Error {
 	return entry.Refusedf(api.RuleLeaseEnded,
-		"the session of %s in cluster %s has ended. Stop the service, and release the lease with the old session. "+
-			"Then start a new session to acquire the lease again",
+		"the session of %s in cluster %s has ended. "+
+			"The witnesses no longer accept lease renewals with that session ID. "+
+			"The client must stop the service and release the lease with the old session ID. "+
+			"It can then acquire the lease again with a new session ID",
 		m.Member, m.Lease)
 }
 
@@ -119,8 +121,9 @@ func (m *MemberUpdate) CheckSession(c *cluster.Cluster) *entry.Error {
 		return m.SessionEndedError()
 	case hasOtherSession, otherSessionHoldsLease:
 		return entry.Refusedf(api.RuleLeaseTaken,
-			"%s already has another session in cluster %s. That session is still active or not released yet. "+
-				"Make sure that only one agent runs as this member, and try again",
+			"%s already has another session in cluster %s. "+
+				"An agent that connected earlier under this name is still active, "+
+				"or has not released the lease yet. Make sure that only one agent runs as this member, and try again",
 			m.Member, c.Name)
 	}
 	return nil

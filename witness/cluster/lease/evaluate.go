@@ -327,7 +327,7 @@ func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluste
 	switch {
 	case forced && eval.Request.To == "":
 		refuse("switchover.target",
-			"accepting data loss requires a target. Use --to to name the member whose data is kept")
+			"a switchover that accepts data loss requires a target. Use --to to name the member to promote")
 	case c.LacksLivePrimary() && !forced:
 		refuse("switchover.primary",
 			"cannot switch over %s, because it has no running primary. "+

@@ -217,10 +217,10 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("the witnesses cannot rely on %[1]s to stop. In failsafe mode, "+
-			"a primary keeps accepting writes while it can reach its replicas. "+
-			"The replicas were all replaced, but %[1]s may still reach the old replicas. "+
-			"The witnesses cannot check that",
+		return fmt.Errorf("the witnesses cannot rely on %[1]s to stop. "+
+			"In failsafe mode, a primary keeps accepting writes while it can reach its replicas. "+
+			"All replicas of the cluster were replaced, "+
+			"and the witnesses cannot check whether %[1]s still reaches the old ones",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, "+
@@ -245,11 +245,12 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps running as long as its replicas allow it. "+
-			"The failover waits until %s reports that it no longer allows this",
+		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes for as long as its replicas "+
+			"give it permission. The failover waits until %s reports that it has stopped giving that permission",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
-		e.Reason += ". The failover waits longer than that, because the primary may have kept running in failsafe mode"
+		e.Reason += ". The failover waits for an additional time, " +
+			"because the primary may have kept running in failsafe mode"
 	}
 }
 

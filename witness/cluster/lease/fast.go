@@ -136,7 +136,8 @@ func ruleFastAllowed(s *cluster.Registry, c *cluster.Cluster) (bool, health.Find
 			return false, health.Finding{
 				Rule:    "lease.grace",
 				Verdict: health.Wait,
-				Text:    other.Name + " has a grace period (`grace_period`), which rules out a fast failover",
+				Text: other.Name + " has a grace period (`grace_period`), " +
+					"so its primary must not be fenced before the lease expires",
 			}
 		}
 		allowed := s.UsesFastFailover(other.Spec) && Kind{}.UsesFenceDevices(other.Spec)

@@ -213,7 +213,7 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 	if c.Spec.MaxLag > 0 {
 		lag := candidate.Report.Position.Lag(state.Replica(latest.Member).HighWaterMark)
 		if lag > c.Spec.MaxLag {
-			return fmt.Errorf("its replication position is %d behind %s, and `max_lag` is %d",
+			return fmt.Errorf("its replication lag is too high. Its offset is %d behind %s, and `max_lag` is %d",
 				lag, latest.Member, c.Spec.MaxLag)
 		}
 	}
@@ -377,7 +377,7 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	// Rule 1: The member has read its own position after the epoch ended.
 	if candidate.Report.After != c.Epoch {
 		return fmt.Errorf("its replication position may be outdated. "+
-			"It was read before the last primary (epoch %d) lost its role. "+
+			"The member read that position before the last primary (epoch %d) lost its role. "+
 			"A running agent reports a new position automatically. "+
 			"A custom client must read the position again and send it with `after: %[1]d`",
 			c.Epoch)
@@ -537,7 +537,8 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 	host := c.Spec.Member(member).Host
 	for _, grouped := range s.ColocationGroup(c) {
 		if grouped.Primary != "" && grouped.PrimaryHost != host {
-			return fmt.Errorf("%s is in the same colocation group and has its primary on %s",
+			return fmt.Errorf("the primary of %s is on %s, "+
+				"and clusters in the same colocation group must have their primaries on one host",
 				grouped.Name, grouped.PrimaryHost)
 		}
 	}

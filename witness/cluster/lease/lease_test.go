@@ -154,7 +154,7 @@ func TestSoftwareSelfFencingIsAnAssumption(t *testing.T) {
 func TestOnlyTheMostAdvancedReplicaIsPromoted(t *testing.T) {
 	env := newDatabase(t, "abc", "")
 	env.expireAndFence("db/a")
-	env.expectAcquire("db/b", replicaReport(11, 0, 0), "read before the last primary (epoch 1) lost its role")
+	env.expectAcquire("db/b", replicaReport(11, 0, 0), "position before the last primary (epoch 1) lost its role")
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "c has not reported its final replication position")
 	env.expectRenewal("db/c", replicaReport(12, 0, 1), api.LeaseActionAcquire)
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "Its replication position is h:11, but c had reached h:12")
@@ -246,7 +246,7 @@ func TestAReplicaThatNeverReportedReplication(t *testing.T) {
 func TestMaxLag(t *testing.T) {
 	env := newDatabase(t, "ab", "", func(c *cluster.ClusterSpec) { c.MaxLag = 5 })
 	env.MustApply(lease.PositionBatch{Items: []lease.MemberUpdate{env.newUpdate("db/a", primaryReport(16, "", 1))}})
-	env.expectPrimary("db", "a", "its replication position is 6 behind a")
+	env.expectPrimary("db", "a", "Its offset is 6 behind a")
 }
 
 func TestSwitchoverLosesNothing(t *testing.T) {

@@ -14,14 +14,16 @@ func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > api.MaxReportText {
 			return entry.Errorf(entry.CodeInvalid,
-				"the agent's status report was rejected. A warning in it has %d bytes, but the limit is %d",
+				"the agent's status report was rejected. A warning in the report is too long (%d bytes, limit %d). "+
+					"Shorten the entry in `warnings`",
 				len(warning), api.MaxReportText)
 		}
 	}
 	for _, member := range r.Unreachable {
 		if len(member) > api.MaxReportText {
 			return entry.Errorf(entry.CodeInvalid,
-				"the agent's status report was rejected. A member name in it has %d bytes, but the limit is %d",
+				"the agent's status report was rejected. "+
+					"A member name in its `unreachable` list is too long (%d bytes, limit %d)",
 				len(member), api.MaxReportText)
 		}
 	}
@@ -29,7 +31,11 @@ func ValidateReport(r *MemberReport) *entry.Error {
 		if len(history) > maxHistory {
 			return entry.Errorf(entry.CodeInvalid,
 				"the agent's status report was rejected. "+
-					"A key in its replication `position` has %d bytes, but the limit is %d", len(history), maxHistory)
+					"The name of a replication stream is too long (%d bytes, limit %d). "+
+					"The report's `position` field maps each stream name, such as a replication ID, to an offset. "+
+					"Use a shorter name in your script or API client. "+
+					"A script prints this name as HISTORY in its HISTORY:NUMBER output",
+				len(history), maxHistory)
 		}
 	}
 	return nil

@@ -110,12 +110,12 @@ func TestColocationGroupIsAddedToRunningLeases(t *testing.T) {
 func TestAGroupStaysTogether(t *testing.T) {
 	env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
 	env.MustApply(env.newRelease("one/a", lease.MemberReport{Reason: "it has crashed"}))
-	env.expectAcquire("one/b", ready, "two is in the same colocation group and has its primary on a")
+	env.expectAcquire("one/b", ready, "the primary of two is on a, and clusters in the same colocation group")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
 	env.MustApply(env.newRelease("two/a", ready))
 	env.expectAcquire("two/a", ready, "it cannot take over one, which is in the same colocation group: it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
-	env.expectAcquire("one/a", ready, "has its primary on b")
+	env.expectAcquire("one/a", ready, "the primary of two is on b, and clusters")
 	env.expectAcquire("one/b", ready, "holds")
 
 	env.submitRequest(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})

@@ -101,7 +101,7 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 		advice = "Patroni could promote " + strings.Join(eligible, " or ") +
 			", but has not done so. To find out why, check the Patroni log there"
 	}
-	eval.Conclude("race.won", "%s has had no primary since %s lost that role (%s). %s",
+	eval.Conclude("race.won", "%s has had no primary since %s lost that role. Details: %s. %s",
 		c.Name, c.LastPrimary, c.LastRelease.Describe(),
 		advice)
 	// DryRunEntry is set once this is in the log, so it is not recorded at every evaluation.
@@ -131,8 +131,8 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 			"fast failover requires two independent signals that the primary is down. "+
 				"The first is that a majority of the witnesses cannot reach its host. "+
 				"The second is that the primary is late in renewing its lease. "+
-				"When no witness can reach the host, "+
-				"the loss of Patroni's connections to the witnesses also counts as the second signal")
+				"If no witness at all can reach the host, "+
+				"the second signal can instead be that Patroni has lost its connections to the witnesses")
 		eval.Conclude("fast.agree",
 			"no failover is needed. Primary %s of %s has a valid lease. "+
 				"A failover before the lease expires would require two independent signals that the primary is down",
@@ -230,7 +230,8 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 	default:
 		eval.Conclude(options.testedFinding.Rule,
 			"%s appears to be down. The failover waits for the primary's lease to expire, "+
-				"because `fast_failover` is set to `observe`. It would also wait with `fast_failover: on`, because %s",
+				"because `fast_failover` is set to `observe`. "+
+				"Setting it to `on` would not make this failover faster, because %s",
 			c.PrimaryHost, options.testedFinding.Text)
 	}
 	// DryRunEntry is set once this is in the log.
@@ -264,7 +265,7 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	case options.synchronous:
 		eval.Conclude("fast.agree",
-			"the primary's lease on %s is being revoked early. A synchronous standby can then take over. "+
+			"the primary's lease on %s is being revoked early, so that a synchronous standby can take over. "+
 				"A majority of the witnesses cannot reach the host, and %s",
 			hostName, secondSignal)
 		eval.Propose("fast.agree", eval.Verdict.Summary, cluster.PlannedAction{

@@ -42,8 +42,9 @@ func addUnblockSteps(builder *cluster.RemediationBuilder, rule string) {
 			builder.AddConfirmOffStep(hostName)
 			return
 		}
-		builder.AddStep(fmt.Sprintf("fix the fence device of %[2]s, "+
-			"because `accepted_evidence` of %[1]s does not allow a manual confirmation. "+
+		builder.AddStep(fmt.Sprintf("fix the fence device of %[2]s. "+
+			"You cannot confirm manually that the host is off, "+
+			"because the `accepted_evidence` setting of %[1]s does not allow that. "+
 			"To see the device's errors, run:", c.Name, hostName),
 			"", "witnessctl fence test "+hostName)
 	case "fence.rate":
@@ -53,8 +54,8 @@ func addUnblockSteps(builder *cluster.RemediationBuilder, rule string) {
 	case host.RuleHeard:
 		builder.AddStep("remove the cause of the overload on the witnesses. "+
 			"They are rejecting requests from "+hostName+", so a healthy primary could look down. "+
-			"The failover continues automatically after one Patroni loop without a rejected request. "+
-			"Only if you are sure that "+c.Primary+" serves no clients, power its host off:",
+			"The failover continues automatically when no request has been rejected for about one Patroni cycle "+
+			"(`loop_wait`). Only if you are sure that "+c.Primary+" serves no clients, power its host off:",
 			"",
 			"witnessctl fence off "+hostName+" --reason 'it serves no clients'")
 	case rulePromotable:

@@ -85,10 +85,11 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 		}
 	}
 	ok := len(reachable) > 0
-	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", so their own network is working"
+	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", " +
+		"so the problem is not in the network of the witnesses"
 	if !ok {
 		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. "+
-			"Their own network may have failed",
+			"The problem may be in the network of the witnesses",
 			c.Name)
 	}
 	return ok, health.Finding{
@@ -160,7 +161,8 @@ func checkCanAcquireLeaderKey(view cluster.View, c *cluster.Cluster, m *cluster.
 		return nil
 	}
 	if other := registry.OtherClusterOfLease(lease, c.Name); other != "" {
-		return errors.New("its lease is also used for the leader key of " + other + ". Restart Patroni on that member")
+		return errors.New("its etcd lease is also attached to the leader key of another " +
+			"cluster, " + other + ". Restart Patroni on that member")
 	}
 	// If the member's lease has outlived the primary's lease by a full TTL, some client is renewing
 	// it. The permissions of the principal that created the lease then do not matter.

@@ -120,8 +120,9 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
-		status.Reason = "the watchdog may not fire, " +
-			"because failsafe_mode is on and Patroni's /failsafe key lists no standby yet"
+		status.Reason = "the watchdog may not reset an isolated primary. " +
+			"With failsafe_mode on and no standby in Patroni's /failsafe key yet, " +
+			"the primary keeps running without the witnesses"
 	default:
 		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)

@@ -78,8 +78,8 @@ func parseSyntax(text string) (Window, error) {
 			part, parse = "days", w.parseDays
 		}
 		if seen[part] {
-			problems = append(problems, fmt.Sprintf("this time window already specifies its %[2]s, "+
-				"so %[1]q cannot be added. Use two separate time windows", field, part))
+			problems = append(problems, fmt.Sprintf("cannot add %[1]q to this time window, because the window "+
+				"already specifies its %[2]s. Use two separate time windows", field, part))
 		} else if err := parse(field); err != nil {
 			problems = append(problems, fmt.Sprintf("%q is not %s", field, err))
 		}

@@ -141,9 +141,8 @@ func (v View) chooseSubject(spec *Spec) (string, *entry.Error) {
 	var refusal string // This text is returned if there is no candidate.
 	switch spec.Kind {
 	case KindFenceTest:
-		refusal = fmt.Sprintf("cannot test fencing on %s now. "+
-			"The drill requires a replica host that the cluster can spare "+
-			"and that can be powered off. The primary's host is never tested",
+		refusal = fmt.Sprintf("cannot test fencing on %s now. The drill needs a replica host that a witness can "+
+			"power off. That host must not run the primary of any cluster",
 			textutil.OrDefault(spec.Host, "any host of "+spec.Cluster))
 		for _, m := range clusters.Cluster(spec.Cluster).Spec.Members {
 			if spec.Host != "" && spec.Host != m.Host {

@@ -139,7 +139,7 @@ func TestFailures(t *testing.T) {
 	w = newWorldWithDrill(t, "lose")
 	w.runUntil(w.isStepRunning("serve"))
 	w.offlineUntil = w.now
-	w.expectOutcome(drill.Failed, "w1 came back before")
+	w.expectOutcome(drill.Failed, "w1 came back online too early")
 
 	w = newWorldWithDrill(t, "backup")
 	w.unresponsive = true

@@ -164,7 +164,7 @@ func (v View) buildSchedule(spec *Spec, old *Occurrence, due int64, outcome, rea
 			outcome = Missed
 		}
 		if reason == "" {
-			reason = fmt.Sprintf("no window in the next year has %s free for the drill. "+
+			reason = fmt.Sprintf("the drill needs a free time window of %s, and there is none in the next year. "+
 				"Change the drill's `windows` or `blackout_windows`, or shorten the change freezes",
 				spec.reservedTime())
 		}

@@ -42,15 +42,16 @@ func (v View) superviseRunningDrill() entry.Command {
 	if err := v.checkNoRealFailure(run, e); err != nil {
 		if step != nil && run.Kind == KindWitnessLoss {
 			// The absence of the witness must not affect any cluster, so the drill has failed.
-			return newEndStep(e, step, false, "while witness %s was offline, %s. "+
-				"This drill tests that clusters keep running undisturbed without one witness. "+
+			return newEndStep(e, step, false, "a cluster was disrupted while witness %s was offline. Details: %s. "+
+				"Clusters must keep running when one witness is offline. "+
 				"Find the cause with `witnessctl events` before you repeat the drill", run.Subject, err)
 		}
 		return recovery.Abort{
 			Execution: e.ID,
 			Rollback:  true,
 			By:        SchedulerActor,
-			Reason:    "a drill cannot continue during a real failure or an unrelated switchover, and " + err.Error(),
+			Reason: "a drill cannot continue during a real failure or an unrelated switchover. " +
+				"Details: " + err.Error(),
 		}
 	}
 	if step == nil {
@@ -139,7 +140,8 @@ func (v View) pollWitnessLossStep(run *Run, e *recovery.Execution, step *recover
 func (v View) pollServeStep(run *Run, e *recovery.Execution, step *recovery.Step) entry.Command {
 	if v.Elapsed.Sub(step.Started) > settleTime {
 		if err := v.checkClustersHealthy(); err != nil {
-			return newEndStep(e, step, false, "while witness %s was offline, %s", run.Subject, err)
+			return newEndStep(e, step, false, "a cluster was unhealthy while witness %s was offline. "+
+				"Details: %s", run.Subject, err)
 		}
 	}
 	if v.Elapsed.Sub(e.Step(StepLeave).Started) < run.Duration {
@@ -147,7 +149,8 @@ func (v View) pollServeStep(run *Run, e *recovery.Execution, step *recovery.Step
 	}
 	if slices.Contains(v.Alive, run.Subject) {
 		return newEndStep(e, step, false,
-			"witness %s came back before the drill could confirm that the other witnesses work without it", run.Subject)
+			"witness %s came back online too early. The drill could not confirm that the other witnesses work "+
+				"without it", run.Subject)
 	}
 	return v.endServeStep(e, step)
 }
@@ -171,7 +174,8 @@ func (v View) checkClustersHealthy() error {
 // still have a quorum.
 func (v View) endServeStep(e *recovery.Execution, step *recovery.Step) entry.Command {
 	if err := v.checkClustersHealthy(); err != nil {
-		return newEndStep(e, step, false, "while witness %s was offline, %s", v.DrillState.Running.Subject, err)
+		return newEndStep(e, step, false, "a cluster was unhealthy while witness %s was offline. "+
+			"Details: %s", v.DrillState.Running.Subject, err)
 	}
 	count := 0
 	for range v.DrillState.clusters.Clusters() {

@@ -156,9 +156,8 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 }
 
 const oldSessionsWarning = "sessions from before an HAProxy reload can stay on the former primary. " +
-	"HAProxy connects to " +
-	"connection poolers, which keep these sessions open. Configure a pgbouncer endpoint for the poolers, " +
-	"or set this endpoint's `address` to HAProxy's master CLI. " +
+	"The poolers behind HAProxy keep them open, and Quorate cannot close them through this socket. " +
+	"Configure a pgbouncer endpoint for the poolers, or set this endpoint's `address` to HAProxy's master CLI. " +
 	"See docs/guides/connection-draining.md"
 
 // mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process

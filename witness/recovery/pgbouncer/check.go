@@ -141,8 +141,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	}
 	if j.isBehindFloatingAddress(ctx, p, db) {
 		return drain.PermanentError(fmt.Sprintf(
-			"database %s uses the pooler's local PostgreSQL, but %s is not the address of "+
-				"a member. If it is a virtual IP that moves, Quorate could pause one pooler and resume another. "+
+			"Quorate might pause one pooler and resume another. "+
+				"Database %s uses the PostgreSQL server on the pooler's own host. "+
+				"However, %s is not the address of a member, so it may be a virtual IP that moves between poolers. "+
 				"Set the endpoint's `address` to the members' own addresses", name, p.remoteHost,
 		))
 	}

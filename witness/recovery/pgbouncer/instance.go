@@ -188,5 +188,5 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 }
 
 const errUnlisted = drain.PermanentError("cannot tell the PgBouncer processes apart, so they cannot all be paused. " +
-	"Quorate identifies a process by finding its own connection in SHOW CLIENTS, which does not list it. " +
+	"To identify a process, Quorate looks for its own connection in SHOW CLIENTS, but the connection is not listed. " +
 	"Upgrade to PgBouncer 1.18 or later, or remove the NAT between the witnesses and the pooler")

@@ -189,7 +189,7 @@ func (j *job) checkReceivingWAL(ctx context.Context, earlier *survey, standby *s
 	default:
 		position := formatLSN(standby.Position)
 		j.addFinding(ruleReceiving, failVerdict, "%s has been stuck at WAL position %s for %s. "+
-			"Although %s reports it as %s, the replica may be frozen or disconnected",
+			"The replica may be frozen or disconnected, although the primary %s reports it as %s",
 			standby.Member, position, textutil.FormatAge(timeout), earlier.primary.Member, connection.State)
 	}
 	return later
@@ -219,7 +219,7 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 		riskText = "It is asynchronous, but a switchover loses data only if the primary fails before the switchover " +
 			"completes"
 	default:
-		riskText = "It is not known to be synchronous, so any missing writes would be lost"
+		riskText = "It may be asynchronous, so a promotion would lose any writes that it has not received"
 	}
 	summary := lagText + ". " + riskText
 	switch {

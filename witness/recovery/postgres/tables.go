@@ -139,8 +139,9 @@ func (j *job) compareWithStandby(
 	})
 	if standby == nil {
 		j.addFinding(ruleTables, health.Wait,
-			"table %s was not verified. It has %s. Clients may have changed the table, "+
-				"so it can be compared only with a replica, and no replica has caught up", first.Name, formatTableStats(
+			"table %s was not verified. It has %s. Clients may have changed the table, so it cannot be compared with "+
+				"its earlier contents. It cannot be compared with a replica either, because no replica has caught "+
+				"up", first.Name, formatTableStats(
 				first,
 			))
 		return

@@ -77,8 +77,8 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	}
 	if old == nil {
 		j.addSummaryFinding(ruleTimeline, health.Wait,
-			"timeline %d was not verified against the previous primary's timeline. "+
-				"Witness %s never reached the previous primary", current.Timeline, j.client.Node.Name())
+			"cannot verify that timeline %d continues the previous primary's timeline. "+
+				"Witness %s never connected to the previous primary", current.Timeline, j.client.Node.Name())
 		return
 	}
 	forkPosition, ok := findPromotionPoint(current, old)
@@ -102,7 +102,7 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	switch {
 	case oldPosition > forkPosition:
 		j.addSummaryFinding(ruleDiverged, health.Wait,
-			"only %s has the WAL from %s to at least %s (%d bytes), so the new primary lacks these changes. %s",
+			"the new primary lacks some changes. Only %s has the WAL from %s to at least %s (%d bytes). %s",
 			old.Member, formatLSN(forkPosition), formatLSN(oldPosition), oldPosition-forkPosition, advice)
 		// Unlike a switchover, a failover does not stop the old primary cleanly. The step is nil if
 		// the witnesses failed over automatically.

@@ -207,7 +207,7 @@ func TestWitnessSignsOnlyMatchingReport(t *testing.T) {
 	_, err := r.signers[0].Issue(t.Context(), report.Options{Execution: r.executionID})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
 	must.Contain(t, err.Error(),
-		"w2: that witness generated a different report from the same data")
+		"w2: two witnesses generated different reports from the same data")
 }
 
 func TestNotTested(t *testing.T) {

@@ -62,7 +62,7 @@ func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]b
 	}
 	if digest != request.SHA256 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"that witness generated a different report from the same data. "+
+			"two witnesses generated different reports from the same data. "+
 				"Check that all witnesses run the same Quorate version")
 	}
 	// The report shows the current state, so its audit log head must be current too. Otherwise the

@@ -67,7 +67,8 @@ func (c *Counter) RunStep(ctx context.Context, input recovery.StepInput) recover
 	}
 	if !slices.Contains(input.Step.Checks, recovery.CheckLoss) {
 		return recovery.Outcome{
-			Text: "nothing was verified, because the only verify check that this endpoint supports is " +
+			Text: "nothing was verified. The step's `checks` must include the only check that this endpoint " +
+				"supports: " +
 				recovery.CheckLoss,
 		}
 	}

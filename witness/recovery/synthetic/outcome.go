@@ -47,8 +47,8 @@ func (o *Outage) Describe() string {
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". Of the lost transactions, "+
-			"%d had been committed with a warning that no replica had received them", o.LostUnreplicated)
+		text += fmt.Sprintf(". Of the lost transactions, %d were known to be unreplicated, because the server had "+
+			"warned at commit that no replica had received them", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)",

@@ -46,7 +46,7 @@ function Banner() {
     ${
       witness &&
       html`<p><b>${
-        age < 3e8 ? `This data is ${span(Math.round(age))} old.` : 'This data is from before this witness was started.'
+        age < 3e8 ? `This data is ${span(Math.round(age))} old.` : 'This data may be very old, because it has not been updated since this witness started.'
       }</b>
       ${
         otherWitnesses.length > 0 &&

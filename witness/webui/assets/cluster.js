@@ -51,7 +51,7 @@ export function Cluster({ names: [name] }) {
           Primary: cluster.primary
             ? cluster.primary + (cluster.primary_for ? ` (for ${span(Math.round(cluster.primary_for))})` : '')
             : 'none',
-          Epoch: `${cluster.epoch}`,
+          'Epoch (promotion number)': `${cluster.epoch}`,
           Kind: cluster.kind,
           Lease: cluster.pending_fence
             ? 'expired or revoked'
@@ -63,7 +63,7 @@ export function Cluster({ names: [name] }) {
             cluster.failsafe &&
             `${cluster.failsafe.available ? 'available' : 'unavailable'}: ${cluster.failsafe.reason}`,
         })}
-        <details><summary>Evaluated rules</summary><p>${got(explain)?.summary}</p>${rules(got(explain)?.findings)}</details>`}<//>
+        <details><summary>Safety rules checked</summary><p>${got(explain)?.summary}</p>${rules(got(explain)?.findings)}</details>`}<//>
       <${Section} title="Failover forecast" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
         <p class="lead">${forecast.summary}</p>
         ${
@@ -84,7 +84,7 @@ export function Cluster({ names: [name] }) {
       html`
       <${Section} title="Failure scenarios" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
         <${Table} rows=${forecast.scenarios} id=${s => s.id} columns=${scenarioColumns} />
-        <p><small>Evidence is how the witnesses would know that the old primary has stopped.</small></p>
+        <p><small>The Evidence column shows how the witnesses would know that the old primary has stopped.</small></p>
         ${forecast.warnings?.map(text => html`<p>${mark('warning')} ${text}</p>`)}
         ${forecast.scenarios
           .filter(s => s.next_steps.length || s.outcome != 'automatic')
@@ -156,7 +156,7 @@ function renderLagCharts({ series: replicas, unit, step }) {
   const maxLag = Math.max(1, ...points.map(p => p[1]))
   const from = Math.min(...points.map(p => p[0]))
   const to = Math.max(...points.map(p => p[0]))
-  if (!points.length) return html`<p>No replica has reported its replication position to this witness yet.</p>`
+  if (!points.length) return html`<p>The lag is unknown, because no replica has reported its progress to this witness yet.</p>`
   const svgPath = samples =>
     samples
       .map(([ms, value], i) => {

@@ -47,18 +47,18 @@ export function executionActions(execution, clusters) {
       simpleOperation(
         'Pause',
         'Running steps finish, but no new steps start. ' +
-          'If client connections are already paused at a proxy, the switchover continues unless you abort. ' +
-          'The execution is aborted after it has been paused for one hour in total.',
+          'A switchover that has already paused clients at a proxy still continues. To stop it, use Abort. ' +
+          'After a total of one hour of pauses, the plan is aborted automatically.',
       ),
     ),
     action(
       allowed && running && execution.paused,
       'Resume',
-      simpleOperation('Resume', 'The execution continues with its next steps.'),
+      simpleOperation('Resume', 'The plan continues with its next steps.'),
     ),
     action(canAbort, 'Abort', {
       title: `Abort execution ${id}`,
-      text: 'No new steps start. Client connections that the execution has paused at a proxy are resumed.',
+      text: 'No new steps start. Client connections that the plan has paused at a proxy are resumed.',
       fields: (_, set) =>
         html`<label><input type="checkbox" onChange=${set('rollback')} /> Roll back to the original primaries</label>`,
       command: ({ rollback }) => ['execution', 'abort', id, rollback && '--rollback'],
@@ -189,7 +189,7 @@ export function Drills() {
       <p><a href="/v1/annual-reports/${year}?format=html" download="drills-${year}.html">Signed report for ${year}</a>, or run <code>${shell('report', '--year', year)}</code></p>`}<//>`
     }
     <${Section} title="Plans" of=${plans} command="witnessctl plan list">${body => html`
-      <${Table} rows=${body.plans} id=${p => p.name} empty="No custom plans are configured. Switchovers use the generated plan of each cluster." columns=${{
+      <${Table} rows=${body.plans} id=${p => p.name} empty="No custom plans are configured. Switchovers use the plan that Quorate generates for each cluster." columns=${{
         Plan: p => p.name,
         Clusters: p => clusterLinks(p.clusters),
         'Last execution': p => p.last && link('#/executions/' + p.last, `execution ${p.last}`),

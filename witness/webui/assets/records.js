@@ -67,7 +67,7 @@ export function DNS() {
     <${Section} title="Pools" of=${pools} command="witnessctl dns pool">${body => html`
       <${Table} rows=${body.pools} empty="No pools are configured." columns=${{
         Pool: p => html`${p.name} <small>${p.record}</small>`,
-        'In DNS': p => p.answered?.join(', ') || 'none',
+        'Returned by DNS': p => p.answered?.join(', ') || 'none',
         Reason: p => p.reason,
         Targets: p =>
           p.targets?.map(t => html`<div>${mark(t.checked ? (t.up ? 'up' : 'down') : 'unknown')} ${t.name}</div>`),
@@ -126,7 +126,7 @@ export function Audit() {
 }
 
 // formatLastUsed formats the time of the last use. The Raft log records it only to the hour.
-const formatLastUsed = time => (time ? `within an hour after ${moment(time)}` : 'never')
+const formatLastUsed = time => (time ? `${moment(time)}, or up to an hour later` : 'never')
 const formatRole = grant =>
   [grant.role, ...['cluster', 'site', 'tier'].map(scope => grant[scope] && `${scope}=${grant[scope]}`)]
     .filter(Boolean)
@@ -166,7 +166,7 @@ export function Access() {
         )}</code>`
       }
       <${Table} rows=${a.principals} id=${p => p.name} columns=${{
-        Principal: p => html`${p.name} <small>${p.kind}</small> ${p.disabled && mark('disabled')}`,
+        Account: p => html`${p.name} <small>${p.kind}</small> ${p.disabled && mark('disabled')}`,
         Roles: p => p.roles?.map(formatRole).join(', ') || 'none',
         Logins: p => p.logins?.join(', '),
         'Last used': p => formatLastUsed(p.last_used),
@@ -176,7 +176,7 @@ export function Access() {
     <${Section} title="Tokens" of=${access} command="witnessctl access token list">${a => html`
       <${Table} rows=${a.principals?.flatMap(p => p.tokens?.map(t => ({ ...t, of: p.name })) ?? [])} id=${t => t.id} empty="No tokens exist." columns=${{
         Token: t => html`<code>${t.id}</code>`,
-        Principal: t => t.of,
+        Account: t => t.of,
         Description: t => t.description,
         'Limited to': t => t.roles?.map(formatRole).join(', '),
         Expires: t => moment(t.expires) || 'never',

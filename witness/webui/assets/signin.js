@@ -52,7 +52,7 @@ export function SignIn({ params }) {
     ${
       methods.break_glass &&
       html`<section><details><summary>Emergency access (break-glass code)</summary><form onSubmit=${submit}>
-      <p>Each code works only once. Using it is recorded in the audit log and raises an alert.</p>
+      <p>Each code works only once. Using a code raises an alert and is recorded in the audit log.</p>
       ${field('Code', { name: 'code', type: 'password', required: true, autocomplete: 'off' })}
       ${field('Your name', { name: 'by', required: true, autocomplete: 'name' })}
       ${field('Reason', { name: 'reason', required: true })}

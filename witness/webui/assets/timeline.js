@@ -117,7 +117,7 @@ export function Run({ names: [name, id] }) {
           ? rules(p.rules)
           : phaseTones[p.name] == 'bad' &&
             run.rules?.length > 0 &&
-            html`<p>Latest evaluation of the rules:</p>${rules(run.rules)}`
+            html`<p>Latest check of the safety rules:</p>${rules(run.rules)}`
       }`,
   }))
   if (rows.length && ['running', 'blocked'].includes(run.state)) {
@@ -139,7 +139,7 @@ export function Run({ names: [name, id] }) {
       ${facts({
         Cluster: clusterLink(name),
         Primary: `${run.from || 'none'} → ${run.to || '?'}`,
-        Epoch: run.epoch + (run.new_epoch ? ` → ${run.new_epoch}` : ''),
+        'Epoch (promotion number)': run.epoch + (run.new_epoch ? ` → ${run.new_epoch}` : ''),
         Started: moment(phases[0]?.time),
         'Write downtime':
           run.outage_seconds &&
@@ -276,7 +276,7 @@ export function Execution({ names: [id] }) {
     ${
       execution.ended &&
       !execution.steps.some(s => s.outcome?.measured) &&
-      html`<p>RTO and RPO were not measured. Measuring them requires a switchover or failover, and a database connection for test writes. Configure that connection under <code>endpoints</code>.</p>`
+      html`<p>RTO and RPO were not measured. Quorate measures them by writing test data during a switchover or failover. To enable test writes, add the database to <code>endpoints</code> in the configuration.</p>`
     }</section>`
     }`
 }

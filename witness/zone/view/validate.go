@@ -101,7 +101,7 @@ func findClusterConflicts(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfa
 			origin := strings.ToLower(c.Name) + "." + absoluteName(z.Name)
 			switch {
 			case strings.HasSuffix(rs.Name, "."+origin):
-				out = append(out, fmt.Sprintf("%s: the names below %s belong to cluster %s. "+
+				out = append(out, fmt.Sprintf("%s: all DNS names under %s are reserved for cluster %s. "+
 					"Use a different name for the record", rs.Name, origin, c.Name))
 			case rs.Delegates(origin):
 				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would hide the DNS names of cluster %s. "+

@@ -43,7 +43,7 @@ func validatePools(cfg *witness.Config) []host.ValidationError {
 				if c, taken := clusters[above]; taken {
 					errs = append(errs, host.ValidationError{
 						Path: path,
-						Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s. "+
+						Msg: fmt.Sprintf("%s: all DNS names under %s are reserved for cluster %s. "+
 							"Use a different name for the pool", name, above, c),
 					})
 				}

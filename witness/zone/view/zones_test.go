@@ -29,7 +29,7 @@ func TestCheck(t *testing.T) {
 				{Line: 3, Msg: `"y" is not valid for the field Pref of this MX record`},
 			},
 		},
-		{"x.demo A 192.0.2.1", []host.ValidationError{{Msg: "belong to cluster demo"}}},
+		{"x.demo A 192.0.2.1", []host.ValidationError{{Msg: "reserved for cluster demo"}}},
 		{"demo DNAME x", []host.ValidationError{{Msg: "would hide the DNS names of cluster"}}},
 		{"@ DNAME x.test.", []host.ValidationError{{Msg: "would hide the DNS names of cluster"}}},
 	} {
@@ -162,7 +162,7 @@ func TestCheckOfManyPools(t *testing.T) {
 		t.Errorf("%.0f allocations for each pool", per)
 	}
 	hasExpectedPaths := len(errs) == 3 && errs[0].Path == "pools[7]" && errs[1].Path == "pools[8].record"
-	if !hasExpectedPaths || !strings.Contains(errs[2].Msg, "belong to cluster demo") {
+	if !hasExpectedPaths || !strings.Contains(errs[2].Msg, "reserved for cluster demo") {
 		t.Errorf("%v", errs)
 	}
 }
@@ -193,7 +193,7 @@ func TestPoolNamesMustNotCollide(t *testing.T) {
 		},
 		{
 			[]pool.PoolSpec{p("demo", "", "primary TXT")},
-			"pools[0] primary.demo.db.test.: the names below demo.db.test. belong to cluster demo. " +
+			"pools[0] primary.demo.db.test.: all DNS names under demo.db.test. are reserved for cluster demo. " +
 				"Use a different name for the pool",
 		},
 		{[]pool.PoolSpec{p("root", "@", "TXT")}, ""},

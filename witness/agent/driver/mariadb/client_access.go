@@ -242,7 +242,7 @@ func (s *server) checkCanBlockClients() error {
 	if pid, _ := s.findPID(); pid != 0 { // Status reports the error.
 		own, _ := os.Readlink("/proc/self/ns/net")
 		if theirs, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid)); err == nil && theirs != own {
-			return errors.New("the server runs in another network namespace")
+			return errors.New("the server and the agent run in different network namespaces")
 		}
 	}
 	return nil

@@ -181,7 +181,7 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 	}
 	advice := "Rebuild every replica"
 	if s.binlogFilter(ctx, st) != "" {
-		advice = "Remove the option, restart the server and then rebuild every replica"
+		advice = "Remove the option that filters the binary log, restart the server and then rebuild every replica"
 	}
 	return statusError(
 		"The replicas may lack writes because " + reason + ". " + advice + " (see docs/guides/mariadb.md)",

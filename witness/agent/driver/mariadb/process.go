@@ -37,7 +37,7 @@ func (s *server) findPID() (int, error) {
 	}
 	if lock.Pid <= 0 {
 		return 0, errors.New("the agent cannot find the process ID of the running MariaDB server. " +
-			"One of them may be in a container. Run the agent and the server in the same PID namespace")
+			"The agent or the server may be in a container. Run the agent and the server in the same PID namespace")
 	}
 	return int(lock.Pid), nil
 }

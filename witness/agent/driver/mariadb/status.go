@@ -254,7 +254,7 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 			"MariaDB discards the rest of the relay log" + catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
 		return statusError("The replica has not caught up since it was started, " +
-			"and may lack commits that it acknowledged" + catchUpAdvice)
+			"and may lack commits that it acknowledged to the primary before then" + catchUpAdvice)
 	}
 	checked := saved.Epoch != 0 && !restarted
 	if checked && caughtUp && st.isIOThreadRunning() {

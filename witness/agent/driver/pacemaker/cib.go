@@ -158,8 +158,8 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
 			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. "+
-				"This node needs the lease to fence the failed node with %s, "+
-				"but Pacemaker does not acquire the lease until that node is fenced. "+
+				"To fence a failed node with %s, this node must first hold the lease. "+
+				"But Pacemaker starts the lease resource only after the failed node is fenced. "+
 				"Set `pacemaker.ticket` in agent.yaml on every node, so that the agent acquires the lease first",
 				resource.ID)
 		}

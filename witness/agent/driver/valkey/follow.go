@@ -112,7 +112,8 @@ func (s *server) switchSource(
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
 			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. "+
-				"The snapshot preserves any writes that the primary %s lacks, which replication would erase. "+
+				"Replication would erase any writes that the primary %s lacks, "+
+				"so the agent saves them in a snapshot first. "+
 				"Fix the snapshot error. To discard those writes instead, set `discard_diverged_data: true` in "+
 				"agent.yaml",
 				err, holder.Member)

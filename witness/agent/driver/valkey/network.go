@@ -211,7 +211,8 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 				fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
 		case timedOut && !isLocal(host): // Many NAT gateways do not forward connections from the inside.
 			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients reach %s. "+
-				"The address does not respond from this host, but it is not a local address and may be behind NAT", to))
+				"A connection from this host timed out. That can be normal if the address is behind NAT. "+
+				"Test the address from a client", to))
 		default:
 			if timedOut {
 				err = errors.New("the connection timed out")

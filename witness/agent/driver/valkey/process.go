@@ -187,7 +187,7 @@ func (s *server) findPID(ctx context.Context) (int, error) {
 	defer conn.Close()
 	pid, err := peerPID(conn)
 	if err != nil || pid == 0 {
-		hidden := fmt.Errorf("the process at %s is not visible to the agent. "+
+		hidden := fmt.Errorf("the agent cannot see the process that listens on %s. "+
 			"Run the server and the agent outside of containers", s.Socket)
 		return 0, errors.Join(hidden, err)
 	}

@@ -222,8 +222,8 @@ func (c *Core) checkTimeouts() {
 	switch {
 	case c.established && c.now-c.confirmedAt > c.config.Lease:
 		c.endSession(fmt.Sprintf("the quorum device session has expired. "+
-			"For %v (--grace-period), no witness has confirmed "+
-			"that the session is still alive", c.config.Lease))
+			"This node loses the vote of the quorum device, because no witness has confirmed the session for %v "+
+			"(--grace-period)", c.config.Lease))
 	case c.now-c.local.lastMessageAt > c.idleTimeout():
 		c.endSession("corosync-qdevice sent no message within the heartbeat timeout")
 	}

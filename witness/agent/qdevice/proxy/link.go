@@ -154,9 +154,9 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
 		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). "+
-			"The proxy cannot switch to another "+
-			"witness, because the lost witness does not keep the quorum device's vote reserved for a "+
-			"disconnected node", c.witnessName(l.witness), reason))
+			"The proxy cannot switch to another witness, so this node gives up the quorum device's vote. "+
+			"The disconnected witness does not reserve the vote while a node reconnects, "+
+			"and may give it to another partition", c.witnessName(l.witness), reason))
 		return
 	}
 	// Log each reason only once, because the attempt is repeated every half second.
@@ -180,7 +180,8 @@ func (c *Core) handleWitnessMessage(l *link, m wire.Message) {
 		if reply, is := m.(wire.InitReply); is {
 			c.handleInitReply(l, reply)
 		} else {
-			c.handleLinkFailure(l, "protocol error: the witness replied to INIT with "+m.Type().String())
+			c.handleLinkFailure(l,
+				"protocol error: the witness replied to the session request (INIT) with "+m.Type().String())
 		}
 	case linkDraining:
 		if v, is := m.(wire.VoteInfo); is && v.Vote == wire.NACK {
@@ -189,7 +190,8 @@ func (c *Core) handleWitnessMessage(l *link, m wire.Message) {
 	case linkLive:
 		c.handleSessionMessage(l, m)
 	default:
-		c.handleLinkFailure(l, "protocol error: the witness sent an unexpected "+m.Type().String()+" before INIT")
+		c.handleLinkFailure(l, "protocol error: the witness sent an unexpected "+m.Type().String()+
+			" before the proxy requested a session (INIT)")
 	}
 }
 
@@ -200,7 +202,8 @@ func (c *Core) handleWitnessMessage(l *link, m wire.Message) {
 func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	switch {
 	case m.Seq != l.seq:
-		c.handleLinkFailure(l, "protocol error: the witness sent an INIT_REPLY for a different request")
+		c.handleLinkFailure(l, "protocol error: the witness's reply (INIT_REPLY) does not match the proxy's "+
+			"session request")
 		return
 	case c.now-l.initSentAt >= c.initTimeout(): // The process was paused.
 		c.handleLinkFailure(l, "the witness replied too late to the request for a quorum device session (INIT)")
@@ -226,8 +229,9 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
 		c.logWarning("the proxy cannot switch to another witness if witness %s fails. "+
-			"That witness does not keep the quorum device's vote reserved for a disconnected node, so "+
-			"corosync-qdevice would be disconnected", c.witnessName(l.witness))
+			"That witness does not reserve the quorum device's vote while a node reconnects. "+
+			"If the connection breaks, the proxy disconnects corosync-qdevice, and this node loses the vote",
+			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))
 	if c.established {
@@ -254,7 +258,7 @@ func (c *Core) handleSessionMessage(l *link, m wire.Message) {
 		seq, _ := m.Seq()
 		// A reply that matches no request has no send time, so it cannot confirm the session.
 		if len(l.pendingEchoes) == 0 || l.pendingEchoes[0].seq != seq {
-			c.handleLinkFailure(l, fmt.Sprintf("the witness replied to echo request %d out of order", seq))
+			c.handleLinkFailure(l, fmt.Sprintf("the witness replied to heartbeat (echo request) %d out of order", seq))
 			return
 		}
 		sentAt := l.pendingEchoes[0].sentAt

@@ -93,7 +93,7 @@ func (c *Core) handleLocalMessage(m wire.Message) {
 	switch m := m.(type) {
 	case wire.EchoRequest:
 		if len(c.local.echoes) == maxEchoes {
-			c.endSession("corosync-qdevice sent too many echo requests without waiting for replies")
+			c.endSession("corosync-qdevice sent too many heartbeats (echo requests) without waiting for replies")
 			return
 		}
 		// The proxy answers echo requests itself and does not forward them. It sends its own echo
@@ -151,7 +151,7 @@ func (c *Core) handleInit(m wire.Init) {
 // refuseInit replies to INIT with an error code, as a server would, and ends the session.
 func (c *Core) refuseInit(m wire.Init, code wire.ErrorCode) {
 	c.sendLocal(wire.NewInitReply(m.Seq, code))
-	c.endSession("the proxy refused the INIT message of corosync-qdevice: " + code.String())
+	c.endSession("the proxy refused the session request (INIT) of corosync-qdevice: " + code.String())
 }
 
 // handleRequest records a request of qdevice so that it can be replayed to a new witness, and

@@ -48,7 +48,8 @@ func (p *Proxy) Open() error {
 	}
 	if p.Cluster == "" {
 		problems = append(problems,
-			errors.New("the cluster name is missing. With TLS, it is the common name of the client certificate. "+
+			errors.New("the cluster name is missing. With TLS, "+
+				"the proxy reads the name from the common name (CN) of its client certificate. "+
 				"With --plaintext, specify --cluster"))
 	}
 	if p.Lease < MinLease || p.Lease > MaxLease {

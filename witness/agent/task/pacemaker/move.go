@@ -107,9 +107,9 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 		return move, err
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
-		return move, fmt.Errorf("this host is the Pacemaker node %s, but the step must run on the member %s. "+
-			"Correct `host` "+
-			"in agent.yaml, or the member's `node_id` in the Quorate configuration", move.localNode, task.Target.Member)
+		return move, fmt.Errorf("the recovery plan step reached the wrong host. This host is the Pacemaker node %s, "+
+			"but the step must run on the member %s. Correct `host` in agent.yaml, "+
+			"or the member's `node_id` in the Quorate configuration", move.localNode, task.Target.Member)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
 		return move, err

@@ -156,7 +156,7 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			c.Witness = from
 			c.NextSteps = []api.Remedy{
 				{
-					Text:    "compare the value with its baseline on witness " + from + ":",
+					Text:    "compare the measurement with its usual value, as recorded by witness " + from + ":",
 					Command: "witnessctl check baselines " + found.Name,
 				},
 			}

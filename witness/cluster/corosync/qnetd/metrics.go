@@ -41,7 +41,8 @@ func newMetrics(s *Server) metrics {
 		}),
 		clients: gauge("clients", "Number of corosync-qdevice clients with a session on this witness.",
 			func() float64 { return float64(s.ClientCount()) }),
-		unauthenticated: gauge("unauthenticated_connections", "Number of qnetd connections that have no session yet.",
+		unauthenticated: gauge("unauthenticated_connections", "Number of qnetd connections whose client has not "+
+			"completed the qdevice handshake yet.",
 			countUnauthenticated),
 		contact: gauge("contact_age_seconds",
 			"Time since the last confirmed contact with the Raft leader. -1 if there has been no contact.",

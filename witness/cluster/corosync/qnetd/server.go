@@ -245,7 +245,10 @@ func (s *Server) registerSession(conn net.Conn) (*session, bool) {
 	// Admit may evict another unauthenticated connection while this lock is held, so the callback
 	// uses a goroutine.
 	ses.limiterSlot = s.connLimiter.Admit(conn.RemoteAddr(), func() {
-		panics.Go(func() { ses.dropConn(corosync.EndDropped, "too many connections without a session") })
+		panics.Go(func() {
+			ses.dropConn(corosync.EndDropped,
+				"too many connections have not completed the qdevice handshake")
+		})
 	})
 	return ses, true
 }

@@ -161,7 +161,8 @@ func (c *session) serve() {
 	}
 	if end.reason != "" {
 		c.server.warnings.warnThrottled(c.server.Log, "stranger "+c.remote.String()+end.reason,
-			"qdevice client disconnected before it had a session", "remote", c.addr, "cluster", c.corosyncName,
+			"qdevice client disconnected before it completed the handshake",
+			"remote", c.addr, "cluster", c.corosyncName,
 			"reason",
 			end.reason)
 	}

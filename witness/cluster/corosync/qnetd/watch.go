@@ -149,7 +149,8 @@ func (s *Server) runReconciler(ctx context.Context) error {
 			_, err := s.Node.Propose(pctx, corosync.QnetdCmd{Owner: s.Node.Name(), Boot: boot, Ops: batch})
 			cancel()
 			if err != nil {
-				s.Log.Debug("cannot end stale qdevice sessions yet", "sessions", len(ops), "err", err)
+				s.Log.Debug("cannot close the stale sessions of corosync-qdevice clients yet",
+					"sessions", len(ops), "err", err)
 			}
 		}
 	}

@@ -19,7 +19,8 @@ func (b *Ballot) decideFFSplit(result *Result) {
 		return
 	}
 	result.Stable = true
-	result.addStep("vote.stable", true, "all connected nodes agree on the configuration and on their membership")
+	result.addStep("vote.stable", true, "all connected nodes agree on the node list in corosync.conf and on the "+
+		"members of their partitions")
 	// Clients are visited in the order of connection, as upstream does. The order matters, because
 	// isBetterPartition is not a total order.
 	best := -1
@@ -78,8 +79,8 @@ func (b *Ballot) checkStable() error {
 			// Nodes report a new ring one after the other. A decision between these reports would
 			// let a partition compete with its own previous membership.
 			if client.Ring != other.Ring || !isSubset(client.Members, other.Members) {
-				return fmt.Errorf("the membership is still changing. "+
-					"Node %d sees node %d in ring %s (nodes %s), but that node reports ring %s (nodes %s)",
+				return fmt.Errorf("the membership is still changing. Node %d sees node %d in corosync ring %s (nodes "+
+					"%s), but the second node reports ring %s (nodes %s)",
 					client.ID, other.ID, client.Ring, formatNodeIDs(client.Members), other.Ring, formatNodeIDs(
 						other.Members,
 					))
@@ -132,13 +133,13 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	bestScore, bestActive := b.partitionScore(best)
 	switch {
 	case score != bestScore:
-		return score > bestScore, "vote.score", fmt.Sprintf("%s has half of the nodes and a score of %d, "+
-			"against %d for the other half. "+
-			"The score counts connected nodes and their heuristics",
+		return score > bestScore, "vote.score", fmt.Sprintf("%s has exactly half of the nodes, "+
+			"so the higher score wins. Its score is %d, and the other half's score is %d. "+
+			"Each connected node scores 1, plus 1 if its qdevice heuristics pass or minus 1 if they fail",
 			part, score, bestScore)
 	case active != bestActive:
-		return active > bestActive, "vote.active", fmt.Sprintf("%s has half of the nodes. "+
-			"It has %d connected to the quorum device, and the other half has %d",
+		return active > bestActive, "vote.active", fmt.Sprintf("%s has exactly half of the nodes. "+
+			"The half with more nodes connected to the quorum device wins. This half has %d, and the other half has %d",
 			part, active, bestActive)
 	}
 	// With keep_active_partition, services stay where they run, instead of moving to the tie

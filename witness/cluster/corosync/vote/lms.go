@@ -20,8 +20,8 @@ func (b *Ballot) decideLMS(result *Result) {
 			result.Stable = false
 			result.Votes[i] = WaitForReply
 			result.addStep("vote.stable", false,
-				"the corosync membership is still changing. "+
-					"Node %d and another node in its membership report different ring IDs", client.ID)
+				"the corosync membership is still changing. Node %d and another node in its partition report "+
+					"different ring IDs", client.ID)
 			// This algorithm identifies a partition by its ring, whereas ffsplit uses node lists.
 			// No minimum size applies, because one node and the quorum device form a quorum.
 		case partitionCount > 0 && client.Ring == winner:
@@ -156,7 +156,8 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 	}
 	for _, p := range parts {
 		result.addStep("vote.partitions", true,
-			"ring %s has %d connected nodes and a score of %d, including heuristics",
+			"the partition with ring ID %s has %d connected nodes and a score of %d. "+
+				"The score counts connected nodes and the results of their qdevice heuristics",
 			p.ring, p.connected, p.score)
 	}
 	count := len(parts)
@@ -172,13 +173,15 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 	}
 	best := highestBy(parts, func(p partition) int { return p.score })
 	if len(best) == 1 {
-		result.addStep("vote.score", true, "ring %s has the best score", best[0].ring)
+		result.addStep("vote.score", true, "the partition with ring ID %s wins, because it has the best score from "+
+			"connected nodes and qdevice heuristics", best[0].ring)
 		return best[0].ring, count
 	}
 	// As upstream does, this compares all partitions, and not only those with the best score.
 	best = highestBy(parts, func(p partition) int { return p.connected })
 	if len(best) == 1 {
-		result.addStep("vote.active", true, "ring %s has the most connected nodes", best[0].ring)
+		result.addStep("vote.active", true, "the partition with ring ID %s wins, because it has the most connected "+
+			"nodes", best[0].ring)
 		return best[0].ring, count
 	}
 	var ids []uint32
@@ -193,7 +196,8 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 		preferred = slices.Min(ids)
 	}
 	ring := b.Clients[b.clientIndex(preferred)].Ring
-	result.addStep("vote.tie-breaker", true, "the partitions are tied, and the tie breaker is node %d in ring %s",
+	result.addStep("vote.tie-breaker", true, "the partitions are tied, so the partition with the tie breaker node %d "+
+		"wins (ring ID %s)",
 		preferred, ring)
 	return ring, count
 }
@@ -295,11 +299,13 @@ func (b *Ballot) breakTwoNodeSplit(r *Result, c, other *Client) Vote {
 	if c.Heuristics.preferenceRank() == other.Heuristics.preferenceRank() {
 		preferred := b.TieBreaker.preferredNode([]uint32{c.ID, other.ID})
 		ok = preferred == c.ID
-		r.addStep("vote.tie-breaker", ok, "the nodes are partitioned and tied, and the tie breaker is node %d",
+		r.addStep("vote.tie-breaker", ok, "the two nodes cannot reach each other and rank equally, "+
+			"so the tie breaker node %d gets the vote",
 			preferred)
 	} else {
 		r.addStep("vote.score", ok,
-			"the nodes are partitioned. The heuristics result is %[2]s on node %[1]d and %[4]s on node %[3]d", c.ID,
+			"the two nodes cannot reach each other, so their qdevice heuristics decide. "+
+				"The result is %[2]s on node %[1]d and %[4]s on node %[3]d", c.ID,
 			c.Heuristics, other.ID, other.Heuristics)
 	}
 	if ok {

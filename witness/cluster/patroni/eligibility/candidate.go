@@ -201,7 +201,8 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 			continue
 		}
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
-			return fmt.Errorf("it has less WAL than the diverged member %s, so Patroni would not promote it",
+			return fmt.Errorf("it has less WAL than %s, so Patroni would not promote it. "+
+				"Patroni still counts the WAL of that member, although the member has diverged",
 				other.Name)
 		}
 	}
