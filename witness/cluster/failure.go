@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,16 +18,26 @@ const (
 	ScenarioSite       = "site"         // The host's site is lost, with all hosts, devices and witnesses there.
 )
 
+// ScenarioCustom is a failure of any set of hosts, fence devices and witnesses. It is used only by
+// what-if analyses.
+const ScenarioCustom = "custom"
+
 // Scenarios lists the failure scenarios in the order in which they are shown.
 var Scenarios = []string{ScenarioHost, ScenarioHostAndBMC, ScenarioSite}
 
-// Failure describes what is lost when one scenario strikes one host of a cluster.
+// Failure describes what is lost when one scenario strikes one host of a cluster. With
+// [ScenarioCustom], Host is the lost host that serves clients, or "" if no such host is lost.
 type Failure struct {
 	Scenario  string
 	Host      string
 	Site      string   // Site is the lost site. It is "" in the other scenarios, or if Host has no site.
 	Hosts     []string // Hosts lists all lost hosts of the cluster, starting with Host.
 	Witnesses []string // Witnesses lists the lost voting witnesses.
+
+	// Isolated lists those of Hosts that are unreachable but keep running, and Devices lists the
+	// lost fence devices. Both are used only with ScenarioCustom.
+	Isolated []string
+	Devices  []string
 
 	// HostsWithoutSite and WitnessesWithoutSite may or may not be at the lost site.
 	HostsWithoutSite     []string
@@ -72,12 +83,22 @@ func (f *Failure) String() string {
 		return "a failure of " + f.Host + " and its BMC"
 	case ScenarioSite:
 		return "a failure of site " + f.Site
+	case ScenarioCustom:
+		return "a failure of " + strings.Join(f.Hosts, " and ")
 	}
 	return "a failure of " + f.Host
 }
 
 // LosesHost reports whether a host of the cluster is lost.
 func (f *Failure) LosesHost(name string) bool { return slices.Contains(f.Hosts, name) }
+
+// NoSuccessorError returns the error for a failure after which no member could be promoted.
+func (f *Failure) NoSuccessorError() error {
+	if f.Scenario == ScenarioSite {
+		return errors.New("no member outside the failed site could be promoted")
+	}
+	return errors.New("no remaining member could be promoted")
+}
 
 // losesDevice reports whether a fence device of a lost host stops answering. A device that does not
 // switch an outlet, as a PDU does, is taken to fail together with the BMC.
@@ -88,7 +109,7 @@ func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
 	case ScenarioSite:
 		return d.SiteFor(h) == f.Site
 	}
-	return false
+	return slices.Contains(f.Devices, d.Name)
 }
 
 // SurvivingWitnesses returns the witnesses that can still be relied on after the failure.
@@ -96,10 +117,11 @@ func (f *Failure) SurvivingWitnesses(presence host.Presence) []string {
 	return slices.DeleteFunc(presence.Available(), func(name string) bool { return slices.Contains(f.Witnesses, name) })
 }
 
-// LosesQuorum reports whether a site failure leaves too few witnesses to decide anything. It
+// LosesQuorum reports whether the failure leaves too few witnesses to decide anything. It
 // assumes that the witnesses without a site survive.
 func (f *Failure) LosesQuorum(presence host.Presence) bool {
-	return f.Site != "" && len(f.SurvivingWitnesses(presence)) <= len(presence.Voters)/2
+	affectsWitnesses := f.Site != "" || len(f.Witnesses) > 0
+	return affectsWitnesses && len(f.SurvivingWitnesses(presence)) <= len(presence.Voters)/2
 }
 
 // MissingSites reports whether sites must be configured before the failover after a site failure

@@ -36,13 +36,25 @@ func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, failure *cluster.
 }
 
 // isQuorate reports whether the given number of nodes is quorate together with the quorum device.
-// The device has one vote with ffsplit, and one vote less than the number of nodes with lms.
 func isQuorate(c *cluster.Cluster, nodes int) bool {
-	totalNodes, deviceVotes := len(c.Spec.Members), 1
-	if QuorumOf(c).Algorithm != vote.FFSplit {
-		deviceVotes = max(totalNodes-1, 1)
+	return nodes > 0 && isMajority(c, nodes+deviceVotes(c))
+}
+
+// IsQuorateWithoutDevice reports whether the given number of nodes is quorate while the quorum
+// device does not vote.
+func IsQuorateWithoutDevice(c *cluster.Cluster, nodes int) bool { return isMajority(c, nodes) }
+
+func isMajority(c *cluster.Cluster, votes int) bool {
+	return votes > (len(c.Spec.Members)+deviceVotes(c))/2
+}
+
+// deviceVotes returns the votes of the quorum device. The device has one vote with ffsplit, and one
+// vote less than the number of nodes with lms.
+func deviceVotes(c *cluster.Cluster) int {
+	if QuorumOf(c).Algorithm == vote.FFSplit {
+		return 1
 	}
-	return nodes > 0 && nodes+deviceVotes > (totalNodes+deviceVotes)/2
+	return max(len(c.Spec.Members)-1, 1)
 }
 
 // SynchronousStandbys returns nil, because the witnesses do not know what Pacemaker replicates.

@@ -21,7 +21,7 @@ const maxMeasuredFailovers = 5
 // that explain the estimate. It prefers the median of similar past failovers to the simulated time.
 // It returns the time as text, and a sentence that says how the time was determined.
 func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
-	took := t.elapsedTime()
+	took := t.releasedAfter
 	from := "The time is estimated from the settings"
 	past := t.pastFailoverTimes()
 	f.MeasuredFailovers = len(past)
@@ -42,11 +42,10 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 		f.addFinding("forecast.time", "took="+strings.Join(each, ","),
 			"the time is the median of recent failovers of the same kind%s", caveat)
 	case t.original.Traits().SinglePrimary:
-		promotion := t.model.promotionTime(t)
-		took += promotion
-		detected := textutil.FormatAge(t.timeToLeaseLoss())
-		released := textutil.FormatAge(t.elapsedTime())
-		inputs := fmt.Sprintf("detected=%s released=%s promotion=%s", detected, released, promotion)
+		took += t.promotion
+		detected := textutil.FormatAge(t.leaseLostAfter)
+		released := textutil.FormatAge(t.releasedAfter)
+		inputs := fmt.Sprintf("detected=%s released=%s promotion=%s", detected, released, t.promotion)
 		powerOff := cmp.Or(t.before.State.Host(t.host).MedianPowerOffTime(), powerOffTime)
 		f.addFinding("forecast.time", inputs,
 			"no failover of this kind has been recorded, so the time is an estimate. "+
@@ -101,7 +100,7 @@ func (t *trial) pastFailoverTimes() (out []time.Duration) {
 		if outage, _, seen := transition.Outage(); seen && t.endsWithoutTimer() {
 			out = append(out, outage)
 		} else {
-			out = append(out, end.At.Add(t.timeToLeaseLoss()).Sub(leaseLost.At))
+			out = append(out, end.At.Add(t.leaseLostAfter).Sub(leaseLost.At))
 		}
 	}
 	return out
@@ -130,7 +129,7 @@ func (t *trial) isSimilarFailover(run *cluster.Transition) bool {
 	if wasFast := decided != nil && decided.Rule == ruleFast; wasFast != t.fast {
 		return false
 	}
-	if !t.releaseEvidence().ConfirmsPowerOff() {
+	if !t.evidence.ConfirmsPowerOff() {
 		return true // Failed power-offs do not delay other evidence.
 	}
 	off, _ := t.survivingFenceLevel(t.host)
@@ -142,7 +141,7 @@ func (t *trial) isSimilarFailover(run *cluster.Transition) bool {
 // watchdog. That is so if the lease was revoked before it expired (fast), and a power-off or
 // synchronous replication showed that the primary can no longer commit.
 func (t *trial) endsWithoutTimer() bool {
-	return t.fast && (t.releaseEvidence().ConfirmsPowerOff() || t.releaseEvidence() == host.EvidenceSyncReplication)
+	return t.fast && (t.evidence.ConfirmsPowerOff() || t.evidence == host.EvidenceSyncReplication)
 }
 
 // formatApproximate formats a duration with no more precision than an estimate justifies.

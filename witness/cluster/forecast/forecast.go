@@ -5,7 +5,8 @@
 // could be promoted. The real state is never changed.
 //
 // Start reading at [Compute]. trial.go simulates the failure, and estimate.go estimates the time
-// and the data loss. docs/concepts/architecture.md is the user documentation.
+// and the data loss. [Predictor] does the same for a failure of any set of hosts, fence devices and
+// witnesses. docs/concepts/architecture.md is the user documentation.
 package forecast
 
 import (
@@ -205,10 +206,16 @@ func (t *trial) describeBlocker() string {
 		return "no member could be promoted" + t.describeIneligibleMembers()
 	case !c.LacksLivePrimary():
 		return "the leader key has no lease, so it would never expire"
-	case i < 0 || t.verdict.DecisiveRule == "fence.unconfirmed":
-		return "no witness could fence " + t.host + ", and nothing else would guarantee that it has stopped"
+	case i < 0 || t.verdict.DecisiveRule == "fence.unconfirmed" || t.verdict.DecisiveRule == "fence.pending":
+		return t.describeUnconfirmedFencing()
 	}
 	return t.verdict.Findings[i].Text
+}
+
+// describeUnconfirmedFencing explains a failover that is blocked because the failed host may still
+// be running.
+func (t *trial) describeUnconfirmedFencing() string {
+	return "no witness could fence " + t.host + ", and nothing else would guarantee that it has stopped"
 }
 
 // describeIneligibleMembers returns text to append to a sentence, which lists why each surviving
@@ -246,16 +253,16 @@ func (t *trial) describeWait() string {
 		return "The failover would wait for the quorum device's connection to " + t.member + " to time out"
 	case t.rule == "":
 		return "The failover would wait for " + lease + " to expire, and no host would be fenced"
-	case t.releaseEvidence() == host.EvidenceSyncReplication && t.fast:
+	case t.evidence == host.EvidenceSyncReplication && t.fast:
 		return "The failover would not wait for fencing, because " + t.member +
 			" cannot commit without its synchronous standby"
-	case t.releaseEvidence() == host.EvidenceSyncReplication:
+	case t.evidence == host.EvidenceSyncReplication:
 		return "Primary " + t.member + " cannot commit without its synchronous standby, " +
 			"so the failover would not wait for fencing. However, " + lease +
 			" would have to expire first"
-	case t.releaseEvidence() == host.EvidenceSelfFenced:
+	case t.evidence == host.EvidenceSelfFenced:
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"
-	case t.releaseEvidence() == host.EvidenceAssumed:
+	case t.evidence == host.EvidenceAssumed:
 		return "Primary " + t.member + " would be assumed to have stopped when " + lease + " has expired"
 	case t.rule == ruleFast:
 		return "Host " + t.host + " would be fenced as soon as its failure is detected" + unchecked

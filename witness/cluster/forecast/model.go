@@ -2,6 +2,7 @@ package forecast
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"time"
 
@@ -33,6 +34,22 @@ type model interface {
 	isSynchronous(t *trial) bool
 	// isLagKnown reports whether the position of a member can be compared with the primary's.
 	isLagKnown(t *trial, member string) bool
+
+	// The remaining methods are used only by a [Predictor].
+
+	// lossLimit returns the most writes that an asynchronous failover can lose, or 0 if unknown.
+	lossLimit(p *Predictor) time.Duration
+	// checkRunsWithoutWitnesses returns an error if the cluster would stop once the witnesses have
+	// lost their quorum. The failure does not include the primary.
+	checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) error
+	// commitPause returns how long commits wait after the loss of replicas, or 0 if they do not.
+	commitPause(p *Predictor, f *cluster.Failure) time.Duration
+	// checkCanCommit returns an error if the given member could never commit as the primary,
+	// because the failure leaves it without a required standby.
+	checkCanCommit(p *Predictor, f *cluster.Failure, primary string) error
+	// appendProfile appends the kind's own part of the profile, or reports false if trials of the
+	// cluster must not be reused. See [TrialCache].
+	appendProfile(p *Predictor, profile []byte) ([]byte, bool)
 }
 
 // models maps the name of a cluster kind to its model. Other kinds use defaultModel.
@@ -55,6 +72,15 @@ func (defaultModel) promotionTime(*trial) time.Duration { return promoteTime }
 func (defaultModel) applyLag(*trial) time.Duration      { return 0 }
 func (defaultModel) hasData(*trial) bool                { return true }
 func (defaultModel) isLagKnown(*trial, string) bool     { return true }
+
+func (defaultModel) lossLimit(*Predictor) time.Duration                        { return 0 }
+func (defaultModel) commitPause(*Predictor, *cluster.Failure) time.Duration    { return 0 }
+func (defaultModel) checkCanCommit(*Predictor, *cluster.Failure, string) error { return nil }
+func (defaultModel) appendProfile(*Predictor, []byte) ([]byte, bool)           { return nil, false }
+
+func (defaultModel) checkRunsWithoutWitnesses(*Predictor, *cluster.Failure) error {
+	return errors.New("the primary steps down when it cannot renew its lease")
+}
 
 // scheduleFailure assumes that the primary's host fails halfway between two lease renewals. It
 // schedules three events: the host becomes unreachable, the renewal is overdue, and the lease

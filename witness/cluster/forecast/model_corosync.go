@@ -1,6 +1,8 @@
 package forecast
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -121,4 +123,37 @@ func (t *trial) awaitsSBD() bool {
 // endedBySBD reports whether the trial of a corosync cluster has waited for self-fencing.
 func (t *trial) endedBySBD() bool {
 	return !t.original.Traits().SinglePrimary && t.rule == cluster.EvidenceRule(host.EvidenceSelfFenced)
+}
+
+// checkRunsWithoutWitnesses returns an error unless the remaining nodes have a quorum without the
+// votes of the quorum device.
+func (corosyncModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) error {
+	survivors := 0
+	for _, id := range corosync.QuorumOf(p.cluster).Partition {
+		if !f.LosesHost(corosync.NodeHost(p.cluster.Spec, id)) {
+			survivors++
+		}
+	}
+	if !corosync.IsQuorateWithoutDevice(p.cluster, survivors) {
+		return errors.New("the remaining nodes have too few votes without the quorum device")
+	}
+	return nil
+}
+
+// appendProfile appends the algorithm, and the session and the self-fencing of each node.
+func (corosyncModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
+	c, q := p.cluster, corosync.QuorumOf(p.cluster)
+	profile = fmt.Appendln(profile, q.Algorithm, q.TieBreaker, q.Phase, q.Partition, len(q.Nodes))
+	for _, m := range c.Spec.Members {
+		node := q.Node(m.NodeID)
+		if node == nil || node.Session == nil {
+			return nil, false
+		}
+		session := node.Session
+		sbd := corosync.NodeSelfFencing(&p.view.State.Registry, c, node.ID, p.view.Now)
+		profile = fmt.Appendln(profile, node.ID, node.MayCountACK, node.LostVoteEpoch != 0, session.Heartbeat,
+			session.KeepsVote, session.Stale, session.KeepActive, session.Heuristics, session.Members,
+			session.ConfigNodes, session.Ring == q.Node(c.Spec.Members[0].NodeID).Session.Ring, sbd.Armed, sbd.Seconds)
+	}
+	return profile, true
 }

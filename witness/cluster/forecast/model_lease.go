@@ -1,6 +1,9 @@
 package forecast
 
 import (
+	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/api"
@@ -94,4 +97,64 @@ func highestPositionSince(c *cluster.Cluster, epoch uint64) api.Position {
 		}
 	}
 	return highest
+}
+
+// replicaTimeout is how long a synchronous primary is assumed to wait for a failed replica. It
+// results from the default timeouts of the agent's drivers, whose settings the witnesses do not
+// know.
+const replicaTimeout = 5 * time.Second
+
+// lossLimit returns the limit that docs/concepts/leases.md derives from the promotion rules.
+func (leaseModel) lossLimit(p *Predictor) time.Duration {
+	return 2*lease.MaxLagTime(p.cluster.Spec) + lease.TTL(p.cluster.Spec)
+}
+
+// checkRunsWithoutWitnesses applies failsafe mode, which needs every replica. In maintenance mode,
+// the primary does not fence itself.
+func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) error {
+	switch status := lease.FailsafeStatusOf(p.cluster); {
+	case p.cluster.Settings.Pause:
+		return nil
+	case !status.Available:
+		return errors.New("the primary stops, because failsafe mode is unavailable: " + status.Reason)
+	case len(f.Hosts) > 0:
+		return fmt.Errorf("the primary stops, because failsafe mode requires a response from %s", f.Hosts[0])
+	}
+	return nil
+}
+
+// commitPause returns replicaTimeout if no synchronous replica remains. The primary needs the
+// acknowledgment of only one replica.
+func (leaseModel) commitPause(p *Predictor, f *cluster.Failure) time.Duration {
+	standbys := p.synchronousStandbys()
+	if len(standbys) == 0 || slices.ContainsFunc(standbys, func(name string) bool { return p.survives(f, name) }) {
+		return 0
+	}
+	return replicaTimeout
+}
+
+// appendProfile appends the primary's self-fencing and replication mode, and what the promotion
+// rules know about each member.
+func (leaseModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
+	c, state := p.cluster, lease.StateOf(p.cluster)
+	profile = fmt.Appendln(profile, state.SelfFencing, state.SelfFencingTimeout, state.RebootClaim, state.Latest.Mode,
+		state.Latest.Epoch > 0, state.Latest.Unreplicated != "", state.Failsafe.Enabled, state.Failsafe.EndsAt != 0)
+	t := newTrial(p.view, c, c.Primary)
+	for _, m := range c.Spec.Members {
+		replica := state.Replica(m.Name)
+		if replica.Session == 0 {
+			return nil, false
+		}
+		// The profile has no positions, so each replica must be up to date in the trial.
+		hasEverything := replica.Report.Position.Covers(highestPositionSince(c, 0))
+		if m.Name != c.Primary && !hasEverything && !t.isActiveCandidate(c, replica) {
+			return nil, false
+		}
+		report := &replica.Report
+		isPreferred := c.Spec.PreferredSite != "" && p.view.State.SiteOf(m.Host) == c.Spec.PreferredSite
+		profile = fmt.Appendln(profile, isPreferred, report.SelfFencing, report.SelfFencingTimeout,
+			report.StartsReadOnly, report.MayBePrimary, report.Failsafe.Remaining,
+			slices.Contains(state.Failsafe.Required, m.Name), replica.LastSessionEpoch >= state.Latest.Epoch)
+	}
+	return profile, true
 }

@@ -2,12 +2,15 @@ package forecast
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/kv"
 )
 
@@ -74,4 +77,114 @@ func (patroniModel) primaryReleased(t *trial) {
 		}
 	}})
 	slices.SortStableFunc(t.events, func(a, b scheduledEvent) int { return cmp.Compare(a.after, b.after) })
+}
+
+// readPatroniKeys returns the parsed keys that contain the settings of a Patroni cluster.
+func (p *Predictor) readPatroniKeys() *eligibility.Cluster {
+	if p.patroniKeys == nil {
+		p.patroniKeys = p.parsePatroniKeys("config", "sync", "failsafe")
+	}
+	return p.patroniKeys
+}
+
+func (p *Predictor) parsePatroniKeys(names ...string) *eligibility.Cluster {
+	var keys eligibility.Cluster
+	for _, name := range names {
+		if key := p.view.State.KV.Get(p.cluster.Spec.Prefix() + name); key != nil {
+			keys.SetKey(name, key.Value)
+		}
+	}
+	return &keys
+}
+
+// checkRunsWithoutWitnesses applies Patroni's failsafe_mode, in which the primary keeps running
+// while every member in the /failsafe key responds. A paused Patroni never demotes the primary.
+func (patroniModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) error {
+	keys := p.readPatroniKeys()
+	switch {
+	case p.cluster.Settings.Pause:
+		return nil
+	case !keys.Settings.Failsafe:
+		return errors.New("the primary steps down, because Patroni's failsafe_mode is off")
+	case !keys.Failsafe[p.cluster.Primary]:
+		return errors.New("the primary steps down, because it has not written Patroni's /failsafe key yet")
+	}
+	for _, m := range p.cluster.Spec.Members {
+		if keys.Failsafe[m.Name] && !p.survives(f, m.Name) {
+			return fmt.Errorf("the primary steps down, because failsafe_mode requires a response from %s", m.Name)
+		}
+	}
+	return nil
+}
+
+// commitPause returns the TTL if too few synchronous standbys remain to acknowledge a commit.
+// Patroni stops waiting for a standby in the first loop after the standby's member key has expired.
+func (patroniModel) commitPause(p *Predictor, f *cluster.Failure) time.Duration {
+	var pause time.Duration
+	lost := 0
+	for _, m := range p.cluster.Members {
+		if isNamed(p.synchronousStandbys(), m.Name) && f.LosesHost(m.Host) {
+			lost++
+			pause = max(pause, p.leaseTTL(m.Lease))
+		}
+	}
+	// A commit needs all synchronous standbys but Quorum of them.
+	if lost <= p.readPatroniKeys().Sync.Quorum {
+		return 0
+	}
+	return pause
+}
+
+// checkCanCommit applies synchronous_mode_strict, with which Patroni never falls back to
+// asynchronous replication.
+func (patroniModel) checkCanCommit(p *Predictor, f *cluster.Failure, primary string) error {
+	settings := p.readPatroniKeys().Settings
+	waitsForStandby := (settings.Sync || settings.Quorum) && !settings.LocalCommit
+	if !settings.Strict || !waitsForStandby || settings.Standby {
+		return nil
+	}
+	for _, m := range p.cluster.Members {
+		if m.Name == primary || f.LosesHost(m.Host) || !m.Healthy() {
+			continue
+		}
+		reported := p.parsePatroniKeys("members/" + m.Name).Member(m.Name)
+		if reported != nil && !reported.Tags.NoSync() {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s could not commit, because synchronous_mode_strict is on and no standby would be left",
+		primary)
+}
+
+// appendProfile appends Patroni's settings, and the role of each member in synchronous replication
+// and in failsafe_mode.
+func (patroniModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
+	s, c := p.view.State, p.cluster
+	keys, state := p.readPatroniKeys(), patroni.StateOf(c)
+	primary := c.MemberNamed(c.Primary)
+	if primary == nil {
+		return nil, false
+	}
+	profile = fmt.Append(profile, keys.Settings, keys.Sync.Quorum, keys.Sync.Leader == c.Primary, state.QuorumCommit,
+		state.FailsafeAt != 0, p.ageUpTo(state.FailsafeAt, 2*p.leaseTTL(c.PrimaryLease)+cluster.ProbeRefreshInterval))
+	for _, spec := range c.Spec.Members {
+		m := c.MemberNamed(spec.Name)
+		// Whether a member on another timeline can be promoted depends on its position.
+		if m == nil || m.Timeline != primary.Timeline {
+			return nil, false
+		}
+		own := state.Members[m.Name]
+		l, hasLease := s.KV.Lease(m.Lease)
+		profile = fmt.Appendln(profile, m.Version, m.NoFailover, isNamed(keys.Sync.Standbys, m.Name),
+			keys.Failsafe[m.Name], own.WatchdogMargin, own.APIAnswered, m.Lease == c.PrimaryLease,
+			p.leaseTTL(m.Lease), p.ageUpTo(own.LeaseSince, p.leaseTTL(m.Lease)),
+			hasLease && s.AccessChecker.LostKeyAccess(l.Owner, c.Name))
+	}
+	return profile, true
+}
+
+// isNamed reports whether names contains member. It ignores case, as PostgreSQL does for the names
+// of synchronous standbys.
+func isNamed(names []string, member string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, member) })
 }

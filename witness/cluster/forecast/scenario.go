@@ -75,7 +75,7 @@ func (f *Forecast) toScenario(id string, t *trial, standbys []recovery.StandbyLa
 	case f.Outcome != Failover:
 		return scenario
 	case t.original.Traits().SinglePrimary:
-		scenario.setAutomatic(f, t, t.releaseEvidence())
+		scenario.setAutomatic(f, t, t.evidence)
 	default:
 		scenario.addCorosyncFencing(f, t, &assessment)
 	}
@@ -113,9 +113,8 @@ func (s *Scenario) addCorosyncFencing(f *Forecast, t *trial, assessment *cluster
 		return
 	}
 	s.setAutomatic(f, t, off.Evidence)
-	if !t.State.Host(t.host).Fenced {
-		fenced := t.powerOffEndEvent(&cluster.Action{Host: t.host, PlannedAt: t.Now}).after
-		s.Seconds = fenced.Round(100 * time.Millisecond).Seconds()
+	if t.fencedAfter > 0 {
+		s.Seconds = t.fencedAfter.Round(100 * time.Millisecond).Seconds()
 	}
 	s.Summary += fmt.Sprintf(" Pacemaker can start to recover resources after about %.0f s, when %s is fenced.",
 		s.Seconds, t.host)

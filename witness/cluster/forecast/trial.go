@@ -46,16 +46,30 @@ type trial struct {
 	failure  cluster.Failure  // All hosts and witnesses that fail.
 	member   string           // The member that fails.
 	host     string           // The host of that member.
-	ttl      time.Duration    // The TTL of the primary's lease.
 
 	wasReleased bool             // The cluster has been without a primary during the trial.
 	events      []scheduledEvent // The events that are still to come, in order of time.
 
-	outcome    string          // Failover, Down or Unknown.
+	trialResult
 	successors []string        // The members that can take over.
-	rule       string          // The rule of the last decision with an action, or "" if none was needed.
-	fast       bool            // The lease was revoked before it expired.
 	verdict    cluster.Verdict // The verdict behind rule, or the last one if there is none or the trial is blocked.
+}
+
+// trialResult is the part of a trial's result that contains no names, so that it can be reused for
+// another cluster. See [TrialCache]. The fields that end in After count from the failure.
+type trialResult struct {
+	outcome  string        // Failover, Down or Unknown.
+	rule     string        // The rule of the last decision with an action, or "" if none was needed.
+	fast     bool          // The lease was revoked before it expired.
+	evidence host.Evidence // How the witnesses knew that the primary had stopped, or "".
+	ttl      time.Duration // The TTL of the primary's lease.
+
+	leaseLostAfter time.Duration
+	releasedAfter  time.Duration // At this time, a successor could take over.
+	promotion      time.Duration // The time from then until the successor accepts writes.
+	// fencedAfter is when Pacemaker has had a failed node powered off. It is 0 for other kinds, and
+	// if the witnesses have already powered the node off during the trial.
+	fencedAfter time.Duration
 }
 
 // scheduledEvent is an effect of the failure that the witnesses notice at a certain time.
@@ -66,21 +80,50 @@ type scheduledEvent struct {
 	run func()
 }
 
-// runTrial simulates the failure of a member in the given scenario. It makes the decisions that the
-// Raft leader would make, until a successor can take over (Failover) or an operator is needed
-// (Down). The outcome is Unknown if neither happens within maxSteps.
+// runTrial simulates the failure of a member in the given scenario.
 func runTrial(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
-	t := &trial{View: v, before: v, original: c, model: modelOf(c), member: member, outcome: Unknown}
+	t := newTrial(v, c, member)
+	t.failure = v.Clusters().Failure(c, scenario, t.host)
+	t.run()
+	return t
+}
+
+// newTrial returns a trial for the failure of a member. The caller must set the failure.
+func newTrial(v witness.View, c *cluster.Cluster, member string) *trial {
+	t := &trial{View: v, before: v, original: c, model: modelOf(c), member: member}
+	t.outcome = Unknown
 	if m := c.Spec.Member(member); m != nil {
 		t.host = m.Host
 	}
-	t.failure = v.Clusters().Failure(c, scenario, t.host)
-	if t.failure.LosesQuorum(v.Presence) {
-		t.outcome = Down
-		return t
+	return t
+}
+
+// run simulates the failure, and records the result.
+func (t *trial) run() {
+	t.simulate()
+	t.evidence = t.releaseEvidence()
+	t.leaseLostAfter = t.timeToLeaseLoss()
+	t.releasedAfter = t.elapsedTime()
+	switch {
+	case t.outcome != Failover:
+	case t.original.Traits().SinglePrimary:
+		t.promotion = t.model.promotionTime(t)
+	case !t.State.Host(t.host).Fenced:
+		t.fencedAfter = t.powerOffEndEvent(&cluster.Action{Host: t.host, PlannedAt: t.Now}).after
 	}
-	if t.failure.Site != "" {
-		t.Alive = t.failure.SurvivingWitnesses(v.Presence)
+}
+
+// simulate makes the decisions that the Raft leader would make, until a successor can take over
+// (Failover) or an operator is needed (Down). The outcome stays Unknown if neither happens within
+// maxSteps.
+func (t *trial) simulate() {
+	c := t.original
+	if t.failure.LosesQuorum(t.Presence) {
+		t.outcome = Down
+		return
+	}
+	if t.failure.Site != "" || len(t.failure.Witnesses) > 0 {
+		t.Alive = t.failure.SurvivingWitnesses(t.Presence)
 	}
 	t.model.scheduleFailure(t)
 	for range maxSteps {
@@ -111,10 +154,9 @@ func runTrial(v witness.View, c *cluster.Cluster, scenario, member string) *tria
 		if !t.advance() {
 			t.outcome = Down
 			t.verdict = verdict
-			return t
+			return
 		}
 	}
-	return t
 }
 
 // advance moves the simulated time to the next event or to the end of a pending power-off,
@@ -217,8 +259,8 @@ func (t *trial) survivingFenceLevel(name string) (cluster.SurvivingLevel, bool) 
 	return t.before.Clusters().SurvivingFenceLevel(t.original, &t.failure, name)
 }
 
-// powerOffEndEvent returns the event that ends a pending power-off, with its time and result. The
-// host is assumed to have lost its power, which is the slower case with an untested BMC.
+// powerOffEndEvent returns the event that ends a pending power-off, with its time and result. A
+// host that is not isolated has lost its power, which is the slower case with an untested BMC.
 func (t *trial) powerOffEndEvent(act *cluster.Action) scheduledEvent {
 	off, possible := t.survivingFenceLevel(act.Host)
 	end := cluster.ActionResult{
@@ -236,7 +278,8 @@ func (t *trial) powerOffEndEvent(act *cluster.Action) scheduledEvent {
 		end.Reason = "no fence device is reachable"
 		after += time.Second
 	}
-	if possible && off.Evidence == host.EvidenceObservedOff && !off.Tested {
+	isUntestedBMC := possible && off.Evidence == host.EvidenceObservedOff && !off.Tested
+	if isUntestedBMC && !slices.Contains(t.failure.Isolated, act.Host) {
 		after = max(after, t.DetectionTime(act.Host)+lingerTime)
 	}
 	return scheduledEvent{after, func() {

@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/quorate/quorate/witness/api"
@@ -21,7 +20,7 @@ func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Fail
 		}
 	}
 	if survivors == 0 {
-		return errors.New("no member outside the failed site could be promoted")
+		return f.NoSuccessorError()
 	}
 	for _, member := range k.SynchronousStandbys(v.State, c) {
 		if lost(member) {

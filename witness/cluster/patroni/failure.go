@@ -1,8 +1,6 @@
 package patroni
 
 import (
-	"errors"
-
 	"github.com/quorate/quorate/witness/cluster"
 )
 
@@ -21,7 +19,7 @@ func (Kind) CheckSuccessor(view cluster.View, c *cluster.Cluster, failure *clust
 			return nil
 		}
 	}
-	return errors.New("no member outside the failed site could be promoted")
+	return failure.NoSuccessorError()
 }
 
 // SynchronousStandbys returns the standbys that Patroni's /sync key names, or nil if commits do not

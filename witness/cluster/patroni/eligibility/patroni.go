@@ -45,6 +45,8 @@ type Settings struct {
 	RetryTimeout int64 // RetryTimeout is in seconds, or 0 if it is not set.
 	// LocalCommit is true if synchronous_commit is set so that commits do not wait for a standby.
 	LocalCommit bool
+	// Strict is synchronous_mode_strict, with which commits wait even if there is no standby.
+	Strict bool
 }
 
 // DefaultMaxLag is Patroni's default for maximum_lag_on_failover, in bytes.
@@ -143,6 +145,7 @@ func parseSettings(value []byte) Settings {
 	var doc struct {
 		Pause         looseValue `json:"pause"`
 		Sync          looseValue `json:"synchronous_mode"`
+		Strict        looseValue `json:"synchronous_mode_strict"`
 		CheckTimeline looseValue `json:"check_timeline"`
 		Failsafe      looseValue `json:"failsafe_mode"`
 		MaxLag        looseValue `json:"maximum_lag_on_failover"`
@@ -160,6 +163,7 @@ func parseSettings(value []byte) Settings {
 		Pause: doc.Pause.isTrue(), Sync: doc.Sync.isTrue(), Quorum: strings.EqualFold(doc.Sync.asText(), "quorum"),
 		CheckTimeline: doc.CheckTimeline.isTrue(), Failsafe: doc.Failsafe.isTrue(), MaxLag: DefaultMaxLag,
 	}
+	s.Strict = doc.Strict.isTrue()
 	s.TTL, _ = doc.TTL.parseInt()
 	s.RetryTimeout, _ = doc.RetryTimeout.parseInt()
 	switch strings.ToLower(doc.PostgreSQL.Parameters.SynchronousCommit.asText()) {

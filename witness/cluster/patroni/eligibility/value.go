@@ -26,6 +26,9 @@ func (t Tags) NoFailover(v Version) (tag string, excluded bool) {
 	return "", false
 }
 
+// NoSync reports whether the tags keep a member from becoming a synchronous standby.
+func (t Tags) NoSync() bool { return isTruthy(t["nosync"]) }
+
 // Priority returns the failover_priority tag, which ranks members that have the same amount of WAL.
 // It returns 1 if the tag is not set or the version is older than 3.2.
 func (t Tags) Priority(v Version) int64 {
