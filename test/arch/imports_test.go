@@ -119,6 +119,8 @@ var allowedImports = map[string][]string{
 		"witness/recovery/redis", "witness/recovery/synthetic",
 	},
 
+	"witness/service": {"witness/cluster/forecast"},
+
 	"witness/recovery/report": {"witness/topology"},
 
 	"docs/reference/schema": nil,
