@@ -64,6 +64,21 @@ func (c *Cluster) IsSwitchoverDue(wall int64) bool {
 	return requested && at.UnixMilli() <= wall
 }
 
+// RejoinChecker is a kind in which a working replica can be permanently excluded from a promotion.
+type RejoinChecker interface {
+	// CheckRejoined implements [Registry.CheckRejoined].
+	CheckRejoined(s *Registry, c *Cluster, m *Member) error
+}
+
+// CheckRejoined returns an error unless a member is a working replica that has caught up with the
+// primary. The error tells an operator why not, and refers to the member as "it".
+func (s *Registry) CheckRejoined(c *Cluster, m *Member) error {
+	if kind, ok := c.kind.(RejoinChecker); ok {
+		return kind.CheckRejoined(s, c, m)
+	}
+	return s.CheckEligible(c, m)
+}
+
 // ProbeRecorder is a kind that keeps results of probes. Its method must be deterministic.
 type ProbeRecorder interface {
 	// RecordProbe updates a copy of the cluster. The caller stores the copy.

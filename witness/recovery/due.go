@@ -421,27 +421,52 @@ func (v View) evaluateWaitCondition(execution *Execution, step *Step, c *cluster
 		}
 		return true, cmp.Or(primary, c.Name) + " accepts writes"
 	case UntilRejoined:
-		from := execution.Target(c.Name).From
-		if from != "" && from == primary {
-			return true, "the original primary " + from + " is the primary now, so it does not need to rejoin as a " +
-				"replica"
-		}
-		if from == "" || c.Spec.Member(from) == nil {
-			return true, "no former primary needs to rejoin"
-		}
-		if reason := v.StandbyLag(c, from).IneligibleReason; reason != "" {
-			advice := ""
-			if host := c.Spec.Member(from).Host; v.State.clusters.Host(host).Fenced {
-				advice = ". Save any data that exists only on that host, then run `witnessctl fence on " + host +
-					" --reason TEXT`"
-			}
-			return false, fmt.Sprintf("%s has not rejoined as a replica yet: %s%s", from, reason, advice)
-		}
-		return true, from + " has rejoined as a replica"
+		return v.evaluateRejoin(execution, step, c)
 	}
 	clusterHealth := v.clusterView().Health(c.Name)
 	return clusterHealth.Status.OK(), fmt.Sprintf("the health status of %s is %s: %s",
 		c.Name, clusterHealth.Status, clusterHealth.Reason)
+}
+
+// evaluateRejoin reports whether the former primaries of a cluster have rejoined as replicas, and
+// describes the current situation. These are the original primary and each member that a step has
+// demoted since, for example in a failback. A rollback waits only for the original primary, because
+// it needs no other member.
+func (v View) evaluateRejoin(execution *Execution, step *Step, c *cluster.Cluster) (bool, string) {
+	former := []string{execution.Target(c.Name).From}
+	for _, s := range execution.Steps {
+		if step.Undoes == "" && s.Cluster == c.Name && s.hasChangedPrimary() {
+			former = append(former, cmp.Or(s.Outcome.From, s.From))
+		}
+	}
+	primary := v.State.knownPrimary(execution, c)
+	former = slices.DeleteFunc(former, func(name string) bool { return name == primary || c.Spec.Member(name) == nil })
+	if len(former) == 0 {
+		return true, "no former primary needs to rejoin"
+	}
+	slices.Sort(former)
+	return v.DescribeRejoin(c, slices.Compact(former))
+}
+
+// DescribeRejoin reports whether all the given members have rejoined as replicas. The text names
+// the first member that has not rejoined, or else all members. The members must be configured.
+func (v View) DescribeRejoin(c *cluster.Cluster, members []string) (haveRejoined bool, text string) {
+	for _, member := range members {
+		err := v.CheckRejoined(c, member)
+		if err == nil {
+			continue
+		}
+		advice := ""
+		if host := c.Spec.Member(member).Host; v.State.clusters.Host(host).Fenced {
+			advice = ". Save any data that exists only on that host, then run `witnessctl fence on " + host +
+				" --reason TEXT`"
+		}
+		return false, fmt.Sprintf("%s has not rejoined as a replica yet: %v%s", member, err, advice)
+	}
+	if len(members) == 1 {
+		return true, members[0] + " has rejoined as a replica"
+	}
+	return true, textutil.JoinFirst(members, 5) + " have rejoined as replicas"
 }
 
 // waitsForWritesAfter reports whether a later step confirms that the new primary accepts writes. A

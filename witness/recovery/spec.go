@@ -95,7 +95,7 @@ const (
 	FenceOff, FenceOn          = "off", "on"
 
 	UntilWritable  = "writable"  // The primary accepts writes.
-	UntilRejoined  = "rejoined"  // The original primary could be promoted again.
+	UntilRejoined  = "rejoined"  // The former primaries run as replicas.
 	UntilProtected = "protected" // The cluster would survive the next failure.
 
 	CheckLoss      = "loss"      // The synthetic client measures the RTO and RPO.

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -88,6 +89,23 @@ func (b *State) acceptableMembers(e *Execution, c *cluster.Cluster, to string) (
 // lag is the one measured in the database if available, and otherwise comes from the members' last
 // reports.
 func (v View) StandbyLag(c *cluster.Cluster, member string) StandbyLag {
+	return v.assessStandby(c, member, v.State.clusters.CheckEligible)
+}
+
+// CheckRejoined returns an error unless a member is a working replica that has caught up. The
+// member does not have to be eligible for a promotion, which some replicas never are.
+func (v View) CheckRejoined(c *cluster.Cluster, member string) error {
+	if reason := v.assessStandby(c, member, v.State.clusters.CheckRejoined).IneligibleReason; reason != "" {
+		return errors.New(reason)
+	}
+	return nil
+}
+
+// assessStandby returns the lag of a member. IneligibleReason is set if the member does not work as
+// a replica, or if checkReport rejects the member's last report.
+func (v View) assessStandby(
+	c *cluster.Cluster, member string, checkReport func(*cluster.Cluster, *cluster.Member) error,
+) StandbyLag {
 	out, reported := StandbyLag{Member: member}, c.MemberNamed(member)
 	if v.StandbyLags != nil {
 		for _, measured := range v.StandbyLags(c.Name) {
@@ -105,7 +123,7 @@ func (v View) StandbyLag(c *cluster.Cluster, member string) StandbyLag {
 		out.IneligibleReason = "it is not reporting its status"
 	default:
 		if out.IneligibleReason == "" {
-			out.IneligibleReason = textutil.ErrorText(v.State.clusters.CheckEligible(c, reported))
+			out.IneligibleReason = textutil.ErrorText(checkReport(c, reported))
 		}
 		if !out.Measured {
 			out.LagBytes = uint64(c.Lag(reported))

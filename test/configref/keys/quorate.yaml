@@ -1909,7 +1909,7 @@
   text: For a `wait` step, how long to wait. To wait for a state instead of a fixed time, set `until`.
   example: 30s
 - key: plans[].steps[].until
-  text: For a `wait` step, the state to wait for. With `writable`, the step waits until the primary accepts writes. With `rejoined`, it waits until the previous primary is a usable replica. With `protected`, it waits until the cluster would survive another failure.
+  text: For a `wait` step, the state to wait for. With `writable`, the step waits until the primary accepts writes. With `rejoined`, it waits until each previous primary runs as a replica and has caught up. With `protected`, it waits until the cluster would survive another failure.
   values: [writable, rejoined, protected]
   example: protected
 - key: plans[].steps[].message

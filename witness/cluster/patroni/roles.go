@@ -129,6 +129,12 @@ func (Kind) CheckEligible(s *cluster.Registry, c *cluster.Cluster, m *cluster.Me
 	return newLeaderRace(s, c).checkCandidate(m)
 }
 
+// CheckRejoined implements [cluster.RejoinChecker].
+func (Kind) CheckRejoined(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) error {
+	race := newLeaderRace(s, c)
+	return race.checkMember(m, race.keys.CheckRejoined)
+}
+
 // HealthCheckFilter returns a function that reports whether Patroni on a member would answer a load
 // balancer's health check, such as "replica" or "read-only", with status 200. A member whose host
 // is fenced fails every check.

@@ -306,6 +306,22 @@ func (s *Spec) buildSwitchoverSteps(cfg Config) []recovery.StepSpec {
 	failbackClusters := slices.DeleteFunc(slices.Clone(plan.Clusters), func(name string) bool {
 		return !needsFailback(steps, name)
 	})
+	// The failback promotes the original primaries, so they must have rejoined. A generated plan
+	// already waits for that.
+	if !isGenerated {
+		for _, name := range failbackClusters {
+			steps = append(steps, recovery.StepSpec{
+				ID:        "rejoined:" + name,
+				Kind:      recovery.StepWait,
+				Cluster:   name,
+				Until:     recovery.UntilRejoined,
+				Needs:     planStepIDs,
+				Timeout:   entry.Duration(2 * s.EffectiveTimeout()),
+				OnFailure: recovery.OnFailureRollback,
+			})
+		}
+		planStepIDs = stepIDs(steps)
+	}
 	// A generated plan has left the DNS TTL low, so the failback does not lower it again.
 	skippedDNSAction := ""
 	if isGenerated {

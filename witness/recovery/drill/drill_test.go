@@ -273,3 +273,16 @@ func TestAlertDrillDoesNotOccupyCluster(t *testing.T) {
 	w.runUntil(w.isStepRunning(recovery.AlertAckStepID))
 	must.Equal(t, w.state.OpenExecutionFor("db") == nil, true)
 }
+
+// TestFailbackWaitsForRejoin checks that a switchover drill waits for each demoted member, even if
+// the member needs longer than a step waits for its preconditions.
+func TestFailbackWaitsForRejoin(t *testing.T) {
+	for _, name := range []string{"move", "own"} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorldWithDrill(t, name)
+			w.rejoinDelay = 3 * time.Minute
+			e := w.state.Execution(w.expectOutcome(drill.Passed).ID)
+			must.Equal(t, e.Step("back:standby-db").Outcome.Text, "s has rejoined as a replica")
+		})
+	}
+}

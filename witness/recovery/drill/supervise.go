@@ -100,14 +100,14 @@ func (v View) findFailedOverCluster(e *recovery.Execution) *cluster.Cluster {
 }
 
 // pollRejoinStep returns the command that completes the waiting step of a fence test once the
-// member on the fenced host is an eligible replica again. Until then, it returns nil.
+// member on the fenced host is a working replica again. Until then, it returns nil.
 func (v View) pollRejoinStep(run *Run, e *recovery.Execution, step *recovery.Step) entry.Command {
 	c := v.DrillState.clusters.Cluster(e.Targets[0].Cluster)
 	if c == nil || c.Spec.MemberOn(run.Subject) == nil {
 		return nil
 	}
 	member := c.Spec.MemberOn(run.Subject).Name
-	if v.StandbyLag(c, member).IneligibleReason != "" {
+	if v.CheckRejoined(c, member) != nil {
 		return nil
 	}
 	// The member's key can outlive the power-off, so only a process that began to report after the

@@ -58,6 +58,10 @@ type world struct {
 	offlineUntil time.Time        // offlineUntil is when the drill's witness returns.
 	unresponsive bool             // If set, Patroni, operators and agents do not act.
 	outage       time.Duration    // outage is the downtime that clients see in a switchover.
+	// rejoinDelay is how long a demoted member takes to run as a replica. rejoinAt holds the time at
+	// which each such member has done so.
+	rejoinDelay time.Duration
+	rejoinAt    map[string]time.Time
 	// onApplied, if set, is called after each accepted command.
 	onApplied func(entry.Command, []entry.Event)
 }
@@ -71,6 +75,7 @@ func newWorld(t *testing.T, more string) *world {
 		now:         time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC),
 		clusterTime: entry.Time(time.Hour),
 		leases:      map[string]int64{},
+		rejoinAt:    map[string]time.Time{},
 		outage:      time.Second,
 	}
 	w.mustApply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
@@ -228,6 +233,10 @@ func (w *world) reportRole(member, role string) {
 func (w *world) simulatePatroni() {
 	for _, m := range []string{"n", "s"} {
 		c := w.state.Cluster("db")
+		if at, isStarting := w.rejoinAt[m]; isStarting && w.now.After(at) {
+			delete(w.rejoinAt, m)
+			w.reportRole(m, "replica")
+		}
 		canRun := w.down != m && !w.state.Host(m).Fenced
 		if w.leases[m] == 0 && canRun && c.Primary != m {
 			w.leases[m] = int64(w.state.Index)
@@ -260,6 +269,10 @@ func (w *world) switchOver(to string) {
 		},
 	})
 	w.reportRole(from, "replica")
+	if w.rejoinDelay > 0 {
+		w.rejoinAt[from] = w.now.Add(w.rejoinDelay)
+		w.mustApply(memlog.PutTxn(keyPrefix+"members/"+from, `{"role":"replica","state":"starting"}`, w.leases[from]))
+	}
 	if w.apply(memlog.CreateTxn(string(key), to, w.leases[to])) == nil {
 		w.reportRole(to, "primary")
 	}

@@ -61,6 +61,22 @@ func (c *Cluster) CheckSwitchoverEligible(m *Member) error {
 	return nil
 }
 
+// CheckRejoined returns an error unless a member runs as a replica on the cluster's timeline and has
+// caught up. Unlike [Cluster.CheckEligible], it accepts a replica that the configuration excludes
+// from a promotion, such as a nofailover replica or an asynchronous replica in synchronous mode.
+func (c *Cluster) CheckRejoined(m *Member) error {
+	switch {
+	case !m.Running():
+		return errors.New("its state is " + m.State)
+	case m.Role != "replica":
+		return errors.New("its role is " + m.Role)
+	}
+	if err := c.CheckNotDiverged(m); err != nil {
+		return err
+	}
+	return c.checkLagAndTimeline(m)
+}
+
 // errDiverged marks a member that has WAL past the end of its timeline, unlike a member that is
 // merely still on an older timeline.
 var errDiverged = errors.New("it has diverged")
