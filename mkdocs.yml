@@ -73,6 +73,7 @@ nav:
           - Connection draining: guides/connection-draining.md
           - Agent tasks: guides/agent-tasks.md
           - guides/drills.md
+          - Network drills: guides/network-drills.md
           - Business services: guides/services.md
           - guides/maintenance.md
           - guides/replace-witness.md

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/task"
+	"github.com/quorate/quorate/witness/agent/task/netfault"
 	"github.com/quorate/quorate/witness/client"
 )
 
@@ -41,10 +42,12 @@ func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log 
 	for _, t := range tasks {
 		// Each worker has its own connections, so that its waiting requests cannot delay a lease
 		// renewal.
-		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{
-			HedgeDelay: task.HedgeDelay,
-			KeepAlive:  true,
-		})
+		options := client.Options{HedgeDelay: task.HedgeDelay, KeepAlive: true}
+		if t.NetworkDrills {
+			options.Dial = netfault.DialExempt
+			t.Witnesses = c.Client.Witnesses
+		}
+		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, options)
 		var w *task.Worker
 		if err == nil {
 			w, err = task.Open(t, c.StateDir, witnesses, log)

@@ -40,7 +40,7 @@ var corePackages = map[string][]string{
 	"witness/secret":                      {"witness/host"},
 	"witness/audit":                       {"witness/host"},
 	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
-	"witness/recovery/drill":              {"witness/recovery"},
+	"witness/recovery/drill":              {"witness/recovery", "witness/service"},
 	"witness/recovery/calendar":           nil,
 	"witness/service":                     {"witness/cluster"},
 	"witness/service/risklog":             {"witness/entry"},

@@ -61,6 +61,9 @@ type Policy struct {
 	FastFailover string // FastFailover is "off", "observe" or "on".
 	// WithCorosync also configures a two-node corosync cluster, named [CorosyncClusterName].
 	WithCorosync bool
+	// AutoPowerOn lets the witnesses power a fenced host on again. By default, a test inspects the
+	// fenced host and brings it back itself.
+	AutoPowerOn bool
 	// ClusterYAML is an additional line for the database cluster. ExtraYAML contains additional
 	// sections of the manifest.
 	ClusterYAML, ExtraYAML string
@@ -98,7 +101,9 @@ func (w *Witnesses) ApplyConfig(t testing.TB, cluster *Cluster, bmcs map[string]
 	addLine("  fencing: required")
 	addLine("  fast_failover: %q", policy.FastFailover)
 	addLine("  on_unconfirmed_fencing: block")
-	addLine("  power_on: manual") // These tests inspect the fenced host and bring it back themselves.
+	if !policy.AutoPowerOn {
+		addLine("  power_on: manual")
+	}
 	addLine("  %s", policy.ClusterYAML)
 	addLine("  members:")
 	for _, m := range cluster.Members {

@@ -16,6 +16,9 @@ const (
 	StepHook  = "hook"  // The step runs one of the agent's commands.
 	StepCheck = "check" // The step only checks whether the resources could move.
 
+	// StepNetwork is the step of a partition or delay drill. [Task.Fault] describes what to do.
+	StepNetwork = "network"
+
 	ExecutionFailover = "failover" // The mode of an execution whose primary is down.
 
 	// CommandBackup is the built-in command that makes a database backup.
@@ -40,6 +43,37 @@ type Task struct {
 	Target      TaskMember `json:"target,omitzero" doc:"the member to which the resources move"`
 	// Members lists the members of the cluster.
 	Members []TaskMember `json:"members,omitempty"`
+	Fault   *TaskFault   `json:"fault,omitempty" doc:"for a network step: the fault to check, start or end"`
+}
+
+// TaskFault describes the network fault of a partition or delay drill on one host. The fault
+// affects the traffic between that host and its peers, and between that host and the witnesses.
+type TaskFault struct {
+	Action       string     `json:"action" enum:"check,begin,end" doc:"what the agent does with the fault"`
+	Seconds      float64    `json:"seconds" doc:"how long the fault lasts"`
+	DelaySeconds float64    `json:"delay_seconds,omitempty" doc:"the added delay of each packet; absent for a partition"`
+	Peers        []TaskPeer `json:"peers,omitempty" doc:"the hosts on the other side of the fault"`
+	CleanUp      bool       `json:"clean_up,omitempty" doc:"the drill has ended early, so only remove the fault"`
+}
+
+// These are the values of [TaskFault.Action].
+const (
+	FaultCheck = "check" // The agent confirms that it may and can apply the fault.
+	FaultBegin = "begin" // The agent applies the fault, and measures its effect.
+	FaultEnd   = "end"   // The agent removes the fault.
+)
+
+// These limits apply to every network fault. Both the witnesses and the agent enforce them.
+const (
+	MaxFaultDuration = time.Hour
+	MaxFaultDelay    = 5 * time.Second
+)
+
+// TaskPeer is a host on the other side of a [TaskFault].
+type TaskPeer struct {
+	Host      string   `json:"host" doc:"the name of the host"`
+	Addresses []string `json:"addresses" doc:"all addresses of the host"`
+	Port      uint16   `json:"port,omitempty" doc:"the port of a member on the host, if it is known"`
 }
 
 // TimeLeft returns the time until the step times out, counted from the response.

@@ -222,7 +222,7 @@ operations:
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}}
   get-year-report: *report
   run-drill:
-    description: Requires the switchover permission. A `witness-loss` drill requires the `witnesses` permission instead. A drill that powers a host off also requires the fence permission.
+    description: Requires the switchover permission. A `witness-loss` drill requires the `witnesses` permission instead. A `fence-test`, `partition` or `delay` drill can lead to a power-off, so it also requires the fence permission.
     responses:
       "424": {$ref: "#/components/responses/NotKnown"}
   add-note:

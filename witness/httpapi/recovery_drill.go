@@ -64,7 +64,7 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (a
 		d := api.DrillView{
 			Name:          spec.Name,
 			Kind:          spec.Kind,
-			Clusters:      cloneNonNil(spec.Clusters(s.Config.RecoveryConfig())),
+			Clusters:      cloneNonNil(spec.SelectedClusters(s.Config)),
 			Interval:      spec.Interval,
 			From:          apiconv.Time(next.From),
 			Until:         apiconv.Time(next.Until),

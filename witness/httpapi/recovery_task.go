@@ -68,6 +68,18 @@ func toTask(step *recovery.StepInput) api.Task {
 	for _, m := range step.Members {
 		task.Members = append(task.Members, toTaskMember(m))
 	}
+	if fault := step.Fault; fault != nil {
+		task.Fault = &api.TaskFault{
+			Action:       step.Step.Action,
+			Seconds:      fault.Duration.Seconds(),
+			DelaySeconds: fault.Delay.Seconds(),
+			CleanUp:      step.IsUndo,
+		}
+		for _, peer := range step.Peers {
+			task.Fault.Peers = append(task.Fault.Peers,
+				api.TaskPeer{Host: peer.Host, Addresses: peer.Addresses, Port: peer.Port})
+		}
+	}
 	return task
 }
 

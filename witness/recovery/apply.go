@@ -156,6 +156,9 @@ func (e *Execution) isValidStep(s *Step, earlier map[string]bool) bool {
 	if s == nil || earlier[s.ID] {
 		return false
 	}
+	if s.Kind == StepNetwork && (e.Fault == nil || e.Drill == "") {
+		return false
+	}
 	hasUnknownCluster := s.Cluster != "" && e.Target(s.Cluster) == nil
 	lacksCluster := s.Cluster == "" && s.needsCluster()
 	needsUnknownStep := slices.ContainsFunc(s.Needs, func(id string) bool { return !earlier[id] })
@@ -440,7 +443,8 @@ func (tx Tx) Abort(cmd Abort) {
 		execution.RollbackBy = cmd.Operator
 		execution.TimedOut = cmd.TimedOut
 		finalState := Aborted
-		if cmd.Rollback {
+		// A failover that a network fault has caused is a real one, and is never reversed.
+		if cmd.Rollback && execution.Fault == nil {
 			finalState = RolledBack
 		}
 		tx.haltExecution(execution, finalState, message.New("execution.aborted",

@@ -127,6 +127,7 @@ func (w *projection) decideStepStart(step *Step, waited time.Duration) entry.Com
 		return failWith(Outcome{Text: step.Cluster + " is no longer configured"})
 	}
 	affectsService := step.IsDisruptive() || step.hasAction(StepDrain, DrainBegin) || step.Kind == StepHook
+	affectsService = affectsService || step.beginsNetworkFault()
 	// An undo step (Undoes is set) cleans up after an earlier step, so it runs however late it is.
 	if step.Undoes == "" && waited > maxStepDelay && affectsService {
 		return failWith(Outcome{
@@ -156,6 +157,8 @@ func (w *projection) decideStepStart(step *Step, waited time.Duration) entry.Com
 	case (step.Kind == StepSwitchover || step.isAgentCheck()) && !c.Traits().SinglePrimary:
 		// In a corosync cluster, the agent on the target's host talks to Pacemaker.
 		cmd.Agent = w.State.LocateMember(c.Spec, cmd.Target).Host
+	case step.Kind == StepNetwork:
+		cmd.Agent = step.Host
 	case step.Command != "":
 		cmd.Agent = step.Host
 		if cmd.Agent == "" {

@@ -22,6 +22,8 @@ type Execution struct {
 	Mode string `json:"mode"`
 	// Drill names the drill that this execution performs, if any.
 	Drill string `json:"drill,omitempty"`
+	// Fault is the network fault of a partition or delay drill, and nil for any other execution.
+	Fault *NetworkFault `json:"fault,omitempty"`
 	// FailbackOf is the ID of the execution that this one reverses, or 0.
 	FailbackOf uint64 `json:"failback_of,omitempty"`
 	// To is a site or a member. "" selects the best standby of each cluster.

@@ -94,7 +94,7 @@ func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bo
 // clusters.
 func (e *Execution) coversFailover(c *cluster.Cluster) bool {
 	if e.Mode != ModeAfterFailover {
-		return e.Mode == ModeFailover
+		return e.Mode == ModeFailover || e.ExpectsFailover(c.Name)
 	}
 	return slices.ContainsFunc(c.Transitions, func(transition *cluster.Transition) bool {
 		return transition.Epoch == e.Target(c.Name).Epoch && transition.Kind == cluster.TransitionFailover

@@ -62,6 +62,9 @@ func lookupStepKind(name string) (stepKind, bool) {
 // duration that the step waits.
 func (s *StepSpec) EffectiveTimeout() time.Duration {
 	k, _ := lookupStepKind(s.Kind)
+	if s.Kind == StepNetwork {
+		k.timeout = NetworkStepTimeout
+	}
 	return cmp.Or(time.Duration(s.Timeout), time.Duration(s.Duration)+k.timeout)
 }
 

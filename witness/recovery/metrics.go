@@ -102,7 +102,8 @@ func coveredTime(intervals []interval, from entry.Time) (total time.Duration) {
 // from counting as passed.
 func (e *Execution) UnmeasuredReasons() (reasons []message.Message) {
 	for _, target := range e.Targets {
-		hasMoved := e.Mode == ModeAfterFailover || e.HasChangedPrimary(target.Cluster)
+		hasMoved := e.Mode == ModeAfterFailover || e.HasChangedPrimary(target.Cluster) ||
+			e.ExpectsFailover(target.Cluster)
 		if reason := e.unmeasuredReason(target); hasMoved && reason != message.None {
 			reasons = append(reasons, reason)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/message"
 )
@@ -212,7 +213,8 @@ func (e *Execution) blockedByPause() map[string]bool {
 			}
 			continue
 		}
-		isCleanup := step.hasAction(StepDrain, DrainEnd) || step.hasAction(StepDNS, DNSRestoreTTL)
+		isCleanup := step.hasAction(StepDrain, DrainEnd) || step.hasAction(StepDNS, DNSRestoreTTL) ||
+			step.hasAction(StepNetwork, api.FaultEnd)
 		if !isCleanup && !step.isTimeSensitive() {
 			blocked[step.ID] = true
 		}

@@ -73,11 +73,14 @@ func (b *State) checkCanContinue(e *Execution) *entry.Error {
 }
 
 // mayStillDisrupt reports whether a step can still start something that affects a service: a hook,
-// a change of primary, a drain, or a power action that is not an undo step. A step that has started
-// still counts while its request waits and has had no effect yet.
+// a change of primary, a drain, a network fault, or a power action that is not an undo step. A step
+// that has started still counts while its request waits and has had no effect yet.
 func (b *State) mayStillDisrupt(s *Step) bool {
 	if s.Kind == StepHook { // A running hook may be waiting for its agent.
 		return !s.HasEnded() && !s.isFinalization()
+	}
+	if s.beginsNetworkFault() {
+		return s.State == Pending
 	}
 	switchesPower := s.Kind == StepFence && s.Undoes == ""
 	interferes := s.ChangesPrimary() || switchesPower || s.hasAction(StepDrain, DrainBegin)
@@ -140,7 +143,8 @@ func (b *State) ExecutionPermissions(e *Execution) (needs []entry.RequiredPermis
 func (b *State) poweredHosts(execution *Execution) (hosts []string) {
 	movedBefore := map[string]bool{}
 	for _, step := range execution.Steps {
-		if step.Kind == StepFence {
+		// The witnesses may fence a host that a network fault has made unreachable.
+		if step.Kind == StepFence || step.beginsNetworkFault() {
 			hosts = append(hosts, step.Host)
 		}
 		c := b.clusters.Cluster(step.Cluster)

@@ -147,6 +147,8 @@ func (s *Step) Describe() message.Message {
 	case StepWait:
 		return message.New("step.wait",
 			"until", s.Until, "cluster", s.Cluster, "wait_seconds", time.Duration(s.Duration))
+	case StepNetwork:
+		return message.New("step.network", "action", s.Action, "host", s.Host)
 	case StepDrill:
 		return message.Text(s.Message)
 	case StepVerify:

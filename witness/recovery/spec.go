@@ -79,6 +79,9 @@ const (
 	StepVerify     = "verify" // Verifies the data, and measures the RTO and RPO.
 	StepNotify     = "notify"
 	StepDrill      = "drill" // Package drill creates and ends this step. Plans cannot use it.
+	// StepNetwork makes an agent check, start or end the [NetworkFault] of a drill. Its actions are
+	// [api.FaultCheck], [api.FaultBegin] and [api.FaultEnd]. Plans cannot use it.
+	StepNetwork = "network"
 )
 
 // These are the values of a step's settings.

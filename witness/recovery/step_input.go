@@ -37,6 +37,13 @@ type StepInput struct {
 	// Poolers has the setting "address" of each PgBouncer endpoint of the cluster.
 	Poolers []string `json:"-"`
 
+	// Fault and Peers are set for a step of kind [StepNetwork]. Peers lists the hosts on the other
+	// side of the fault.
+	Fault *NetworkFault    `json:"-"`
+	Peers []MemberLocation `json:"-"`
+	// IsUndo reports that the step cleans up after an earlier step.
+	IsUndo bool `json:"-"`
+
 	// DryRun is set for a read-only check of an execution that has not been started. Execution is
 	// then 0.
 	DryRun *Execution `json:"-"`
@@ -75,6 +82,11 @@ func (b *State) StepInput(execution *Execution, step *Step, elapsed entry.Time) 
 		Step:           step.StepSpec,
 		Epoch:          step.Epoch,
 		Remaining:      min(step.Started.Add(step.EffectiveTimeout()).Sub(elapsed), step.EffectiveTimeout()),
+		IsUndo:         step.Undoes != "",
+	}
+	if step.Kind == StepNetwork {
+		input.Fault = execution.Fault
+		input.Peers = b.faultPeers(execution, step.Host)
 	}
 	if c := b.clusters.Cluster(step.Cluster); c != nil {
 		input.Primary = b.LocateMember(c.Spec, b.knownPrimary(execution, c))

@@ -172,12 +172,15 @@ func (e *Execution) isDraining(cluster string) bool {
 }
 
 // buildUndoSteps returns the steps that clean up after an execution, in this order: end the active
-// drains, power hosts on, restore the original primaries in a rollback, and restore the DNS TTLs.
-// Each step runs even if the previous one has failed.
+// drains and network faults, power hosts on, restore the original primaries in a rollback, and
+// restore the DNS TTLs. Each step runs even if the previous one has failed.
 func (tx Tx) buildUndoSteps(execution *Execution) []*Step {
 	builder := &undoBuilder{state: tx.State, execution: execution, now: tx.now()}
 	if drains := execution.StepsToUndo(StepDrain, DrainBegin); len(drains) > 0 {
 		builder.addDrains(drains[0], DrainEnd, drains)
+	}
+	if faults := tx.State.activeNetworkFaults(execution); len(faults) > 0 {
+		builder.addParallel(faults[0], copyWithAction(api.FaultEnd, faults...)...)
 	}
 	poweredOn := map[string]bool{}
 	for _, step := range execution.StepsToUndo(StepFence, FenceOff) {

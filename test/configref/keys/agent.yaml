@@ -198,7 +198,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: tasks
-  text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines, because the witnesses send only a command's name. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
+  text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines, because the witnesses send only a command's name. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman` and `network_drills`.
 - key: tasks[].cluster
   text: The name of the cluster. Each cluster can have only one entry.
   required: true
@@ -214,6 +214,10 @@
 - key: tasks[].confirm
   text: Programs that verify the result of a command. Give each program the same name as its entry in `commands`. The program runs after the command has succeeded, and the step fails if the program fails.
   example: {flush-cache: [/usr/local/bin/cache-is-empty]}
+- key: tasks[].network_drills
+  text: Allows `partition` and `delay` drills to drop or delay this host's traffic to the witnesses and to the other members of its clusters. Set it only on non-production hosts.
+  default: false
+  example: true
 - key: tasks[].pacemaker
   text: Lets this agent move Pacemaker resources when a recovery plan runs a switchover.
 - key: tasks[].pacemaker.resources

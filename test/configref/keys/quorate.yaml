@@ -1992,12 +1992,12 @@
   required: true
   example: monthly-switchover
 - key: drills[].kind
-  text: What the drill tests. Three kinds cause real disruption. A `switchover` drill moves the primary, a `fence-test` drill powers a replica's host off, and a `witness-loss` drill disconnects a witness.
+  text: What the drill tests. Five kinds cause real disruption. A `switchover` drill moves the primary, a `fence-test` drill powers a replica's host off, and a `witness-loss` drill disconnects a witness. A `partition` drill isolates database hosts, and a `delay` drill adds latency to their traffic. These two kinds are allowed only if all affected services are non-production.
   required: true
-  values: [dry-run, switchover, fence-test, witness-loss, restore, alert]
+  values: [dry-run, switchover, fence-test, witness-loss, restore, alert, partition, delay]
   example: switchover
 - key: drills[].cluster
-  text: The cluster to test. This key is optional for an `alert` drill, and not allowed for a `witness-loss` drill.
+  text: The cluster to test. This key is optional for an `alert` drill and for a drill with `site`. It is not allowed for a `witness-loss` drill.
   typical: true
   example: shop
 - key: drills[].plan
@@ -2014,10 +2014,17 @@
   text: For `witness-loss`, the witness to disconnect.
   default_text: each witness in turn
   example: w3
+- key: drills[].site
+  text: For `partition` and `delay`, the site whose database hosts get the network fault. If `cluster` is set too, only that cluster's hosts at the site get the fault.
+  default_text: only the host of the primary of `cluster`
+  example: south
 - key: drills[].duration
-  text: For `fence-test` and `witness-loss`, how long the host stays off or the witness stays disconnected.
-  default_text: "`1m` for `witness-loss`, otherwise none"
+  text: For `fence-test` and `witness-loss`, how long the host stays off or the witness stays disconnected. For `partition` and `delay`, how long the network fault lasts, from `10s` to `1h`.
+  default_text: "`1m` for `witness-loss`, `2m` for `partition` and `delay`, otherwise none"
   example: 2m
+- key: drills[].delay
+  text: The latency that a `delay` drill adds to each round trip, from `10ms` to `5s`. A `delay` drill requires this key.
+  example: 200ms
 - key: drills[].interval
   text: How often the drill runs, as a duration or a number of days, up to `366d`.
   typical: true

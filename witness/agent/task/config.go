@@ -1,5 +1,5 @@
 // Package task runs the steps of recovery plans that must happen on a database host: a Pacemaker
-// move, a backup, a restore test, or an operator's command.
+// move, a backup, a restore test, a network fault, or an operator's command.
 //
 // The witnesses never run anything on the host. The agent connects to them and receives the name of
 // a job. It then runs the job of that name from its own configuration, at most once for each step.
@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/agent/task/netfault"
 	"github.com/quorate/quorate/witness/agent/task/pacemaker"
 	"github.com/quorate/quorate/witness/agent/task/pgbackrest"
 	"github.com/quorate/quorate/witness/api"
@@ -39,6 +40,12 @@ type Config struct {
 
 	// Confirm has the programs that check the effect of Commands, under the same names.
 	Confirm map[string][]string `yaml:"confirm"`
+
+	// NetworkDrills allows partition and delay drills to disturb the traffic of this host.
+	NetworkDrills bool `yaml:"network_drills"`
+	// Witnesses holds the URLs of the witnesses, whose traffic a network drill disturbs. The caller
+	// sets it from the top level of agent.yaml.
+	Witnesses []string `yaml:"-"`
 }
 
 // ValidateConfigs fills in the defaults and returns all validation errors, joined into one. It
@@ -106,7 +113,8 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 		errs = append(errs, "`barman` and `pgbackrest` cannot both be set. A task reports the backups of only one tool")
 	}
 	if len(c.buildJobs()) == 0 && c.Barman == nil {
-		errs = append(errs, "must have at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`")
+		errs = append(errs,
+			"must have at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman` and `network_drills`")
 	}
 	return errs
 }
@@ -118,8 +126,11 @@ type job struct {
 	cleanUp func(context.Context) error
 }
 
-// jobMove is the name of the job that runs for every step that is not a hook.
-const jobMove = "pacemaker:move"
+// These are the jobs for the steps that are not hooks. A command cannot have such a name.
+const (
+	jobMove    = "pacemaker:move"
+	jobNetwork = "network:fault"
+)
 
 // buildJobs returns the jobs that this configuration enables, by name.
 func (c *Config) buildJobs() map[string]job {
@@ -132,6 +143,9 @@ func (c *Config) buildJobs() map[string]job {
 		if p.ScratchDir != "" {
 			all[api.CommandRestore] = job{c.runRestoreTest, p.CleanUp}
 		}
+	}
+	if c.NetworkDrills {
+		all[jobNetwork] = job{run: (&netfault.Injector{Host: c.Host, Witnesses: c.Witnesses}).RunTask}
 	}
 	for name := range c.Commands {
 		all[name] = job{run: c.runCommand}

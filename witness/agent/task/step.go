@@ -27,10 +27,13 @@ var errStepEnded = errors.New("the recovery plan step has already ended or was c
 // twice. If the journal already has the step, the function returns the recorded outcome, or reports
 // the step as interrupted if there is none.
 func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome {
-	// A hook step names its job. Every other step is a move of Pacemaker resources.
+	// A step that is neither a hook nor a network step is a move of Pacemaker resources.
 	name := jobMove
-	if task.Step.Kind == api.StepHook {
+	switch task.Step.Kind {
+	case api.StepHook:
 		name = task.Step.Command
+	case api.StepNetwork:
+		name = jobNetwork
 	}
 	stepJob, known := w.jobs[name]
 	ctx, cancel := context.WithTimeout(ctx, task.TimeLeft()-min(reportMargin, task.TimeLeft()/10))
@@ -48,6 +51,9 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 		return *rec.Outcome
 	case rec != nil:
 		return w.interruptedOutcome(name)
+	case !known && name == jobNetwork:
+		return w.failedOutcome("network drills are not allowed. To allow them, "+
+			"add `network_drills: true` to the `tasks` entry for the cluster %s in agent.yaml", w.Cluster)
 	case !known:
 		return w.failedOutcome("the agent has no command %s. The available commands are %s. "+
 			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml",

@@ -161,6 +161,8 @@ func (tx Tx) applyStart(c Start) {
 			"cannot start the drill. The request must name a configured drill and have a timeout")
 	case busyErr != nil:
 		tx.Err = entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busyErr)
+	case execution.Fault != nil:
+		tx.Err = refuseProduction(state.config, execution.Clusters())
 	}
 	if tx.Err != nil || tx.Start(c.Start) == 0 {
 		return

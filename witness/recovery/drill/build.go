@@ -19,7 +19,10 @@ const (
 	RuleUnhealthy = "drill.unhealthy" // A cluster, a host or a witness is unhealthy.
 	RuleBlocked   = "drill.blocked"   // A blackout window or a change freeze applies.
 	RuleSubject   = "drill.subject"   // No host or witness can be spared, or no primary would change.
-	rulePlan      = "drill.plan"      // A dry run found that its plan would be refused.
+	// RuleProduction refuses a network fault that could affect a production service.
+	RuleProduction = "drill.production"
+
+	rulePlan = "drill.plan" // A dry run found that its plan would be refused.
 )
 
 // BuildStart returns the command that starts a configured drill, or an error that explains why the
@@ -34,6 +37,9 @@ func (v View) BuildStart(name string, who entry.Attribution) (Start, *entry.Erro
 	}
 	if err := v.checkCanStart(spec); err != nil {
 		return Start{}, err
+	}
+	if isNetworkKind(spec.Kind) {
+		return v.buildNetworkStart(spec, who)
 	}
 	subject, err := v.chooseSubject(spec)
 	if err != nil {

@@ -212,6 +212,9 @@ func (v View) availabilityOf(spec *Spec) availability {
 			}
 		}
 	}
+	if cfg := v.DrillState.config; isNetworkKind(spec.Kind) {
+		affected, _ = findAffected(cfg.ServiceGraph(), spec.SelectedClusters(cfg))
+	}
 	for _, freeze := range specs.Freezes {
 		// A freeze without clusters covers all of them. A drill without clusters, such as a witness
 		// loss, affects all of them.

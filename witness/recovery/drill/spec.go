@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/service"
 )
 
 // Spec is the configuration of a drill. A setting that does not apply to the drill's kind is a
@@ -33,8 +34,14 @@ type Spec struct {
 	Host string `json:"host,omitempty" yaml:"host,omitempty"`
 	// Witness is the witness to take offline, by default each in turn.
 	Witness string `json:"witness,omitempty" yaml:"witness,omitempty"`
-	// Duration is how long the replica host stays off, or the witness offline.
+	// Site selects the hosts of a partition or delay drill. Together with Cluster, it selects that
+	// cluster's hosts at the site. Without Site, the drill uses the host of the cluster's primary.
+	Site string `json:"site,omitempty" yaml:"site,omitempty"`
+	// Duration is how long the replica host stays off, the witness stays offline, or the network
+	// fault lasts.
 	Duration entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"`
+	// Delay is the latency that a delay drill adds.
+	Delay entry.Duration `json:"delay,omitempty" yaml:"delay,omitempty"`
 
 	// Interval is the time between runs, such as 30d or 12h. Without it, the drill runs only on
 	// request.
@@ -64,6 +71,8 @@ const (
 	KindWitnessLoss = "witness-loss"
 	KindRestore     = "restore"
 	KindAlert       = "alert"
+	KindPartition   = "partition"
+	KindDelay       = "delay"
 )
 
 // Kind holds the properties that all drills of one kind share.
@@ -112,6 +121,22 @@ var Kinds = []Kind{
 		[]string{"cluster", "host"},
 	},
 	{KindAlert, "an operator acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
+	{
+		KindPartition,
+		"the partition is observed, each isolated primary is replaced within the RTO and RPO, " +
+			"no other primary changes, and the isolated members rejoin",
+		15 * time.Minute,
+		true,
+		[]string{"cluster", "site", "duration"},
+	},
+	{
+		KindDelay,
+		"the added latency is measured, no primary changes, " +
+			"and all clusters can still survive a host failure afterwards",
+		15 * time.Minute,
+		true,
+		[]string{"cluster", "site", "duration", "delay"},
+	},
 }
 
 // KindOf returns the kind with the given name, or the zero Kind if there is none.
@@ -134,9 +159,12 @@ func (s *Spec) IntervalDuration() time.Duration {
 	return d
 }
 
-// effectiveDuration returns how long the host stays off or the witness offline. A witness loss
-// lasts one minute by default.
+// effectiveDuration returns how long the host stays off, the witness stays offline, or the network
+// fault lasts. By default, a witness loss lasts one minute, and a network fault lasts two minutes.
 func (s *Spec) effectiveDuration() time.Duration {
+	if isNetworkKind(s.Kind) {
+		return cmp.Or(time.Duration(s.Duration), 2*time.Minute)
+	}
 	if s.Kind == KindWitnessLoss {
 		return cmp.Or(time.Duration(s.Duration), time.Minute)
 	}
@@ -169,7 +197,7 @@ func (s *Spec) AnnounceLeadTime() time.Duration {
 }
 
 // Clusters returns the clusters that the drill tests: those of its plan, or its single cluster. A
-// witness loss has none.
+// witness loss and a drill of a whole site have none. See also [Spec.SelectedClusters].
 func (s *Spec) Clusters(specs recovery.Specs) []string {
 	if p := specs.Plan(s.Plan); p != nil {
 		return p.Clusters
@@ -182,6 +210,8 @@ type Config interface {
 	recovery.Config
 	Drill(name string) *Spec
 	HasReceivers() bool
+	Service(name string) *service.Spec
+	ServiceGraph() *service.Graph
 }
 
 // formatWallTime formats Unix milliseconds as a UTC date and time for messages.

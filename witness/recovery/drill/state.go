@@ -62,9 +62,9 @@ type Run struct {
 	Execution uint64 `json:"execution"`
 	Drill     string `json:"drill"`
 	Kind      string `json:"kind"`
-	// Subject is the replica host, the witness or the scratch host on which the drill acts.
+	// Subject is the host, the site or the witness on which the drill acts.
 	Subject string `json:"subject,omitempty"`
-	// Duration is how long the subject stays powered off or offline.
+	// Duration is how long the subject stays powered off, offline, partitioned or delayed.
 	Duration time.Duration `json:"for,omitempty"`
 	// ScheduledAt is [Occurrence.From], or 0 for a manual run.
 	ScheduledAt int64 `json:"planned,omitempty"`

@@ -38,6 +38,14 @@ func (v View) superviseRunningDrill() entry.Command {
 			}
 		}
 	}
+	// The configuration can change while the drill runs.
+	if e.Fault != nil && checkNonProduction(v.DrillState.config, e.Clusters()) != nil {
+		return recovery.Abort{
+			Execution: e.ID,
+			By:        SchedulerActor,
+			Reason:    "the configuration has changed, and the network fault could now affect a production service",
+		}
+	}
 	step := findRunningDrillStep(e)
 	if err := v.checkNoRealFailure(run, e); err != nil {
 		if step != nil && run.Kind == KindWitnessLoss {
@@ -56,6 +64,9 @@ func (v View) superviseRunningDrill() entry.Command {
 	}
 	if step == nil {
 		return nil
+	}
+	if e.Fault != nil {
+		return v.pollNetworkSteps(e)
 	}
 	if run.Kind == KindFenceTest {
 		return v.pollRejoinStep(run, e, step)
@@ -191,8 +202,8 @@ func (v View) endServeStep(e *recovery.Execution, step *recovery.Step) entry.Com
 // primary has changed since the drill started.
 func (v View) checkNoRealFailure(run *Run, e *recovery.Execution) error {
 	for name, c := range v.DrillState.clusters.Clusters() {
-		// The drill changes the primaries of these clusters on purpose.
-		if run.Kind == KindSwitchover && e.Target(name) != nil {
+		// The drill disturbs these clusters on purpose, and its own steps judge the effect.
+		if (run.Kind == KindSwitchover || e.Fault != nil) && e.Target(name) != nil {
 			continue
 		}
 		if h := v.Health(name); h.Status.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {

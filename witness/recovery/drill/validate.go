@@ -33,8 +33,8 @@ func Validate(v *host.Validator, cfg Config, all []Spec, tracksPrimary func(clus
 		v.CheckName(v.DefinedNames("drill"), path+".name", spec.Name, "drill")
 		spec.validateTimes(v, path)
 		if k := KindOf(spec.Kind); k.Name == "" {
-			v.Add(path+".kind", "unknown drill kind %q. Use %s, %s, %s, %s, %s or %s",
-				spec.Kind, KindDryRun, KindSwitchover, KindFenceTest, KindWitnessLoss, KindRestore, KindAlert)
+			v.Add(path+".kind", "unknown drill kind %q. Use %s, %s, %s, %s, %s, %s, %s or %s", spec.Kind, KindDryRun,
+				KindSwitchover, KindFenceTest, KindWitnessLoss, KindRestore, KindAlert, KindPartition, KindDelay)
 		} else {
 			spec.validateSettings(v, path, k, cfg)
 		}
@@ -106,7 +106,9 @@ func (s *Spec) validateSettings(v *host.Validator, path string, drillKind Kind, 
 		"to":       s.To != "",
 		"host":     s.Host != "",
 		"witness":  s.Witness != "",
+		"site":     s.Site != "",
 		"duration": s.Duration != 0,
+		"delay":    s.Delay != 0,
 	}
 	for _, key := range textutil.SortedKeys(isSet) {
 		if isSet[key] && !slices.Contains(drillKind.allowedSettings, key) {
@@ -126,7 +128,7 @@ func (s *Spec) validateSettings(v *host.Validator, path string, drillKind Kind, 
 	if s.Host != "" && cfg.Host(s.Host) == nil {
 		addUndefined("host", s.Host)
 	}
-	needsClusterOrPlan := s.Kind != KindWitnessLoss && s.Kind != KindAlert
+	needsClusterOrPlan := s.Kind != KindWitnessLoss && s.Kind != KindAlert && !isNetworkKind(s.Kind)
 	if needsClusterOrPlan && isSet["cluster"] == isSet["plan"] {
 		requirement := "a cluster"
 		if slices.Contains(drillKind.allowedSettings, "plan") {
@@ -176,6 +178,8 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		if s.Host == "" {
 			s.addUnmetRequirement(v, path, "a host whose agent restores the backup to its scratch directory")
 		}
+	case KindPartition, KindDelay:
+		s.validateNetworkDrill(v, path, cfg)
 	case KindAlert:
 		if !cfg.HasReceivers() {
 			s.addUnmetRequirement(v, path, "at least one alert receiver. See docs/guides/alerts.md")

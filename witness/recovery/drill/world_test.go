@@ -25,10 +25,11 @@ import (
 )
 
 const baseConfig = `
+sites: [{name: north}, {name: south}]
 devices: [{name: bmc, driver: redfish}]
 hosts:
-  - {name: n, addresses: [10.0.0.1], fence: [{level: 1, device: bmc}]}
-  - {name: s, addresses: [10.0.0.2], fence: [{level: 1, device: bmc}]}
+  - {name: n, site: north, addresses: [10.0.0.1], fence: [{level: 1, device: bmc}]}
+  - {name: s, site: south, addresses: [10.0.0.2], fence: [{level: 1, device: bmc}]}
   - {name: scratch, addresses: [10.0.0.3]}
 tiers: [{name: gold, rto: 5s, rpo: 1s}]
 clusters: [{name: db, kind: patroni, tier: gold, members: [{name: n, host: n}, {name: s, host: s}]}]
