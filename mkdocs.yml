@@ -75,6 +75,7 @@ nav:
           - guides/drills.md
           - Network drills: guides/network-drills.md
           - Business services: guides/services.md
+          - What-if analysis: guides/what-if.md
           - guides/maintenance.md
           - guides/replace-witness.md
           - guides/backup.md

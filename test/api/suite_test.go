@@ -82,6 +82,7 @@ func knownValues(t *testing.T) map[string][]string {
 		"Idempotency-Key":          numberedNames("key", 100),
 		"Last-Event-ID":            {"0", "50", "99999999"},
 		"problem.code":             {"refused"},
+		"lose":                     {"host:db1", "cluster:demo", "witness:w1"},
 		"read":                     {"/v1/status", "/v1/clusters/demo"},
 		"Traceparent":              {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
 		"request": {

@@ -38,6 +38,7 @@ var httpInputs = map[string]string{
 	"delete-config":            "?dry_run=1&name=site/nosuch",
 	"epoch-token":              "?member=c1&nonce=0123456789abcdef",
 	"trace-name":               "?name=a.test",
+	"whatif":                   "?lose=witness:w1",
 	"list-events":              "?since=0",
 	"follow-reads":             "?read=/v1/status",
 	"report-backup":            `{"host":"crm1"}`,

@@ -29,6 +29,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/cluster/forecast") {
 		return "Failure" + name
 	}
+	if strings.HasSuffix(t.PkgPath(), "/service/whatif") {
+		return "WhatIf" + name
+	}
 	if strings.HasSuffix(t.PkgPath(), "/alert/baseline") {
 		return "Baseline" + name
 	}

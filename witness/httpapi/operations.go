@@ -710,6 +710,15 @@ func (a *API) operationTable() map[string][]operation {
 				register:   serveState(a.getService),
 				summary:    "Get a business service with its configuration and dependencies",
 			},
+			{
+				id:          "whatif",
+				route:       "GET /v1/whatif",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true, // An analysis after every change of the state would take too much CPU time.
+				register:    serveState(a.getWhatIf),
+				summary:     "Predict the impact of lost components on the services and clusters",
+			},
 		},
 		"drills": {
 			{

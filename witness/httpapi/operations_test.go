@@ -198,6 +198,7 @@ var calls = map[string]struct {
 	"report-backup":         {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
 	"list-services":         {"/v1/services", "", everybody},
 	"get-service":           {"/v1/services/shop", "", everybody},
+	"whatif":                {"/v1/whatif?lose=witness:w1", "", everybody},
 	"list-drills":           {"/v1/drills", "", everybody},
 	"overview":              {"/v1/overview", "", everybody},
 	"list-conditions":       {"/v1/conditions", "", everybody},

@@ -193,6 +193,9 @@ type API struct {
 	// forecastMu is held while a forecast is computed. Many concurrent forecasts would take the CPU
 	// from the Raft log and the lease renewals.
 	forecastMu sync.Mutex
+	// whatIfMu does the same for what-if analyses, which must not delay the status.
+	whatIfMu     sync.Mutex
+	whatIfTrials forecast.TrialCache
 
 	validateMu sync.Mutex // validateMu limits the memory that readers can use by validating configurations.
 

@@ -31,6 +31,7 @@ var readOnlyCommands = []string{
 	"help", "init", "join", "plan", "plan list", "plan show", "qnetd", "qnetd status", "report",
 	"service", "service list", "service show",
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
+	"whatif",
 }
 
 // Every command that is not in readOnlyCommands must have --by, --reason and --ticket, so that a

@@ -23,7 +23,8 @@ func commandGroups(a *app) []commandGroup {
 			a.initCommand(), a.joinCommand(), a.applyCommand(), a.configCommand(), a.dnsCommand(),
 		}},
 		{"recovery", "Disaster recovery:", []command{
-			a.serviceCommand(), a.planCommand(), a.executionCommand(), a.drillCommand(), a.reportCommand(),
+			a.serviceCommand(), a.whatIfCommand(),
+			a.planCommand(), a.executionCommand(), a.drillCommand(), a.reportCommand(),
 		}},
 		{"monitoring", "Monitoring:", []command{a.checkCommand(), a.topologyCommand(), a.qnetdCommand()}},
 		{

@@ -93,7 +93,7 @@ type DataLoss struct {
 	Seconds *float64 `json:"seconds,omitempty" doc:"the expected loss in seconds of writes; absent unless the replication lag is measured"`
 	Lag     *int64   `json:"lag,omitempty" doc:"the current replication lag in bytes of WAL, or in the position unit of a lease cluster"`
 	// IsolatedSeconds is included in Seconds and in MaxSeconds.
-	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"how long an isolated primary would keep accepting writes that no replica receives"`
+	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"the longest time for which an isolated primary would keep accepting writes that no replica receives"`
 	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the limit for the loss in seconds of writes that the promotion rules enforce, if there is one"`
 }
 
@@ -119,7 +119,7 @@ func (d DataLoss) withIsolation(accepting time.Duration) DataLoss {
 	if d.Seconds != nil {
 		d.Seconds = new(*d.Seconds + d.IsolatedSeconds)
 	}
-	d.Text = fmt.Sprintf("%s, plus about %s of writes to the isolated primary", d.Text, formatApproximate(accepting))
+	d.Text = fmt.Sprintf("%s, plus up to %s of writes to the isolated primary", d.Text, formatApproximate(accepting))
 	return d
 }
 

@@ -55,6 +55,12 @@ func (s *Scenario) ClusterEffect(c *cluster.Cluster) forecast.Effect {
 	if len(f.Isolated) > 0 && effect.Evidence.ConfirmsPowerOff() {
 		effect.Reason += ", provided that the fence devices are not behind the lost uplink"
 	}
+	if effect.Untested {
+		effect.Reason += ". The failover would rely on an untested fence device"
+	}
+	if effect.Assumption {
+		effect.Reason += ". The old primary would only be assumed to have stopped, which risks split-brain"
+	}
 	return effect
 }
 
