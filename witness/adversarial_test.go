@@ -28,6 +28,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/sim"
 	"github.com/quorate/quorate/witness/zone"
@@ -450,6 +451,14 @@ func administrativeLog() []entry.Entry {
 		},
 		access.LinkLogin{LinkedLogin: access.LinkedLogin{Login: "b", Account: "a1"}, Issuer: "i", Subject: "s"},
 		access.SignOut{CredentialID: "t1", SessionStarts: []int64{1 << 60}},
+		availability.Record{From: 1, Until: 2, Elapsed: 1, Services: []availability.Observation{
+			{Service: "shop", Profile: &availability.Profile{Target: 99.9, RTO: 1000, Clusters: []string{"pg"}}},
+		}},
+		availability.Record{From: 2, Until: 9000, Previous: 1, Elapsed: 2, Services: []availability.Observation{{
+			Service: "shop",
+			Spans:   []availability.Span{{From: 2, To: 7000}, {From: 7000, To: 9000, Down: true}},
+			Changes: []availability.PrimaryChange{{Cluster: "pg", Transition: 1, At: 8000}},
+		}}},
 		cluster.ReleaseDone{Index: 1},
 		recovery.Stop{Execution: 37},
 		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -123,6 +124,8 @@ var features = []feature{
 	{commands: adaptHandlers((*applier).alertTx, alert.Commands)},
 	// The same applies to the record of risks. See service/risk.
 	{commands: adaptHandlers((*applier).riskTx, risklog.Commands)},
+	// The record of availability is unchanged by a restore. See service/availability/recorder.
+	{commands: adaptHandlers((*applier).availabilityTx, availability.Commands)},
 }
 
 // commands maps the name of each command in the Raft log to its handler. It contains the commands
@@ -188,6 +191,10 @@ func (tx *applier) membershipTx() membership.Tx {
 }
 func (tx *applier) secretTx() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
 func (tx *applier) auditTx() audit.Tx   { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
+
+func (tx *applier) availabilityTx() availability.Tx {
+	return availability.Tx{Tx: &tx.Tx, Availability: &tx.State.Availability}
+}
 
 func (tx *applier) drillTx() drill.Tx { return drill.Tx{Tx: tx.recoveryTx(), State: &tx.State.Drills} }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -38,6 +39,8 @@ type State struct {
 	Drills drill.State
 	Alerts alert.State
 	Risks  risklog.State
+
+	Availability availability.State
 
 	Config *Config
 

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -95,6 +96,8 @@ type fieldsAfterKV struct {
 	Alerts     []*alert.Alert        `json:"alerts,omitempty"`
 	SignedOut  []access.SignOut      `json:"signed_out,omitempty"`
 	Risks      *risklog.Snapshot     `json:"risks,omitempty"`
+
+	Availability *availability.Snapshot `json:"availability,omitempty"`
 }
 
 const snapshotFormat = 2
@@ -149,6 +152,7 @@ func (s *State) toSnapshot() *snapshot {
 	snap.Signers = s.Signers()
 	snap.Forwards = s.AllCollectorProgress()
 	snap.Executions, snap.Followed = s.State.Save()
+	snap.Availability = s.Availability.Save()
 	snap.Drills = s.Drills.Save()
 	snap.Alerts = s.Alerts.Save()
 	snap.Risks = s.Risks.Save()
@@ -214,6 +218,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.CA, snap.Invites, snap.Certs),
 		s.Trail.Load(snap.Signers, snap.Forwards),
 		s.State.Load(snap.Executions, snap.Followed),
+		s.Availability.Load(snap.Availability),
 		s.Drills.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
 		s.Risks.Load(snap.Risks),

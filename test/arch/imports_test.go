@@ -44,10 +44,12 @@ var corePackages = map[string][]string{
 	"witness/recovery/calendar":           nil,
 	"witness/service":                     {"witness/cluster"},
 	"witness/service/risklog":             {"witness/entry"},
+	"witness/service/availability":        {"witness/recovery"},
 	"witness/alert/baseline":              nil,
 	"witness/alert":                       {"witness/host", "witness/recovery/calendar"},
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
+		"witness/service/availability",
 		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit",
 		"witness/recovery/drill", "witness/alert", "witness/service", "witness/service/risklog",
 	},

@@ -153,6 +153,7 @@ func (n *Node) lookupHandler(method string) Handler {
 var hosted = []string{
 	"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life",
 	"probe.renewal", "qnetd.alive", "report.sign",
+	"availability.observed",
 }
 
 // RPCMethods returns the names of all internal calls. Every witness may make all of them, and no

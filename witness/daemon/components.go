@@ -35,6 +35,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery/report"
 	"github.com/quorate/quorate/witness/recovery/runner"
 	"github.com/quorate/quorate/witness/secret/seal"
+	"github.com/quorate/quorate/witness/service/availability/recorder"
 	"github.com/quorate/quorate/witness/zone/dnssec"
 	"github.com/quorate/quorate/witness/zone/view"
 )
@@ -63,6 +64,7 @@ type components struct {
 	outageSimulator *outage.OutageSimulator
 	reportSigner    *report.ReportSigner
 	plans           *runner.Runner
+	availability    *recorder.Recorder
 	serviceChecker  *check.Checker
 	learner         *learner.Learner
 	statusCollector *condition.Collector
@@ -226,8 +228,8 @@ func (p *components) selfReport() drift.WitnessReport {
 	}
 }
 
-// openPlans creates the runner of recovery plans, the simulator of witness outages for drills, and
-// the signer of reports.
+// openPlans creates the runner of recovery plans, the simulator of witness outages for drills, the
+// signer of reports, and the recorder of availability.
 func (p *components) openPlans() error {
 	env := runner.Env{Node: p.node, Dial: newProviderDialer(p.cfg.Fencing.AllowLocal), Log: p.log}
 	if p.cfg.DNS.Listen != "" {
@@ -246,6 +248,9 @@ func (p *components) openPlans() error {
 	p.reportSigner = &report.ReportSigner{Node: p.node, Version: p.cfg.version, Sign: p.auditTrail.Signer.Sign}
 	p.node.Handle(outage.RPCMethod, p.outageSimulator.HandleRPC)
 	p.node.Handle(report.RPCMethod, p.reportSigner.HandleRPC)
+	p.availability = &recorder.Recorder{Node: p.node, Observed: p.plans.Timelines}
+	p.node.Handle(recorder.RPCMethod, p.availability.HandleRPC)
+	p.registry.MustRegister(metrics.NewAvailabilityCollector(p.node.State))
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/etcdapi"
 	"github.com/quorate/quorate/witness/leader"
 	"github.com/quorate/quorate/witness/recovery/runner"
+	"github.com/quorate/quorate/witness/service/availability/recorder"
 	"github.com/quorate/quorate/witness/zone/dnssec"
 	"github.com/quorate/quorate/witness/zone/external"
 )
@@ -46,6 +47,12 @@ func (p *components) leaderJobs() []leader.Job {
 			RunOnFollowers: true,
 			Reconcile:      p.plans.Reconcile,
 			Wait:           p.plans.Wait,
+		},
+		{
+			Name:           "availability",
+			Interval:       recorder.ReconcileInterval,
+			RunOnFollowers: true,
+			Reconcile:      p.availability.Reconcile,
 		},
 		{
 			Name:     "drills",

@@ -30,6 +30,8 @@ type TableStats struct {
 // All times come from one monotonic clock.
 type Measurement struct {
 	Witness string `json:"witness"`
+	// Transition is the ID of the change in the history of the cluster, or 0 if it has no entry.
+	Transition uint64 `json:"transition,omitempty"`
 	// Method describes the measurement in one sentence, for the report.
 	Method     string        `json:"method"`
 	Resolution time.Duration `json:"resolution"` // Resolution is the time between two attempts of the client.

@@ -151,6 +151,9 @@ const (
 // endpoint.
 var clientDrivers = []string{DriverPostgres, DriverMariaDB, DriverRedis, DriverTCP}
 
+// HasSyntheticClient reports whether the witnesses run a synthetic client for the endpoint.
+func (e *EndpointSpec) HasSyntheticClient() bool { return slices.Contains(clientDrivers, e.Driver) }
+
 // withClientDrivers returns clientDrivers followed by other drivers.
 func withClientDrivers(others ...string) []string { return slices.Concat(clientDrivers, others) }
 

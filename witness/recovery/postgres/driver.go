@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/pgclient"
 	"github.com/quorate/quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/witness/service/availability"
 )
 
 // Driver runs the test client and the plan steps for one PostgreSQL endpoint on one witness.
@@ -77,8 +78,12 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	}
 	d.client = synthetic.New(env, spec.Cluster, clientSettings, &markerWriter{driver: d, lastValue: unknownValue},
 		"updates a marker row")
+	d.client.IsSetupError = IsSetupError
 	return d, errors.Join(errs...)
 }
+
+// Timeline returns the recent periods in which the test writes succeeded or failed.
+func (d *Driver) Timeline() availability.Timeline { return d.client.Timeline() }
 
 // hostNames returns the name of the configured host that has an IP address.
 func (d *Driver) hostNames(address string) []string {

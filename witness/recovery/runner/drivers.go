@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery/secondary"
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 	"github.com/quorate/quorate/witness/recovery/webhook"
+	"github.com/quorate/quorate/witness/service/availability"
 )
 
 // Env is what drivers need from their witness. It is the zero value when settings are only
@@ -146,6 +147,20 @@ func (r *Runner) endpointNamed(name string) *endpoint {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.endpoints[name]
+}
+
+// Timelines returns what the synthetic clients of this witness have recently observed, by cluster.
+func (r *Runner) Timelines() map[string]availability.Timeline {
+	r.mu.Lock()
+	endpoints := r.endpoints // The map is replaced, and never modified.
+	r.mu.Unlock()
+	out := map[string]availability.Timeline{}
+	for _, e := range endpoints {
+		if client, ok := e.driver.(interface{ Timeline() availability.Timeline }); ok && e.err == nil {
+			out[e.spec.Cluster] = client.Timeline()
+		}
+	}
+	return out
 }
 
 // postgresDriver returns the driver of a cluster's PostgreSQL endpoint, or nil.

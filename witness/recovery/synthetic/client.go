@@ -45,6 +45,8 @@ type Client struct {
 	Cluster     string
 	Writer      Writer
 	Description string // Description describes one attempt, for the report.
+	// IsSetupError recognizes the driver's setup errors that do not wrap [ErrSetup]. It may be nil.
+	IsSetupError func(error) bool
 
 	defaultPort uint16 // defaultPort is used if neither the endpoint nor the member has a port.
 
@@ -58,6 +60,7 @@ type Client struct {
 	attempts        []Attempt
 	lastConfirmedAt time.Duration
 	lastErr         error // The error of the last attempt.
+	timeline        timeline
 }
 
 // New returns a client that does nothing until [Client.Run] is called.
@@ -151,6 +154,9 @@ func (c *Client) runAttempt(ctx context.Context, tick <-chan time.Time) {
 		c.Writer.Close()
 		c.connectedAddress = ""
 	}
+	c.mu.Lock()
+	c.timeline.isRunning = true
+	c.mu.Unlock()
 	attempt := Attempt{Started: c.Now()}
 	done := make(chan error)
 	connected := make(chan string)
@@ -232,6 +238,7 @@ func (c *Client) recordAttempt(attempt Attempt, err error) {
 	attempt.Interval = c.currentInterval()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.timeline.addAttempt(attempt, c.Interval, c.isSetupError(err))
 	if err != nil && previousErr == nil && c.Log != nil {
 		c.Log.Info("a test query failed. "+
 			"Quorate sends these queries to measure downtime and data loss during a failover",

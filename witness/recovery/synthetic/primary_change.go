@@ -185,6 +185,9 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 				"It ends at the first of %d consecutive successful attempts",
 				outage.Witness, c.Description, c.DescribeTarget(), FastInterval, steadyWrites)
 			latest := LastPrimaryChange(c.Node.State(), recovery.StepInput{Execution: change.Execution.ID}, c.Cluster)
+			if latest.Transition != nil {
+				outage.Transition = latest.Transition.ID
+			}
 			outage.Phases = c.buildPhases(latest, &outage)
 			if change.Step == nil || change.Step.Kind != recovery.StepSwitchover {
 				// Without confirmed fencing, assume that clients use the new primary by the end of
