@@ -118,6 +118,8 @@ var unreachableOperations = []string{
 	"enforce-access",
 	// Some problem always prevents a drill here. See test/recovery/drills.
 	"run-drill", "skip-drill", "get-report", "add-note",
+	// No availability is recorded without a service. See test/services/report.
+	"get-service-report",
 	"get-alert", "acknowledge-alert", "test-receiver", // No receiver is configured, so there is no alert.
 	// The suite knows no token to send, and there is no identity provider. See test/webui.
 	"sign-in", "to-provider", "from-provider",

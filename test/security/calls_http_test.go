@@ -83,7 +83,7 @@ func (r *callsFixture) httpProbes() callProbes {
 		r.t.Fatal(text)
 	}
 	placeholders := strings.NewReplacer("{cluster}", "crm", "{lease}", "crm", "{host}", "crm1", "{member}", "c1",
-		"{role}", "primary", "{id}", fmt.Sprint(fenceRequest.Request.ID),
+		"{role}", "primary", "{month}", "2027-03", "{id}", fmt.Sprint(fenceRequest.Request.ID),
 		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{drill}", "nosuch", "{alert}", "1", "{run}", "1",
 		"{kind}", "failover", "{year}", "2027", "{code}", "refused", "{service}", "shop", "{execution}",
 		fmt.Sprint(waitingPlan.Execution.ID), "{plan}", "rest", "{step}", "nosuch", "{$}", "", "{file...}", "app.js")

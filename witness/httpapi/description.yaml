@@ -221,6 +221,12 @@ operations:
         description: The signed report. Store it unmodified, or its signatures cannot be verified.
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}}
   get-year-report: *report
+  get-service-report:
+    description: The report covers all services, so it requires a role without a scope. The report of the current month is marked as partial.
+    responses:
+      "200":
+        description: The signed report. Store it unmodified, or its signatures cannot be verified. The JSON contains the hashes of the HTML and CSV files.
+        content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}, text/csv: {schema: {type: string}}, application/zip: {schema: {type: string}}}
   run-drill:
     description: Requires the switchover permission. A `witness-loss` drill requires the `witnesses` permission instead. A `fence-test`, `partition` or `delay` drill can lead to a power-off, so it also requires the fence permission.
     responses:

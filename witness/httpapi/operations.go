@@ -695,6 +695,15 @@ func (a *API) operationTable() map[string][]operation {
 		},
 		"services": {
 			{
+				id:          "get-service-report",
+				route:       "GET /v1/service-reports/{month}",
+				permission:  access.PermissionRead,
+				unwatchable: true,
+				register:    serveRaw(a.getServiceReport),
+				unavailable: noReports,
+				summary:     "Get the signed service level report of a month",
+			},
+			{
 				id:         "list-services",
 				route:      "GET /v1/services",
 				permission: access.PermissionRead,

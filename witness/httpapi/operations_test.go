@@ -212,6 +212,7 @@ var calls = map[string]struct {
 	"run-drill":             {"/v1/drills/check/run", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"skip-drill":            {"/v1/drills/check/skip", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"get-report":            {"/v1/reports/1", "", readers},
+	"get-service-report":    {"/v1/service-reports/2027-03", "", readers},
 	"get-year-report":       {"/v1/annual-reports/2027", "", readers},
 	"add-note": {
 		"/v1/reports/1/notes",

@@ -66,7 +66,7 @@ func (a *API) getYearReport(ctx context.Context, in *yearReportInput) (*file, er
 }
 
 // renderSignedReport waits until the local state is current, has the witnesses sign a report, and
-// returns it as JSON or HTML.
+// returns it in the given format.
 func (a *API) renderSignedReport(ctx context.Context, opts report.Options, format string) (*file, error) {
 	if _, err := a.readState(ctx, true); err != nil {
 		return nil, err
@@ -75,8 +75,15 @@ func (a *API) renderSignedReport(ctx context.Context, opts report.Options, forma
 	if err != nil {
 		return nil, err
 	}
-	if format == "json" {
+	switch format {
+	case "json":
 		return &file{"application/json", signed.JSON()}, nil
+	case "csv":
+		table, err := signed.CSV()
+		return &file{"text/csv; charset=utf-8", table}, err
+	case "zip":
+		archive, err := signed.ZIP()
+		return &file{"application/zip", archive}, err
 	}
 	page, err := signed.HTML()
 	return &file{"text/html; charset=utf-8", page}, err

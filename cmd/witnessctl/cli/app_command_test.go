@@ -29,7 +29,7 @@ var readOnlyCommands = []string{
 	"doctor", "drill", "drill history", "drill list", "epoch", "epoch admit", "epoch get", "epoch verify", "events",
 	"execution", "execution list", "execution show", "explain", "fence", "fence history", "fence status", "fence test",
 	"help", "init", "join", "plan", "plan list", "plan show", "qnetd", "qnetd status", "report",
-	"service", "service list", "service show",
+	"service", "service list", "service report", "service show",
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
 	"whatif",
 }

@@ -54,7 +54,8 @@ command exits with 5 (not fully verified) instead of 0.
 
 The command also verifies the HTML or JSON report of an execution (one run of a recovery plan
 or drill). A report is valid if two witnesses have signed it, and the text that it displays
-matches the signed data embedded in it.
+matches the signed data embedded in it. The same applies to a service level report. To verify
+its CSV file too, pass that file with --csv.
 
 Exit codes of this command:
   0  the whole file is verified
@@ -214,7 +215,8 @@ func readAuditKeys(path string) ([]archive.Key, error) {
 // exported audit log or a signed report offline. Tampering exits with ExitRefused, and an
 // incomplete verification with ExitUnconfirmed.
 func (a *app) verifyAudit(c *cobra.Command) action {
-	var keyFile string
+	var keyFile, csvFile string
+	c.Flags().StringVar(&csvFile, "csv", "", "CSV `FILE` of a service level report, to verify with the signed report")
 	c.Flags().StringVar(&keyFile, "keys", "",
 		"`FILE` with trusted public keys, as printed by 'witnessctl audit keys -o json'")
 	return func(_ context.Context, args []string) error {
@@ -237,7 +239,11 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		file := bufio.NewReader(in)
 		// For a short file, Peek returns the available bytes with an error that can be ignored.
 		if start, _ := file.Peek(report.SniffLen); report.LooksLikeReport(start) {
-			return a.verifyReport(file, keys)
+			return a.verifyReport(file, keys, csvFile)
+		}
+		if csvFile != "" {
+			return errors.New("nothing was verified, because --csv requires a report as the argument. " +
+				"Pass the HTML or JSON file of the service level report")
 		}
 		r, err := archive.Verify(file, keys)
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -120,8 +121,8 @@ func (a *app) sendReportNote(ctx context.Context, id string, request api.ReportN
 
 // verifyReport checks the signatures of a report against the trusted keys, without contacting a
 // witness. A modified report exits with ExitRefused. A report that lacks trusted signatures from
-// two witnesses exits with ExitUnconfirmed.
-func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
+// two witnesses exits with ExitUnconfirmed. csvPath names a CSV file to check too, or is "".
+func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) error {
 	file, err := io.ReadAll(io.LimitReader(in, 64<<20))
 	if err != nil {
 		return err
@@ -131,6 +132,11 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 		trusted[k.PublicKey] = report.TrustedKey{Witness: k.Witness, RetiredIndex: k.UntilIndex}
 	}
 	result, err := report.Verify(file, trusted)
+	if err == nil && csvPath != "" {
+		var table []byte
+		table, err = os.ReadFile(csvPath)
+		result.CheckCSV(table)
+	}
 	if err == nil {
 		err = a.print(result, func(w io.Writer) {
 			if result.Error == "" {
@@ -144,6 +150,9 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 			if result.IsValid() {
 				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n",
 					strings.Join(result.SignedBy, ", "))
+			}
+			if result.IsValid() && csvPath != "" {
+				fmt.Fprintln(w, "Verified: the CSV file matches the signed report.")
 			}
 		})
 	}

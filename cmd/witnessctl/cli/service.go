@@ -39,6 +39,7 @@ status of its dependencies. A third party without a health check has the status 
 				short:    "Show a service's objectives, impact, contacts and dependencies",
 				example:  "  witnessctl service show checkout",
 			},
+			a.serviceReportCommand(),
 		},
 	}
 }

@@ -1,9 +1,10 @@
-// Package report builds audit reports for one execution of a drill or recovery plan, and for a year
-// of drills. A report is JSON that the witnesses sign. Its HTML form is one file that embeds this
-// JSON and is derived from it byte for byte.
+// Package report builds audit reports for one execution of a drill or recovery plan, for a year of
+// drills, and for the service levels of a month. A report is JSON that the witnesses sign. Its HTML
+// form is one file that embeds this JSON and is derived from it byte for byte.
 //
 // Start reading at [Build]. [ReportSigner] collects the signatures, and [Verify] checks a file
-// without contacting a witness. The user guide is docs/guides/drills.md.
+// without contacting a witness. The user guides are docs/guides/drills.md and
+// docs/guides/service-reports.md.
 package report
 
 import (
@@ -27,7 +28,7 @@ import (
 // change freely.
 const FormatVersion = 1
 
-// Report is the content that the witnesses sign. Either Execution or Year is set.
+// Report is the content that the witnesses sign. One of Execution, Year and ServiceLevels is set.
 type Report struct {
 	Format         int       `json:"quorate_report"`
 	WitnessCluster string    `json:"witness_cluster"`
@@ -36,6 +37,10 @@ type Report struct {
 
 	// HTMLHash is the hexadecimal SHA-256 of the HTML file up to its signature block.
 	HTMLHash string `json:"html_sha256"`
+	// CSVHash is the hexadecimal SHA-256 of the CSV file. Only a service level report has one.
+	CSVHash string `json:"csv_sha256,omitempty"`
+
+	ServiceLevels *Month `json:"service_levels,omitempty"`
 
 	// Result is also set for an execution that is not a drill.
 	Result    *drill.Result       `json:"result,omitempty"`
@@ -78,10 +83,11 @@ type Summary struct {
 	Trend drill.Trend `json:"trend"`
 }
 
-// Options selects a report: that of an execution, or that of a calendar year in UTC.
+// Options selects a report: that of an execution, or that of a calendar year or month in UTC.
 type Options struct {
 	Execution uint64 `json:"execution,omitempty"`
 	Year      int    `json:"year,omitempty"`
+	Month     string `json:"month,omitempty"`
 	Head      uint64 `json:"head"` // Head is the sequence number of the report's [AuditHead].
 }
 
@@ -96,6 +102,22 @@ func Build(s *witness.State, options Options) (*Report, error) {
 	if err != nil {
 		return r, err
 	}
+	if r.ServiceLevels != nil {
+		r.CSVHash = hexDigest(renderCSV(r.ServiceLevels))
+	} else if err := r.setTopology(s); err != nil {
+		return nil, err
+	}
+	encoded, err := json.Marshal(r)
+	if err != nil {
+		return nil, err
+	}
+	body, err := renderHTML(encoded)
+	r.HTMLHash = hexDigest(body)
+	return r, err
+}
+
+// setTopology fills in the map of the sites and hosts that the report concerns.
+func (r *Report) setTopology(s *witness.State) error {
 	var mapOptions topology.MapOptions
 	if r.Execution != nil {
 		mapOptions.Clusters = slices.DeleteFunc(r.Execution.Clusters(), func(name string) bool {
@@ -114,20 +136,11 @@ func Build(s *witness.State, options Options) (*Report, error) {
 		}
 	}
 	m, err := topology.Analyze(s.Config).BuildMap(s, mapOptions)
-	if err != nil {
-		return nil, err
-	}
 	r.Topology = &m
-	encoded, err := json.Marshal(r)
-	if err != nil {
-		return nil, err
-	}
-	body, err := renderHTML(encoded)
-	r.HTMLHash = hexDigest(body)
-	return r, err
+	return err
 }
 
-// collectFacts returns the selected report without its topology map and its HTML hash.
+// collectFacts returns the selected report without its topology map and its hashes.
 func collectFacts(state *witness.State, options Options) (*Report, error) {
 	r := &Report{
 		Format:         FormatVersion,
@@ -143,6 +156,11 @@ func collectFacts(state *witness.State, options Options) (*Report, error) {
 		return nil, entry.Errorf(entry.CodeConflict,
 			"cannot generate the report, because this witness's audit log does not have event %d. "+
 				"The witness may be lagging behind the others. Try again in a moment", options.Head)
+	}
+	if options.Month != "" {
+		var err error
+		r.ServiceLevels, err = buildMonth(state, options.Month)
+		return r, err
 	}
 	if options.Year != 0 {
 		r.setYearFacts(state)

@@ -119,6 +119,8 @@ type Verification struct {
 	Title          string    `json:"title,omitempty"`
 	WitnessCluster string    `json:"witness_cluster,omitempty"`
 	Head           AuditHead `json:"head,omitzero"`
+	// CSVHash is the signed SHA-256 of the report's CSV file, if the report has such a file.
+	CSVHash string `json:"csv_sha256,omitempty"`
 	// Error explains why the file is unreadable or has been modified.
 	Error string `json:"error,omitempty"`
 	// SignedBy names the witnesses that have a valid signature with a trusted key.
@@ -132,6 +134,15 @@ type Verification struct {
 // a signature to the file.
 func (p *Verification) IsValid() bool {
 	return p.Error == "" && len(p.SignedBy) >= 2 && len(p.UnknownKeys) == 0
+}
+
+// CheckCSV sets Error unless a CSV file is the one whose hash the verified report contains.
+func (p *Verification) CheckCSV(file []byte) {
+	if p.Error == "" && hexDigest(file) != p.CSVHash {
+		p.Error = "the CSV file does not match the signed report. " +
+			"The file was modified, or belongs to another report. " +
+			"To get matching files, run `witnessctl service report --format zip`"
+	}
 }
 
 // Verify checks the signatures of a report file in HTML or JSON, and that an HTML page matches its
@@ -186,5 +197,6 @@ func Verify(file []byte, trusted map[string]TrustedKey) (*Verification, error) {
 	verification.Title = report.Title()
 	verification.WitnessCluster = report.WitnessCluster
 	verification.Head = report.Head
+	verification.CSVHash = report.CSVHash
 	return verification, nil
 }

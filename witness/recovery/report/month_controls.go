@@ -1,0 +1,146 @@
+package report
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/service/availability"
+)
+
+const disclaimer = "This report is evidence for an assessment. It does not state or imply compliance with any law " +
+	"or standard. Each control also has requirements that Quorate cannot observe."
+
+// Method explains how one kind of figure was measured.
+type Method struct {
+	Figure     string `json:"figure"`
+	Method     string `json:"method"`
+	Resolution string `json:"resolution"`
+}
+
+var methods = []Method{
+	{
+		Figure: "Availability and downtime",
+		Method: "Each witness continuously sends test writes to each cluster that has an endpoint. " +
+			"A cluster is down while the writes of most observing witnesses fail or take more than 1 second. " +
+			"A service is down while any of its clusters is down, including during planned switchovers and drills. " +
+			"Applications and third parties are not measured.",
+		Resolution: "The test interval of the service. A shorter outage can go unnoticed.",
+	},
+	{
+		Figure: "Unobserved time",
+		Method: "Time is unobserved unless a majority of the witnesses has measured it. " +
+			"This includes time before the service was configured, and time without an endpoint. " +
+			"Writes that succeed while the witnesses have no quorum do not count as availability. " +
+			"An availability target is met only if it would still be met with all unobserved time as downtime.",
+		Resolution: "Up to 35 seconds of observations are discarded if an endpoint changes or most witnesses stop.",
+	},
+	{
+		Figure: "Incidents and RTO",
+		Method: "An incident lasts from the last confirmed test write to the next one. " +
+			"Outages that are at most 2 seconds apart form one incident. " +
+			"The RTO is met only if the longest incident plus all unobserved time is within the RTO.",
+		Resolution: "Stated for each incident. It applies to the start and to the end.",
+	},
+	{
+		Figure: "Data loss and RPO",
+		Method: "After each change of primary, a witness counts its confirmed test writes that the new primary " +
+			"lacks. After a failover without synchronous replication, only a lower and an upper bound are known.",
+		Resolution: "One test write, which stands for at most the test interval.",
+	},
+	{
+		Figure:     "Drills",
+		Method:     "The witnesses record the result of each drill, including drills that were missed or skipped.",
+		Resolution: "The report of each drill states the resolution of its measurements.",
+	},
+	{
+		Figure:     "Risks",
+		Method:     "The Raft leader repeats the risk analysis, and records when each risk appears and disappears.",
+		Resolution: "A risk must be present or absent for one minute before the change is recorded.",
+	},
+}
+
+// Control relates a requirement of a law or standard to the evidence in the report.
+type Control struct {
+	Framework   string `json:"framework"`
+	Clause      string `json:"clause"`
+	Requirement string `json:"requirement"` // Requirement is a summary, and not the legal text.
+	// Evidence states what the report contains on the subject, which may be nothing.
+	Evidence string `json:"evidence"`
+}
+
+// mapControls returns the availability controls with the evidence of this month.
+func (m *Month) mapControls() []Control {
+	uptime := "Availability against target: " +
+		m.countResults(func(s *ServiceLevel) availability.Result { return s.AvailabilityResult }) + "."
+	recovery := fmt.Sprintf("RTO: %s. RPO: %s.",
+		m.countResults(func(s *ServiceLevel) availability.Result { return s.RTOResult }),
+		m.countResults(func(s *ServiceLevel) availability.Result { return s.RPOResult }))
+	drills := "Drills, without dry runs: " + m.countDrills(func(kind string) bool { return kind != drill.KindDryRun })
+	restores := "Restore drills: " + m.countDrills(func(kind string) bool { return kind == drill.KindRestore })
+	incidentCount, withObjectives := 0, 0
+	for i := range m.Services {
+		incidentCount += m.Services[i].IncidentCount
+		if m.Services[i].RTO > 0 && m.Services[i].RPO != nil {
+			withObjectives++
+		}
+	}
+	incidents := fmt.Sprintf("Incidents, counted for each affected service: %d.", incidentCount)
+	objectives := fmt.Sprintf("Services with both an RTO and an RPO: %d of %d.", withObjectives, len(m.Services))
+
+	const gdpr, hipaa, pci, dora, iso = "GDPR", "HIPAA Security Rule", "PCI DSS 4.0.1", "DORA", "ISO 22301:2019"
+	return []Control{
+		{gdpr, "Article 32(1)(b)", "Ongoing availability and resilience of processing systems", uptime},
+		{gdpr, "Article 32(1)(c)", "Timely restoration of availability after an incident", recovery},
+		{gdpr, "Article 32(1)(d)", "Regular testing of the effectiveness of measures", drills},
+		{hipaa, "164.308(a)(7)(ii)(A)", "Data backup plan", restores},
+		{hipaa, "164.308(a)(7)(ii)(B)", "Disaster recovery plan", recovery},
+		{hipaa, "164.308(a)(7)(ii)(D)", "Testing and revision procedures", drills},
+		{hipaa, "164.308(a)(7)(ii)(E)", "Applications and data criticality analysis", objectives},
+		{pci, "Requirement 12.10.1", "Recovery and continuity procedures in the incident response plan", recovery},
+		{pci, "Requirement 12.10.2", "Test of the incident response plan at least every 12 months", drills},
+		{dora, "Article 8(2)", "Continuous identification of sources of ICT risk", m.Risks.summarize()},
+		{dora, "Article 11(6)", "Test of continuity and recovery plans at least yearly", drills},
+		{dora, "Article 12(2)", "Periodic tests of backup and restoration procedures", restores},
+		{dora, "Article 12(6)", "Recovery time and recovery point objectives for each function", objectives},
+		{dora, "Article 17(2)", "Records of ICT-related incidents", incidents},
+		{iso, "Clause 8.2.2", "Business impact analysis", objectives},
+		{iso, "Clause 8.2.3", "Risk assessment", m.Risks.summarize()},
+		{iso, "Clause 8.5", "Exercise programme", drills},
+		{iso, "Clause 9.1", "Monitoring, measurement, analysis and evaluation", uptime + " " + recovery},
+	}
+}
+
+// resultOrder lists the results from the worst to the best.
+var resultOrder = []availability.Result{
+	availability.Missed, availability.Unknown, availability.NotTested, availability.NoObjective, availability.Met,
+}
+
+// countResults formats the number of services with each result, such as "1 missed, 3 met".
+func (m *Month) countResults(resultOf func(*ServiceLevel) availability.Result) string {
+	counts := map[availability.Result]int{}
+	for i := range m.Services {
+		counts[resultOf(&m.Services[i])]++
+	}
+	var parts []string
+	for _, result := range resultOrder {
+		if counts[result] > 0 {
+			parts = append(parts, fmt.Sprint(counts[result], " ", formatResult(result)))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// countDrills formats the number of drills of some kinds with each outcome.
+func (m *Month) countDrills(includes func(kind string) bool) string {
+	outcomes := map[string]int{}
+	for _, d := range m.Drills {
+		if includes(d.Kind) {
+			outcomes[d.Result]++
+		}
+	}
+	if len(outcomes) == 0 {
+		return "none in this period."
+	}
+	return FormatOutcomeCounts(outcomes) + "."
+}
