@@ -76,6 +76,7 @@ nav:
           - Network drills: guides/network-drills.md
           - Business services: guides/services.md
           - What-if analysis: guides/what-if.md
+          - guides/service-reports.md
           - guides/maintenance.md
           - guides/replace-witness.md
           - guides/backup.md
