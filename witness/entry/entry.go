@@ -3,6 +3,7 @@ package entry
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -29,8 +30,17 @@ func (t Time) String() string { return time.Duration(t).String() }
 // Duration is a time span that is written as text, such as "60s".
 type Duration time.Duration
 
-// MarshalText formats the duration like [time.Duration.String].
-func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+const day = 24 * time.Hour
+
+// MarshalText formats a whole number of days like "90d", and any other duration like
+// [time.Duration.String].
+func (d Duration) MarshalText() ([]byte, error) {
+	v := time.Duration(d)
+	if days := int64(v / day); v%day == 0 && days > 0 && days <= math.MaxUint16 {
+		return fmt.Appendf(nil, "%dd", days), nil
+	}
+	return []byte(v.String()), nil
+}
 
 // UnmarshalText parses a duration with [ParseDuration].
 func (d *Duration) UnmarshalText(text []byte) error {
@@ -48,7 +58,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	if number, isInDays := strings.CutSuffix(text, "d"); isInDays {
 		// A 16-bit number of days cannot overflow a Duration.
 		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
-			return time.Duration(days) * 24 * time.Hour, nil
+			return time.Duration(days) * day, nil
 		}
 	}
 	return time.ParseDuration(text)

@@ -12,7 +12,7 @@ document:
         An operation that accepts If-None-Match returns an ETag. Errors use the format of RFC 9457.
       - Under /v1, a request with an unknown or duplicate query parameter or body field is refused.
       - From release 1.0 on, the values of an `enum` do not change within /v1. An `x-extensible-enum` lists the current values, and later releases may add more. Responses may gain new fields.
-      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. For a numeric duration, `x-unit` gives the unit.
+      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. The configuration also uses whole days, such as 90d. For a numeric duration, `x-unit` gives the unit.
       - `x-permission` is the permission that an operation requires, and `x-roles` lists the roles that have it. A role can be limited to a cluster, a site or a tier. The admin role has all permissions.
       - This document is at /openapi.json and /openapi.yaml, and as OpenAPI 3.0 at /openapi-3.0.json and /openapi-3.0.yaml.
     license: {name: Apache-2.0, url: "https://www.apache.org/licenses/LICENSE-2.0"}

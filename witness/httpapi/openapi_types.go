@@ -123,6 +123,7 @@ func (n *annotations) annotateField(s object, schema, name string, t reflect.Typ
 		setUnit(s, "seconds")
 	case reflect.TypeFor[entry.Duration]():
 		setUnit(s, "go-duration")
+		s["pattern"] = goDurationPattern + `|^[0-9]+d$` // See entry.ParseDuration.
 	default:
 		n.annotateUnit(s, schema+"."+name, name)
 	}
