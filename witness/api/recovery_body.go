@@ -44,7 +44,7 @@ type DrillView struct {
 	Until         time.Time `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
 	BlockedReason string    `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
 	Running       uint64    `json:"running,omitempty" doc:"the ID of the drill's execution while it runs"`
-	// LastResult is nil if the drill has no result yet.
+	// LastResult is nil if the drill has no result yet, or if the caller may not read that result.
 	LastResult *DrillResult `json:"last,omitempty"`
 }
 

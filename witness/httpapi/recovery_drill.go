@@ -74,6 +74,10 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (a
 		if run := s.Drills.Running; run != nil && run.Drill == spec.Name {
 			d.Running = run.Execution
 		}
+		// A network drill also tests the clusters that share a host with its own cluster.
+		if r := last[spec.Name]; r != nil && !canReadAllClusters(canRead, r.Clusters) {
+			d.LastResult = nil
+		}
 		if canRead(spec.Cluster, "") {
 			out.Drills = append(out.Drills, d)
 		}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 func TestServicesAreFilteredByPermission(t *testing.T) {
@@ -39,5 +41,19 @@ services:
 	for _, name := range []string{"payroll", "missing"} {
 		must.Contain(t, d.expectStatus(http.StatusNotFound, "GET", "/v1/services/"+name, "", "Who", "bot"),
 			"does not exist, or you may not view it")
+	}
+}
+
+// The result of a network drill also names the clusters that share a host with the drill's cluster.
+func TestDrillListHidesResultsOfOtherClusters(t *testing.T) {
+	d, _ := newSecuredDemo(t)
+	d.expectStatus(http.StatusOK, "PATCH", "/v1/config", `drills: [{name: shared, kind: dry-run, cluster: demo}]`,
+		"Who", "admin")
+	result := &drill.Result{ID: 1, Drill: "shared", Outcome: drill.Passed, Clusters: []string{"demo", "other"}}
+	must.NoError(t, d.mem.State().Drills.Load(&drill.Snapshot{Results: []*drill.Result{result}}))
+	for who, want := range map[string]bool{"viewer": true, "bot": false} {
+		drills := expectJSON[api.DrillsBody](d, http.StatusOK, "GET", "/v1/drills", "", "Who", who).Drills
+		must.Equal(t, len(drills), 1, who)
+		must.Equal(t, drills[0].LastResult != nil, want, who)
 	}
 }
