@@ -98,6 +98,8 @@ type Policy interface {
 	RuleIDs() []string
 	// RuleClusters returns the clusters of the configured rules that some overrides name.
 	RuleClusters(overrides []string) []string
+	// IsInNetworkDrill reports whether a running drill has started a network fault in a cluster.
+	IsInNetworkDrill(cluster string) bool
 }
 
 // These limits on the history bound the memory use and the size of snapshots. Older items remain in

@@ -34,6 +34,9 @@ type Transition struct {
 	// Blackout reports that all witnesses were down during the transition, so that its durations
 	// come from wall clocks.
 	Blackout bool `json:"blackout,omitempty"`
+	// NetworkDrill reports that the transition began during a partition or delay drill. Such a drill
+	// differs from a real failure, so forecasts ignore the durations of the transition.
+	NetworkDrill bool `json:"network_drill,omitempty"`
 }
 
 // The kinds and states of a transition.
@@ -81,6 +84,7 @@ func (tx Tx) StartTransition(c *Cluster, transition Transition) {
 	transition.ID = tx.Entry.Index
 	transition.Epoch = c.Epoch
 	transition.State = TransitionRunning
+	transition.NetworkDrill = tx.State.Policy.IsInNetworkDrill(c.Name)
 	transition.From = tx.TruncateClientText(transition.From)
 	transitions := append([]*Transition(nil), c.Transitions...)
 	if len(transitions) >= keepTransitions {

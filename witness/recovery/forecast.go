@@ -72,7 +72,7 @@ func (e *Execution) isComparableTo(old *Execution) bool {
 // or in switchovers.
 func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bool) (outages []time.Duration) {
 	for _, e := range executions {
-		if e.Target(c.Name) == nil || e.coversFailover(c) != ofFailovers {
+		if e.Target(c.Name) == nil || e.coversNetworkDrill(c) || e.coversFailover(c) != ofFailovers {
 			continue
 		}
 		for _, s := range slices.Backward(e.Steps) {
@@ -94,10 +94,21 @@ func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bo
 // clusters.
 func (e *Execution) coversFailover(c *cluster.Cluster) bool {
 	if e.Mode != ModeAfterFailover {
-		return e.Mode == ModeFailover || e.ExpectsFailover(c.Name)
+		return e.Mode == ModeFailover
 	}
 	return slices.ContainsFunc(c.Transitions, func(transition *cluster.Transition) bool {
 		return transition.Epoch == e.Target(c.Name).Epoch && transition.Kind == cluster.TransitionFailover
+	})
+}
+
+// coversNetworkDrill reports whether an execution is a partition or delay drill, or has followed a
+// change of primary during such a drill. See [cluster.Transition.NetworkDrill].
+func (e *Execution) coversNetworkDrill(c *cluster.Cluster) bool {
+	if e.Mode != ModeAfterFailover {
+		return e.Fault != nil
+	}
+	return slices.ContainsFunc(c.Transitions, func(transition *cluster.Transition) bool {
+		return transition.Epoch == e.Target(c.Name).Epoch && transition.NetworkDrill
 	})
 }
 
@@ -107,7 +118,7 @@ func recordedOutages(c *cluster.Cluster, ofFailovers bool) (outages []time.Durat
 	for _, transition := range slices.Backward(c.Transitions) {
 		isFailover := transition.Kind == cluster.TransitionFailover
 		isWanted := transition.Kind != cluster.TransitionInterruption && isFailover == ofFailovers
-		if length, _, ok := transition.Outage(); ok && isWanted {
+		if length, _, ok := transition.Outage(); ok && isWanted && !transition.NetworkDrill {
 			outages = append(outages, length)
 		}
 	}

@@ -31,6 +31,15 @@ func (e *Execution) ExpectsFailover(cluster string) bool {
 	return e.Fault != nil && slices.Contains(e.Fault.Failovers, cluster)
 }
 
+// IsInNetworkDrill reports whether an open execution has started a network fault in a cluster. It
+// implements [cluster.Policy].
+func (b *State) IsInNetworkDrill(name string) bool {
+	hasBegunFault := func(s *Step) bool { return s.beginsNetworkFault() && s.Dispatched }
+	return slices.ContainsFunc(b.OpenExecutions(), func(e *Execution) bool {
+		return e.Target(name) != nil && slices.ContainsFunc(e.Steps, hasBegunFault)
+	})
+}
+
 // beginsNetworkFault reports whether the step starts a network fault on its host.
 func (s *StepSpec) beginsNetworkFault() bool { return s.hasAction(StepNetwork, api.FaultBegin) }
 

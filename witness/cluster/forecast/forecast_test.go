@@ -161,6 +161,10 @@ func TestTimeIsMeasuredOnlyFromSimilarFailovers(t *testing.T) {
 		memlog.PutDemoKey("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
 	l.Advance(time.Minute)
 	must.Contain(t, forecastSummary(l), "pg1 would take over in about 40 s.", "The time was measured", "is untested")
+	past := l.DemoCluster().Transitions[len(l.DemoCluster().Transitions)-1]
+	past.NetworkDrill = true
+	must.Contain(t, forecastSummary(l), "The time is estimated from the settings")
+	past.NetworkDrill = false
 	l.MustApply(observationFrom("w1", host.Observation{
 		Host:        "h2",
 		Kind:        host.SignalPower,

@@ -81,6 +81,26 @@ func TestPartitionOfPrimary(t *testing.T) {
 	w.expectOutcome(drill.NotMeasured, "RTO and RPO of db were not measured")
 }
 
+// A failover in a partition drill is slower than a real one, so it must not predict a real one.
+func TestForecastsIgnoreNetworkDrills(t *testing.T) {
+	w := newWorld(t, networkDrills)
+	w.startNetworkDrill("cut")
+	w.failOver()
+	w.expectOutcome(drill.Passed)
+	transitions := memlog.RoundTripState(t, w.state).Cluster("db").Transitions
+	must.Equal(t, transitions[len(transitions)-1].NetworkDrill, true)
+	_, view := w.buildViews()
+	forecasts, _ := view.Forecasts(&recovery.Execution{
+		Mode:    recovery.ModeFailover,
+		Targets: []recovery.ClusterTarget{{Cluster: "db"}},
+	})
+	must.Equal(t, len(forecasts[0].Outages), 0, forecasts)
+
+	w.switchOver("n")
+	transitions = w.state.Cluster("db").Transitions
+	must.Equal(t, transitions[len(transitions)-1].NetworkDrill, false)
+}
+
 // The agents report success in all these drills, so only the witnesses' observations can fail them.
 func TestNetworkDrillResultIsObserved(t *testing.T) {
 	loseContact := func(w *world) {
