@@ -68,6 +68,7 @@ nav:
           - guides/certificates.md
           - guides/alerts.md
           - guides/monitoring.md
+          - Drift between members: guides/drift.md
           - guides/recovery-plans.md
           - guides/measuring.md
           - Connection draining: guides/connection-draining.md

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/task"
+	"github.com/quorate/quorate/witness/agent/task/memberconfig"
 	"github.com/quorate/quorate/witness/agent/task/netfault"
 	"github.com/quorate/quorate/witness/client"
 )
@@ -52,6 +53,9 @@ func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log 
 		if err == nil {
 			w, err = task.Open(t, c.StateDir, witnesses, log)
 		}
+		if err == nil && t.Drift != nil {
+			err = startDriftReporter(ctx, c, t, log)
+		}
 		if err != nil {
 			end()
 			return nil, err
@@ -59,4 +63,26 @@ func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log 
 		workers.Go(func() { w.Run(ctx) })
 	}
 	return end, nil
+}
+
+// startDriftReporter starts to report the configuration of this host's member to every witness,
+// until ctx ends. The agent does not wait for the reporter when it exits, because the reporter can
+// be stuck in a file system that does not respond.
+func startDriftReporter(ctx context.Context, c *agent.Config, t *task.Config, log *slog.Logger) error {
+	reporter := &memberconfig.Reporter{
+		Config:    t.Drift,
+		Cluster:   t.Cluster,
+		Host:      t.Host,
+		Witnesses: map[string]*client.Client{},
+		Log:       log.With("cluster", t.Cluster),
+	}
+	for _, url := range c.Client.Witnesses {
+		witness, err := client.New([]string{url}, c.Client.Identity, client.Options{KeepAlive: true})
+		if err != nil {
+			return err
+		}
+		reporter.Witnesses[url] = witness
+	}
+	go reporter.Run(ctx)
+	return nil
 }

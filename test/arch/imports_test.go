@@ -33,6 +33,7 @@ var corePackages = map[string][]string{
 	"witness/cluster/corosync/vote":       nil,
 	"witness/cluster/example":             {"witness/cluster"},
 	"witness/cluster/lease":               {"witness/cluster"},
+	"witness/cluster/slots":               {"witness/cluster"},
 	"witness/pool":                        {"witness/host"},
 	"witness/zone":                        {"witness/host"},
 	"witness/access":                      {"witness/host"},

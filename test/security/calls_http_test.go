@@ -42,6 +42,7 @@ var httpInputs = map[string]string{
 	"list-events":              "?since=0",
 	"follow-reads":             "?read=/v1/status",
 	"report-backup":            `{"host":"crm1"}`,
+	"report-member":            `{"host":"crm1","digest":"d"}`,
 	"list-tasks":               "?host=crm1",
 	"end-task":                 `{"host":"crm1","text":"test"}`,
 	"invite":                   `{}`,

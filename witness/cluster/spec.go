@@ -81,6 +81,9 @@ type ClusterSpec struct {
 
 	// DependsOn lists the clusters that this one needs. Recovery plans move those first.
 	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"`
+
+	// Drift configures the comparison of the members with each other.
+	Drift DriftSpec `json:"drift,omitzero" yaml:"drift,omitempty"`
 }
 
 // PatroniSpec has the settings that only clusters of the kind patroni accept.

@@ -44,6 +44,7 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		}
 		kind.Validate(v, path, spec)
 		validatePowerOn(v, path, spec, kind)
+		validateDrift(v, path, spec)
 	}
 	validateSharing(v, list, kinds)
 }

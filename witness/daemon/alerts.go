@@ -34,6 +34,7 @@ func (p *components) openAlerts() error {
 	}}
 	p.evaluator.Sources = append(p.evaluator.Sources, condition.AlertingConditions)
 	p.openChecks()
+	p.openMemberReports()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.evaluator.Conditions}
 	p.notifier = &notify.Notifier{
 		Node:             p.node,

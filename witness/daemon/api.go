@@ -55,6 +55,8 @@ func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 		Metrics:                promhttp.HandlerFor(p.registry, promhttp.HandlerOpts{}),
 
 		Checker:          p.serviceChecker,
+		MemberReports:    p.memberReports,
+		Traffic:          p.traffic,
 		Baselines:        p.learner.Report,
 		ConfigChecks:     drivers.ManifestChecks(p.fencer.CheckSettings),
 		FenceWarnings:    p.fenceChecker.Warnings,

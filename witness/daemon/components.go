@@ -23,6 +23,8 @@ import (
 	"github.com/quorate/quorate/witness/alert/watch"
 	"github.com/quorate/quorate/witness/audit/trail"
 	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/cluster/memberdrift"
+	"github.com/quorate/quorate/witness/cluster/traffic"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host/drivers"
@@ -66,6 +68,8 @@ type components struct {
 	plans           *runner.Runner
 	availability    *recorder.Recorder
 	serviceChecker  *check.Checker
+	memberReports   *memberdrift.Store
+	traffic         *traffic.Meter
 	learner         *learner.Learner
 	statusCollector *condition.Collector
 	evaluator       *condition.Evaluator

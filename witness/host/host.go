@@ -19,6 +19,8 @@ type Site struct {
 	// Networks lists the networks of the clients at this site. Pools with the choice "network"
 	// direct these clients to nearby targets.
 	Networks []string `json:"networks,omitempty" yaml:"networks,omitempty"`
+	// EgressPrice is nil if the price of the data that leaves the site is unknown.
+	EgressPrice *EgressPrice `json:"egress_price,omitempty" yaml:"egress_price,omitempty"`
 }
 
 // Device is the configuration of a fence device, which switches the power of a host. Examples are a

@@ -108,6 +108,7 @@ func (v *Validator) CheckSites(list []Site) {
 	for i, s := range list {
 		v.CheckName(v.DefinedNames("site"), fmt.Sprintf("sites[%d].name", i), s.Name, "site")
 		v.HasClientNetworks = v.HasClientNetworks || len(s.Networks) > 0
+		v.checkEgressPrice(fmt.Sprintf("sites[%d].egress_price", i), s.EgressPrice)
 		for k, n := range s.Networks {
 			if _, err := netip.ParsePrefix(n); err != nil {
 				v.Add(fmt.Sprintf("sites[%d].networks[%d]", i, k), "%q is not a network such as 10.1.0.0/16", n)

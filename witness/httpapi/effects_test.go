@@ -179,7 +179,7 @@ var harmless = map[string][]string{
 		"cancel", "deny", "deny-execution", "pause-execution", "abort-execution", "skip-drill",
 	},
 	"a member reports about itself": {
-		"acquire", "renew", "renew-all", "release", "end-task", "report-backup", "report-sbd",
+		"acquire", "renew", "renew-all", "release", "end-task", "report-backup", "report-member", "report-sbd",
 	},
 	"it changes no primary and no power": {
 		"fence-test", "validate-config", "prepare-cluster", "override-pool", "add-note", "acknowledge-alert",

@@ -34,6 +34,9 @@ type operation struct {
 	urgent bool
 	// routine marks calls that arrive every few seconds, which are logged only at debug level.
 	routine bool
+	// periodic marks frequent reports, which are also logged only at debug level. Unlike the
+	// rejection of a routine call, the rejection of a report does not delay fencing.
+	periodic bool
 	// createsRequest marks operations that submit a fencing or switchover request. Their errors
 	// state whether the request had an effect.
 	createsRequest bool
@@ -49,6 +52,8 @@ type operation struct {
 	// maxBody is the size limit in bytes for a body that is a file. It is 0 for a JSON body with
 	// the default limit.
 	maxBody int64
+	// maxJSONBody is the size limit in bytes for a JSON body, or 0 for the default limit.
+	maxJSONBody int64
 	// unavailable is returned instead of calling the handler, if this witness lacks a component
 	// that the operation needs.
 	unavailable error
@@ -79,6 +84,8 @@ func (a *API) operationTable() map[string][]operation {
 		"this witness cannot issue certificates or invitations, because it has no certificate itself. "+
 			"See docs/guides/certificates.md")
 	noChecks := errorIf(o.Checker == nil, entry.CodeNotFound, "health checks are not available on this witness")
+	noMemberReports := errorIf(o.MemberReports == nil, entry.CodeNotFound,
+		"reports about members are not available on this witness")
 	noReports := errorIf(o.SignedReport == nil, entry.CodeNotFound, "signed reports are not available on this witness")
 	noSessions := errorIf(o.Sessions == nil, entry.CodeNotFound,
 		"sign-in is not available, because this witness does not authenticate clients")
@@ -279,6 +286,54 @@ func (a *API) operationTable() map[string][]operation {
 				register:    serveState(a.clusterLag),
 				unavailable: noChecks,
 				summary:     "Get the replication lag of a cluster in the last hour",
+			},
+			{
+				id:          "list-member-drift",
+				route:       "GET /v1/member-drift",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true,
+				register:    serveState(a.listClusterDrift),
+				unavailable: noMemberReports,
+				summary:     "List the configuration differences between the members of each cluster",
+			},
+			{
+				id:          "cluster-drift",
+				route:       "GET /v1/clusters/{cluster}/drift",
+				permission:  access.PermissionRead,
+				unwatchable: true,
+				register:    serveState(a.clusterDrift),
+				unavailable: noMemberReports,
+				summary:     "Get the configuration differences between the members of a cluster",
+			},
+			{
+				id:          "cluster-slots",
+				route:       "GET /v1/clusters/{cluster}/slots",
+				permission:  access.PermissionRead,
+				unwatchable: true,
+				register:    serveState(a.clusterSlots),
+				unavailable: noMemberReports,
+				summary:     "List the logical replication slots, and whether each would survive a failover",
+			},
+			{
+				id:          "report-member",
+				route:       "POST /v1/clusters/{cluster}/member-config",
+				permission:  access.PermissionKeys,
+				periodic:    true,
+				maxJSONBody: api.MaxMemberReportBytes,
+				register:    serveJSON(a.reportMemberConfig),
+				unavailable: noMemberReports,
+				summary:     "Report the configuration of a member from an agent",
+			},
+			{
+				id:          "replication-traffic",
+				route:       "GET /v1/replication-traffic",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true,
+				register:    serveState(a.getReplicationTraffic),
+				unavailable: errorIf(o.Traffic == nil, entry.CodeNotFound, "this witness does not measure traffic"),
+				summary:     "Get the replication volume between sites and its egress cost",
 			},
 			{
 				id:         "explain-cluster",

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -128,6 +127,10 @@ type Options struct {
 	Receivers ReceiverTester
 	// Checker runs the synthetic health checks.
 	Checker Checker
+	// MemberReports compares the members of clusters, and knows their logical replication slots.
+	MemberReports MemberReports
+	// Traffic measures the replication volume between sites.
+	Traffic TrafficMeter
 	// Baselines returns the normal values that were measured for the objects with a name, as far as
 	// the filter allows the caller to read them.
 	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report
@@ -331,7 +334,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Body != nil && r.Body != http.NoBody {
 		// No client can make this witness buffer more than the operation could use.
-		if err := dw.bufferBody(r, cmp.Or(c.op.maxBody, maxBody)); errors.Is(err, connlimit.ErrQuotaExceeded) {
+		if err := dw.bufferBody(r, c.op.bodyLimit()); errors.Is(err, connlimit.ErrQuotaExceeded) {
 			a.writeError(dw, r, errorf(entry.CodeExhausted, "%s. Send one request at a time", err))
 			return
 		} else if err != nil {

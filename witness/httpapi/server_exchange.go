@@ -94,7 +94,7 @@ func (a *API) recoverPanic(w *deadlineWriter, r *http.Request) {
 // reads and routine calls are too frequent.
 func (a *API) logRequest(r *http.Request, status int) {
 	c, level := callerOf(r.Context()), slog.LevelDebug
-	isNotableChange := c.op.mayChangeState() && !c.op.routine
+	isNotableChange := c.op.mayChangeState() && !c.op.routine && !c.op.periodic
 	if isNotableChange && c.isAuthenticated() && !isRejectionStatus(status) {
 		level = slog.LevelInfo
 	}

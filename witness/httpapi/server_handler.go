@@ -143,6 +143,9 @@ func (op *operation) isPlaintextMetrics(r *http.Request) bool {
 	return op.id == "metrics" && r.TLS == nil
 }
 
+// bodyLimit returns the size limit of a request body, in bytes.
+func (op *operation) bodyLimit() int64 { return cmp.Or(op.maxBody, op.maxJSONBody, maxBody) }
+
 // toHumaOperation returns the description with which the operation is registered in the huma
 // framework.
 func (op *operation) toHumaOperation(h huma.API, tag string) huma.Operation {
@@ -168,7 +171,7 @@ func (op *operation) toHumaOperation(h huma.API, tag string) huma.Operation {
 		Summary:         op.summary,
 		Tags:            []string{tag},
 		Parameters:      params,
-		MaxBodyBytes:    cmp.Or(op.maxBody, maxBody),
+		MaxBodyBytes:    op.bodyLimit(),
 		BodyReadTimeout: -1, // The body is already in memory, and a read deadline would end waiting requests.
 		Responses:       responses,
 	}

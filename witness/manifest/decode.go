@@ -182,6 +182,10 @@ func (d *decoder) decodeValue(node *yaml.Node, target reflect.Value, path string
 		}
 	case reflect.Int, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		d.decodeInteger(node, target, path)
+	case reflect.Bool:
+		if node.ShortTag() != "!!bool" || node.Decode(target.Addr().Interface()) != nil {
+			d.addTypeError(node, path, "true or false")
+		}
 	case reflect.Float64:
 		d.decodeNumber(node, target, path)
 	default:

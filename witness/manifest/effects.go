@@ -9,6 +9,7 @@ var changeEffects = map[string]string{
 	"sites.region": "`region` is for information only and changes no behavior",
 	"sites.jurisdiction": "this setting affects DNS pools with `routing_policy: network`. " +
 		"If a client's site has no healthy target, the client is sent to another site in the same jurisdiction",
+	"sites.egress_price": "this price is used only to show the cost of the replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
 
@@ -84,6 +85,8 @@ var changeEffects = map[string]string{
 	"clusters.max_lag":         "a replica that is further behind than this is not promoted",
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
 	"clusters.depends_on":      "recovery plans move the clusters in `depends_on` before they move this cluster",
+	"clusters.drift": "this setting controls the alerts about differences between the members, " +
+		"and does not affect failovers",
 	"clusters.primary_dns_policy": "this setting controls the TTL of the primary's DNS name, " +
 		"and the DNS response during an outage",
 	"clusters.replica_dns_policy": "this setting controls the TTL of the replicas' DNS name, " +

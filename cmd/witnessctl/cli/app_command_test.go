@@ -23,6 +23,7 @@ var readOnlyCommands = []string{
 	"backup", "backup create", "backup key", "backup key create", "backup show", "backup status", "backup verify",
 	"cert", "cert list", "check", "check baselines", "check list",
 	"cluster", "cluster explain", "cluster history", "cluster lag", "cluster list", "cluster show",
+	"cluster drift", "cluster slots", "cluster traffic",
 	"completion", "config", "config schema", "config show", "config validate",
 	"dns", "dns export", "dns external", "dns key", "dns key ds", "dns key generate", "dns key list", "dns pool",
 	"dns propagation", "dns show", "dns test", "dns trace",

@@ -198,7 +198,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: tasks
-  text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines, because the witnesses send only a command's name. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman` and `network_drills`.
+  text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines, because the witnesses send only a command's name. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman`, `network_drills` and `drift`.
 - key: tasks[].cluster
   text: The name of the cluster. Each cluster can have only one entry.
   required: true
@@ -269,3 +269,81 @@
   text: The configuration file of Barman.
   default_text: Barman's default
   example: /etc/barman/shop.conf
+- key: tasks[].drift
+  text: The parts of this host's configuration that the witnesses compare with the other members. Use the same sources on all members. At least one source is required.
+  example: {nftables: true}
+- key: tasks[].drift.key_file
+  text: A file with at least 32 random characters, with which the agent hashes secrets. All members need the same key, and only its owner may have access to the file.
+  default: /etc/quorate/drift.key
+  example: /etc/quorate/shop-drift.key
+- key: tasks[].drift.postgresql
+  text: Reports the version, the settings and the logical replication slots of PostgreSQL. The agent runs `psql`, and connects to the database `postgres`. Write `{}` to use the defaults.
+  example: {port: 5433}
+- key: tasks[].drift.postgresql.socket_dir
+  text: The directory of the server's Unix socket.
+  default: /var/run/postgresql
+  example: /tmp
+- key: tasks[].drift.postgresql.port
+  text: The server's port, which is part of the socket's name.
+  default: 5432
+  example: 5433
+- key: tasks[].drift.postgresql.user
+  text: The operating system user that runs `psql`. The database role of the same name must be a superuser or have `pg_read_all_settings`.
+  default: postgres
+  example: pgsql
+- key: tasks[].drift.mariadb
+  text: Reports the version and the global variables of MariaDB. Write `{}` to use the defaults.
+  example: {user: quorate}
+- key: tasks[].drift.mariadb.socket
+  text: The server's Unix socket.
+  default: /run/mysqld/mysqld.sock
+  example: /var/lib/mysql/mysql.sock
+- key: tasks[].drift.mariadb.user
+  text: The account with which the agent logs in.
+  default: root
+  example: quorate
+- key: tasks[].drift.mariadb.password_file
+  text: A file with the account's password.
+  default_text: authentication through the Unix socket
+  example: /etc/quorate/mariadb.password
+- key: tasks[].drift.redis
+  text: Reports the version and the settings of Redis or Valkey. Write `{}` to use the defaults.
+  example: {socket: /run/redis/redis-server.sock}
+- key: tasks[].drift.redis.socket
+  text: The server's Unix socket.
+  example: /run/redis/redis-server.sock
+- key: tasks[].drift.redis.address
+  text: The server's local address and port. It is used if `socket` is not set.
+  default: "127.0.0.1:6379"
+  example: "127.0.0.1:6380"
+- key: tasks[].drift.redis.user
+  text: The user with which the agent logs in. The user must be allowed to run `CONFIG GET` and `INFO`.
+  default_text: the user `default`
+  example: quorate
+- key: tasks[].drift.redis.password_file
+  text: A file with the user's password.
+  default_text: no authentication
+  example: /etc/quorate/redis.password
+- key: tasks[].drift.redis.rename_commands
+  text: The new name of each command that `rename-command` has renamed.
+  example: {CONFIG: ADMIN-CONFIG}
+- key: tasks[].drift.corosync
+  text: The path of `corosync.conf`, whose keys the agent reports.
+  example: /etc/corosync/corosync.conf
+- key: tasks[].drift.nftables
+  text: Reports the nftables ruleset. The agent runs `nft`, which requires root privileges.
+  default: false
+  example: true
+- key: tasks[].drift.files
+  text: Up to 50 files whose permissions and content are compared. Only a keyed hash of the content leaves the host.
+- key: tasks[].drift.files[].path
+  text: The absolute path of a regular file of at most 4 MiB.
+  required: true
+  example: /etc/patroni/config.yml
+- key: tasks[].drift.files[].name
+  text: The name under which the file is compared. Set it if the path differs between members.
+  default_text: the path
+  example: patroni.yml
+- key: tasks[].drift.files[].ignore_lines
+  text: Regular expressions. A line that matches any of them is not compared.
+  example: ["^name:"]

@@ -16,6 +16,16 @@
 - key: sites[].jurisdiction
   text: "A label for the site's legal jurisdiction, for DNS pools with `routing_policy: network`. If no server at a client's site is healthy, the pool returns servers at other sites with the same label."
   example: EU
+- key: sites[].egress_price
+  text: The price of the data that this site sends to other sites. `witnessctl cluster traffic` uses it to show the cost of replication.
+- key: sites[].egress_price.per_gib
+  text: The price of one GiB.
+  required: true
+  example: 0.02
+- key: sites[].egress_price.currency
+  text: The ISO 4217 code of the currency.
+  required: true
+  example: EUR
 - key: sites[].networks
   text: "The networks of the clients at this site. DNS pools with `routing_policy: network` send these clients to the targets at this site."
   example: [10.0.1.0/24]
@@ -519,6 +529,27 @@
 - key: clusters[].depends_on
   text: The clusters that this cluster needs. Recovery plans switch over or fail over those clusters first.
   example: [billing]
+- key: clusters[].drift
+  text: The comparison of the members' configuration. The `drift` section in each member's `agent.yaml` selects what is compared.
+  example: {enabled: true}
+- key: clusters[].drift.enabled
+  text: Compares the members, and raises an alert if they differ or cannot be compared.
+  default: false
+  example: true
+- key: clusters[].drift.expected
+  text: The differences that are intended, and that raise no alert.
+- key: clusters[].drift.expected[].item
+  text: The item that may differ, as `witnessctl cluster drift` shows it. An asterisk matches any text.
+  required: true
+  example: "postgresql:shared_buffers"
+- key: clusters[].drift.expected[].members
+  text: The members that may differ. The other members must still agree with each other.
+  default_text: all members
+  example: [pg2]
+- key: clusters[].drift.expected[].reason
+  text: Why the difference is intended.
+  required: true
+  example: db2 has less memory
 - key: clusters[].fencing
   text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as it loses the quorum device's vote to other nodes. With `off`, Quorate fences no node.
   values: [required, self, none, on-request, proactive, "off"]

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/agent/task/memberconfig"
 	"github.com/quorate/quorate/witness/agent/task/netfault"
 	"github.com/quorate/quorate/witness/agent/task/pacemaker"
 	"github.com/quorate/quorate/witness/agent/task/pgbackrest"
@@ -46,6 +47,9 @@ type Config struct {
 	// Witnesses holds the URLs of the witnesses, whose traffic a network drill disturbs. The caller
 	// sets it from the top level of agent.yaml.
 	Witnesses []string `yaml:"-"`
+
+	// Drift selects the configuration that the witnesses compare with that of the other members.
+	Drift *memberconfig.Config `yaml:"drift"`
 }
 
 // ValidateConfigs fills in the defaults and returns all validation errors, joined into one. It
@@ -109,12 +113,15 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 	if c.Barman != nil {
 		errs = append(errs, c.Barman.validationErrors()...)
 	}
+	if c.Drift != nil {
+		errs = append(errs, c.Drift.ValidationErrors()...)
+	}
 	if c.Barman != nil && c.PgBackRest != nil {
 		errs = append(errs, "`barman` and `pgbackrest` cannot both be set. A task reports the backups of only one tool")
 	}
-	if len(c.buildJobs()) == 0 && c.Barman == nil {
-		errs = append(errs,
-			"must have at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman` and `network_drills`")
+	if len(c.buildJobs()) == 0 && c.Barman == nil && c.Drift == nil {
+		errs = append(errs, "must have at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman`, "+
+			"`network_drills` and `drift`")
 	}
 	return errs
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster/slots"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
@@ -141,21 +143,17 @@ func (v *survey) bestCandidate() string {
 // unusable on the standby s after its promotion. A check step reports these slots before the
 // promotion, because logical replication could not continue from them.
 func slotsAtRisk(primary, s *server) (out []string) {
+	var copies []api.ReportedSlot
+	for _, o := range s.Slots {
+		copies = append(copies,
+			api.ReportedSlot{Name: o.Name, Temporary: o.Temporary, Synced: o.Synced, Invalidated: o.Invalidated})
+	}
 	for _, want := range primary.Slots {
-		i := slices.IndexFunc(s.Slots, func(o slot) bool { return o.Name == want.Name })
-		switch {
-		case !want.Failover || want.Invalidated != "":
-		case i < 0:
-			out = append(out, want.Name+" is missing (check sync_replication_slots)")
-		case !s.Slots[i].Synced:
-			out = append(out,
-				want.Name+" is left over from when this member was primary. The slot cannot be synchronized, "+
-					"and would deliver changes twice after a promotion (drop the slot on this member)")
-		case s.Slots[i].Invalidated != "":
-			out = append(out, want.Name+" is invalidated: "+s.Slots[i].Invalidated)
-		case s.Slots[i].Temporary:
-			out = append(out, want.Name+" is still temporary and would be lost in a promotion (wait until its "+
-				"consumer advances the slot on the primary)")
+		if !want.Failover || want.Invalidated != "" {
+			continue
+		}
+		if err := slots.CheckSyncedCopy(want.Name, copies); err != nil {
+			out = append(out, err.Error())
 		}
 	}
 	return out

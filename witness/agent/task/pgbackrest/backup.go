@@ -216,9 +216,6 @@ func (c *Config) runAsUser(ctx context.Context, argv ...string) (string, error) 
 
 // runAsUserWithWrapper is like runAsUser, but starts the program through a wrapper command, which
 // keeps the agent's privileges. The PGBACKREST_* variables are removed from the environment.
-//
-// The user is switched with setpriv. runuser would start a new session, where the kill at the
-// step's timeout could not reach the program.
 func (c *Config) runAsUserWithWrapper(ctx context.Context, wrapper []string, argv ...string) (string, error) {
 	name := filepath.Base(argv[0])
 	env := []string{"env", "--chdir=/"}
@@ -233,8 +230,7 @@ func (c *Config) runAsUserWithWrapper(ctx context.Context, wrapper []string, arg
 		if err != nil {
 			return "", err
 		}
-		argv = append([]string{"setpriv", "--reuid=" + u.Uid, "--regid=" + u.Gid, "--init-groups", "--reset-env"},
-			argv...)
+		argv = hook.AsUser(u, argv)
 	}
 	out, err := hook.Output(ctx, slices.Concat(wrapper, argv)...)
 	if err != nil {

@@ -1,0 +1,45 @@
+package api
+
+import "time"
+
+// ReplicationTraffic is the replication volume between sites that one witness has measured since
+// it started.
+type ReplicationTraffic struct {
+	Links      []SiteTraffic       `json:"links" doc:"the total for each pair of sites"`
+	Unmeasured []UnmeasuredTraffic `json:"unmeasured" doc:"the replication whose volume is unknown, and is missing from the totals"`
+}
+
+// SiteTraffic is the replication volume from one site to another.
+type SiteTraffic struct {
+	From string `json:"from"`
+	To   string `json:"to"`
+	TrafficVolume
+	Currency string           `json:"currency,omitempty" doc:"the currency of the costs; absent if the sending site has no egress price"`
+	Clusters []ClusterTraffic `json:"clusters"`
+}
+
+// ClusterTraffic is the part of a [SiteTraffic] that belongs to one cluster.
+type ClusterTraffic struct {
+	Cluster string `json:"cluster"`
+	TrafficVolume
+}
+
+// TrafficVolume is an amount of replicated data and its cost.
+type TrafficVolume struct {
+	Bytes       int64     `json:"bytes" doc:"the WAL that the replicas have received, without protocol overhead"`
+	Since       time.Time `json:"since" doc:"the start of the measurement"`
+	Cost        *float64  `json:"cost,omitempty" doc:"the cost of these bytes at the current egress price; absent without a price"`
+	MonthlyCost *float64  `json:"monthly_cost,omitempty" doc:"the projected cost of 30 days at the average rate; absent without a price, and in the first hour of the measurement"`
+}
+
+// UnmeasuredTraffic names a cluster whose replication volume between sites is not fully known.
+type UnmeasuredTraffic struct {
+	Cluster string `json:"cluster"`
+	Reason  string `json:"reason"`
+}
+
+// ReplicationTrafficBody is the replication volume of the clusters that the caller may read.
+type ReplicationTrafficBody struct {
+	Meta
+	ReplicationTraffic
+}
