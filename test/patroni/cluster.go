@@ -55,6 +55,8 @@ type Settings struct {
 	// SmallWAL uses WAL segments of 1 MB. pg_rewind copies every segment, and with the default size
 	// that traffic saturates an emulated WAN after a few failovers.
 	SmallWAL bool
+	// LogicalWAL sets wal_level to logical, which logical replication slots require.
+	LogicalWAL bool
 }
 
 // Cluster is a set of hosts that run Patroni and PostgreSQL.

@@ -41,7 +41,7 @@ bootstrap:
       use_pg_rewind: true
       use_slots: true
       parameters:
-        wal_level: replica
+        wal_level: LEVEL
         hot_standby: "on"
         max_connections: 50
         max_wal_senders: 8
@@ -90,9 +90,13 @@ func (m *Member) renderConfig(s Settings) string {
 	if s.SmallWAL {
 		keep, segment = "16MB", `"1"`
 	}
+	walLevel := "replica"
+	if s.LogicalWAL {
+		walLevel = "logical"
+	}
 	loopWait := cmp.Or(s.LoopWait, loopSeconds)
 	return strings.NewReplacer(
-		"KEEP", keep, "SEGMENT", segment,
+		"KEEP", keep, "SEGMENT", segment, "LEVEL", walLevel,
 		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
 		"IP", m.Host.IP(), "BIN", m.binDir, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", yamlList(s.Endpoints),
