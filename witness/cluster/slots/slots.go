@@ -194,6 +194,8 @@ func checkPermanentCopy(name string, onReplica []api.ReportedSlot) error {
 		return errors.New(name + " is missing, because Patroni has not copied it yet")
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
+	case onReplica[i].Temporary:
+		return errors.New(name + " is a temporary slot, and not a copy that Patroni has made")
 	}
 	return nil
 }

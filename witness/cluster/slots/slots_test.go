@@ -31,6 +31,7 @@ func TestSlotSurvivesOnlyWithAUsableCopyOnEveryCandidate(t *testing.T) {
 		{permanent, plain, replica(), true, "yes", "pg2"},
 		{permanent, plain, nil, false, "unknown", "pg3"},
 		{permanent, plain, replica(invalid), false, "no", "wal_removed"},
+		{permanent, plain, replica(api.ReportedSlot{Name: "cdc", Temporary: true}), false, "no", "temporary"},
 		{permanent, invalid, replica(plain), false, "no", "on the primary"},
 		{permanent, plain, withoutFeedback, false, "no", "is off"},
 		{`{}`, plain, replica(plain), false, "no", "neither"},

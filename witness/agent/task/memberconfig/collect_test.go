@@ -132,6 +132,21 @@ nodelist {
 	}
 }
 
+func TestCorosyncHeuristicsCommandsAreSecret(t *testing.T) {
+	root := must.Get(parseCorosync(`quorum {
+	device {
+		heuristics {
+			mode: on
+			exec_db: /usr/bin/mariadb-admin --password=hunter2 ping
+		}
+	}
+}`))(t)
+	items := toMap(root.listItems(""))
+	must.Equal(t, items["quorum.device.heuristics.mode"].isPublic, true)
+	must.Contain(t, items["quorum.device.heuristics.exec_db"].value, "hunter2")
+	must.Equal(t, items["quorum.device.heuristics.exec_db"].isPublic, false)
+}
+
 // The ruleset is in the format of nft 1.0.6.
 func TestNftablesOmitsWhatChangesAtRunTime(t *testing.T) {
 	items := toMap(parseNftables(`table inet f {

@@ -15,8 +15,11 @@ type corosyncSection struct {
 	children []*corosyncSection
 }
 
-// corosyncPublicKeys never contain a secret. Only totem.key is secret today, but a key that is not
-// known here is hashed too.
+// corosyncCommandPrefix starts the keys whose values are command lines, which can have passwords.
+const corosyncCommandPrefix = "exec_"
+
+// corosyncPublicKeys never contain a secret, unless they are commands. All other keys are hashed,
+// such as totem.key.
 var corosyncPublicKeys = namePattern(`(nodelist|quorum|logging|system|resources|qb|uidgid|nozzle)\..*
 	totem\.(version|cluster_name|config_version|transport|secauth|keyfile|netmtu|consensus|join|link_mode|ip_version)
 	totem\.(token|crypto|knet|interface).*`)
@@ -66,7 +69,8 @@ func parseCorosync(text string) (*corosyncSection, error) {
 func (s *corosyncSection) listItems(prefix string) (items []item) {
 	for key, value := range s.values {
 		if key != "bindnetaddr" { // This is an address of the host itself.
-			items = append(items, item{prefix + key, value, corosyncPublicKeys.MatchString(prefix + key)})
+			isPublic := corosyncPublicKeys.MatchString(prefix+key) && !strings.Contains(key, corosyncCommandPrefix)
+			items = append(items, item{prefix + key, value, isPublic})
 		}
 	}
 	occurrences := map[string]int{}
