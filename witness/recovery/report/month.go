@@ -188,12 +188,13 @@ func newServiceLevel(r *availability.ServiceMonth, length int64) ServiceLevel {
 	if r.Profile.RPO != nil {
 		level.RPO = new(toSeconds(*r.Profile.RPO))
 	}
+	isImprecise := r.ConnectsOnly || r.HiddenDowntime() > 0
 	for _, incident := range r.Incidents {
 		level.Incidents = append(level.Incidents, Incident{
 			Start:        toTime(incident.Start),
 			End:          toTime(incident.End),
 			Duration:     toSeconds(incident.Duration()),
-			IsLowerBound: r.ConnectsOnly || !incident.StartObserved || !incident.EndObserved,
+			IsLowerBound: isImprecise || !incident.StartObserved || !incident.EndObserved,
 			Downtime:     toSeconds(incident.Downtime),
 			Resolution:   toSeconds(incident.Resolution),
 			Clusters:     incident.Clusters,
@@ -242,6 +243,8 @@ func listLimitations(r *availability.ServiceMonth) (out []string) {
 	addIf(len(p.ThirdParties) > 0, "The figures do not include outages of these third parties: %s.",
 		strings.Join(p.ThirdParties, ", "))
 	addIf(r.ConnectsOnly, "A tcp endpoint tested only connections, so the real downtime may be longer.")
+	addIf(r.HiddenDowntime() > 0, "Each incident may have been up to %s longer, which is the test interval.",
+		formatSeconds(toSeconds(r.HiddenDowntime())))
 	addIf(r.ObjectivesChanged, "The objectives changed during the month. The results use the last objectives.")
 	addIf(r.IncidentCount > len(r.Incidents), "Only %d of %d incidents are listed. The downtime includes all.",
 		len(r.Incidents), r.IncidentCount)

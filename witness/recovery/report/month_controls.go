@@ -39,7 +39,7 @@ var methods = []Method{
 		Figure: "Incidents and RTO",
 		Method: "An incident lasts from the last confirmed test write to the next one. " +
 			"Outages that are at most 2 seconds apart form one incident. " +
-			"The RTO is met only if the longest incident plus all unobserved time is within the RTO.",
+			"The RTO is met only if it would still be met with all unobserved time as downtime.",
 		Resolution: "Stated for each incident. It applies to the start and to the end.",
 	},
 	{

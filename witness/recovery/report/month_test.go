@@ -73,7 +73,8 @@ func newMonthFixture(t *testing.T) *fixture {
 func TestMonthReport(t *testing.T) {
 	r := newMonthFixture(t)
 	signed, page := r.issueReport(t, report.Options{Month: "2027-03"})
-	must.Contain(t, string(page), "<h1>Service levels in 2027-03</h1>", "1 of 2 services missed an objective",
+	must.Contain(t, string(page), "<h1>Service levels in 2027-03</h1>",
+		"1 of 2 services missed an objective, and the result of 1 service is unknown",
 		"Not observed well enough for a result: 1", ">99.9966%<", ">not observed<", ">1m30s<",
 		"failover of demo from pg1 to pg2", "0.10 s to 1.00 s, 2 test transactions lost", "third parties: sso",
 		"Risks opened: 2. Closed: 1. Open at the end of the period: 1. There may have been more",

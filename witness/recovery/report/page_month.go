@@ -73,6 +73,9 @@ func (m *Month) buildVerdict() *verdict {
 		Detail: fmt.Sprintf("Met all tested objectives: %d. Not observed well enough for a result: %d. "+
 			"No objective was tested: %d.", met, unknown, len(m.Services)-missed-unknown-met),
 	}
+	if unknown > 0 {
+		v.Result += ", and the result of " + textutil.FormatCount(unknown, "service") + " is unknown"
+	}
 	if m.Partial {
 		v.Result = "Partial month: " + v.Result
 	}

@@ -109,6 +109,8 @@ func TestResults(t *testing.T) {
 		up + "---+   +":          "unknown unknown [met]",
 		up + "      ":            "unknown unknown []",
 		" --+" + up + up:         "met met [unknown]",
+		up + up + "--   --+":     "met unknown [unknown unknown]",
+		up + up + "--+++--+  ":   "met met [met met]",
 		up + up + "  ------  ++": "unknown missed [missed]",
 	} {
 		f := newFixture(t, march)
@@ -132,6 +134,20 @@ func TestConnectionsDoNotShowThatAnObjectiveIsMet(t *testing.T) {
 	f.observe("+")
 	must.Equal(t, f.recordOf("2027-03").AvailabilityResult(2*second), availability.Unknown)
 	must.Equal(t, f.recordOf("2027-03").RTOResult(2*second), availability.Unknown)
+}
+
+// With a long interval, the start of an outage is recorded as available before a test write fails.
+func TestRareTestWritesDoNotShowThatAnObjectiveIsMet(t *testing.T) {
+	for interval, want := range map[int64]string{second: "met met met", 600 * second: "unknown unknown unknown"} {
+		f := newFixture(t, march)
+		f.add(march+second, availability.Observation{
+			Method: availability.Method{Interval: interval}, Spans: parseSpans(march, "+"),
+		})
+		f.observe(strings.Repeat("+", 40) + "--+")
+		r, length := f.recordOf("2027-03"), f.now-march
+		must.Equal(t, fmt.Sprintf("%s %s %s",
+			r.AvailabilityResult(length), r.RTOResult(length), r.IncidentResult(r.Incidents[0])), want)
+	}
 }
 
 func TestOutageAcrossTheEndOfAMonth(t *testing.T) {

@@ -24,6 +24,33 @@ const (
 // the start of the month to the end of the period, as in the methods below.
 func (r *ServiceMonth) Unobserved(length int64) int64 { return max(length-r.Available-r.Downtime, 0) }
 
+// HiddenDowntime returns how much longer than recorded each incident may have been. The time after a
+// confirmed test write is recorded as available, unless the next write fails within [Delay].
+func (r *ServiceMonth) HiddenDowntime() int64 {
+	const timeToFail = 1000 // A write that takes longer counts as failed.
+	if r.Interval+timeToFail <= Delay {
+		return 0
+	}
+	return r.Interval
+}
+
+// longestPossibleIncident returns an upper bound for the duration of an outage. Unobserved time can
+// join several incidents into one, unless both of their ends were observed.
+func (r *ServiceMonth) longestPossibleIncident(length int64) int64 {
+	longest, unobserved := r.LongestIncident, r.Unobserved(length)
+	if unobserved > 0 {
+		joined := r.Downtime // This includes the incidents that are no longer listed.
+		for _, incident := range r.Incidents {
+			joined -= incident.Downtime
+			if !incident.StartObserved || !incident.EndObserved {
+				joined += incident.Duration()
+			}
+		}
+		longest = max(longest, joined)
+	}
+	return longest + unobserved + r.HiddenDowntime()
+}
+
 // AvailabilityResult compares the availability with its target. The target is met only if it would
 // be met even if all unobserved time had been downtime.
 func (r *ServiceMonth) AvailabilityResult(length int64) Result {
@@ -36,14 +63,14 @@ func (r *ServiceMonth) AvailabilityResult(length int64) Result {
 	switch {
 	case r.Downtime > allowed:
 		return Missed
-	case r.ConnectsOnly || r.Downtime+r.Unobserved(length) > allowed:
+	case r.ConnectsOnly || r.Downtime+r.Unobserved(length)+int64(r.IncidentCount)*r.HiddenDowntime() > allowed:
 		return Unknown
 	}
 	return Met
 }
 
 // RTOResult compares the longest incident with the RTO. It assumes that all unobserved time may
-// belong to that incident.
+// have been downtime.
 func (r *ServiceMonth) RTOResult(length int64) Result {
 	isOngoing := len(r.Incidents) > 0 && r.Incidents[len(r.Incidents)-1].End >= r.Until
 	// An incident from the previous month may have begun in unobserved time of that month.
@@ -55,7 +82,7 @@ func (r *ServiceMonth) RTOResult(length int64) Result {
 		return NoObjective
 	case r.LongestIncident > r.Profile.RTO:
 		return Missed
-	case r.ConnectsOnly, isOngoing, hasUnknownStart, r.LongestIncident+r.Unobserved(length) > r.Profile.RTO:
+	case r.ConnectsOnly, isOngoing, hasUnknownStart, r.longestPossibleIncident(length) > r.Profile.RTO:
 		return Unknown
 	case r.IncidentCount == 0:
 		return NotTested
@@ -71,6 +98,8 @@ func (r *ServiceMonth) IncidentResult(incident Incident) Result {
 	case incident.Duration() > r.Profile.RTO:
 		return Missed
 	case r.ConnectsOnly || !incident.StartObserved || !incident.EndObserved:
+		return Unknown
+	case incident.Duration()+r.HiddenDowntime() > r.Profile.RTO:
 		return Unknown
 	}
 	return Met
