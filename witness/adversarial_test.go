@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/cluster/patroni"
@@ -464,6 +465,7 @@ func administrativeLog() []entry.Entry {
 		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},
 		risklog.Update{Opened: []risklog.Risk{{ID: "a", Services: []string{"shop"}}, {ID: "b"}}},
 		risklog.Update{Closed: []string{"a"}},
+		change.Expire{},
 	} {
 		log = append(log, entry.Entry{
 			Index: uint64(i + 1),

@@ -52,6 +52,11 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	}
 	// Discard the uploaded parts of configuration changes that will never be finished.
 	tx.dropAbandonedDrafts(s)
+	// A pending change is valid only for the configuration version that its author saw. A restored
+	// state may also contain changes that were rejected after the backup.
+	if next.ConfigVersion != s.ConfigVersion || next.Incarnation != s.Incarnation {
+		tx.changeTx().SupersedePending()
+	}
 	if len(tx.Events) > 0 {
 		tx.auditTx().WarnLaggingArchives()
 	}

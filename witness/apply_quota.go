@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -110,7 +111,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 		if a := s.Alerts.Alert(c.Alert); a != nil && !a.IsAcknowledged() {
 			return "", false
 		}
-	case drill.Start, drill.Skip, drill.AddNote:
+	case change.Approve, change.Reject, change.Review, drill.Start, drill.Skip, drill.AddNote:
 		// These commands count against the principal's general quota.
 	default: // The other commands need an admin.
 		return "", false

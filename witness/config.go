@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -57,6 +58,9 @@ type Config struct {
 	ThirdParties []service.ThirdParty `json:"third_parties,omitempty" yaml:"third_parties,omitempty"`
 	// Services are the business services that depend on the clusters.
 	Services []service.Spec `json:"services,omitempty" yaml:"services,omitempty"`
+
+	// ChangeReview states what a change of this configuration requires.
+	ChangeReview change.Policy `json:"change_review,omitzero" yaml:"change_review,omitempty"`
 
 	index *configIndex // index is set by [Config.Indexed].
 }
@@ -291,6 +295,8 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	drill.Validate(v, c, c.Drills, c.isPrimaryTracked)
 	alert.Validate(v, c.AlertConfig())
 	validateServices(v, c)
+	validateResidency(v, c)
+	change.Validate(v, c.ChangeReview)
 	audit.ValidateCollectors(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)

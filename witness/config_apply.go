@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -23,10 +24,16 @@ type Configure struct {
 	// ConfirmedLosses names the running services whose disruption or weaker protection the author
 	// accepts. See [State.ConfigLosses].
 	ConfirmedLosses []string `json:"confirmed,omitempty"`
+	// Review has the inputs of change review.
+	Review change.Request `json:"review,omitzero"`
 
 	// LastPart, if set, is the final part of an edit that replaces the long lists of Config. See
 	// [State.ConfigCommands].
 	LastPart *ConfigPart `json:"last,omitempty"`
+
+	// isPreview skips change review. The field is not encoded, so no command in the Raft log has it.
+	// See [State.WithConfig].
+	isPreview bool
 }
 
 // CommandName implements [entry.Command].
@@ -52,26 +59,37 @@ func (tx *applier) applyConfigure(cmd Configure) {
 	if cmd.LastPart != nil {
 		tx.applyEditedConfig(cmd)
 	} else {
-		tx.replaceConfig(cmd)
+		tx.replaceConfig(cmd, configUpload{Config: cmd.Config})
 	}
 }
 
-// replaceConfig makes cmd.Config the current configuration and lets every feature adapt to it. It
-// sets tx.Err and changes nothing if the command is based on an outdated version, is invalid, is
-// unsafe in the current state, or has unconfirmed losses.
-func (tx *applier) replaceConfig(cmd Configure) {
+// replaceConfig makes cmd.Config the current configuration, unless change review stores it as a
+// pending change. upload is the form in which the configuration arrived. It sets tx.Err and changes
+// nothing if the command is based on an outdated version, or fails checkConfig or the review.
+func (tx *applier) replaceConfig(cmd Configure, upload configUpload) {
 	if cmd.BaseVersion != 0 && cmd.BaseVersion != tx.State.ConfigVersion {
 		tx.Err = tx.State.staleBaseError(cmd.BaseVersion)
 		return
 	}
 	cfg := cmd.Config.Indexed()
+	if tx.Err = tx.checkConfig(cfg, cmd.ConfirmedLosses); tx.Err != nil {
+		return
+	}
+	upload.ConfirmedLosses = cmd.ConfirmedLosses
+	if cmd.isPreview || tx.passesReview(cfg, cmd.Review, upload) {
+		tx.activateConfig(cfg, cmd.By)
+	}
+}
+
+// checkConfig returns an error if a configuration is invalid, is unsafe in the current state, or has
+// unconfirmed losses.
+func (tx *applier) checkConfig(cfg *Config, confirmedLosses []string) *entry.Error {
 	if errs := cfg.Validate(nil); len(errs) > 0 {
 		text := errs[0].String()
 		if more := len(errs) - 1; more > 0 {
 			text += " (and " + textutil.FormatCount(more, "more error") + ")"
 		}
-		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", text)
-		return
+		return entry.Errorf(entry.CodeInvalid, "%s", text)
 	}
 	// This refuses a configuration that removes or changes something that a primary or a running
 	// failover depends on.
@@ -80,20 +98,22 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	// draining it.
 	recoveryErr := tx.State.State.CheckConfigChange(cfg)
 	if clusterErr != nil {
-		tx.Err = clusterErr
-		return
+		return clusterErr
 	}
 	if recoveryErr != nil {
-		tx.Err = recoveryErr
-		return
+		return recoveryErr
 	}
-	if names := host.UnconfirmedLosses(tx.State.ConfigLosses(cfg), cmd.ConfirmedLosses); len(names) > 0 {
-		tx.Err = entry.Refusedf(api.RuleConfigConfirm,
+	if names := host.UnconfirmedLosses(tx.State.ConfigLosses(cfg), confirmedLosses); len(names) > 0 {
+		return entry.Refusedf(api.RuleConfigConfirm,
 			"the configuration was not applied. It would disrupt these services or weaken their protection: %s. "+
 				"To apply it anyway, confirm each service by name",
 			strings.Join(names, ", "))
-		return
 	}
+	return nil
+}
+
+// activateConfig makes cfg the current configuration, and lets every feature adapt to it.
+func (tx *applier) activateConfig(cfg *Config, by string) {
 	before := tx.State.Config
 	tx.PruneRateLimits()
 	tx.State.ConfigVersion = tx.Entry.Index
@@ -108,7 +128,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	tx.Emit(entry.Event{
 		Kind: "configured",
 		Message: message.New("config.applied",
-			"version", tx.Entry.Index, "clusters", len(cfg.Clusters), "hosts", len(cfg.Hosts), "by", cmd.By,
+			"version", tx.Entry.Index, "clusters", len(cfg.Clusters), "hosts", len(cfg.Hosts), "by", by,
 			"reason", tx.ReasonSuffix("")),
 	})
 }
@@ -119,7 +139,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 func (s *State) ConfigLosses(next *Config) []host.Loss {
 	var l host.LossCollector
 	next = next.Indexed()
-	s.Registry.Losses(&l, next, next.Clusters)
+	s.Registry.Losses(&l, next, next.Clusters, next.Residencies())
 	s.AddZoneRemovals(&l, s.Config.Zones, next.Zones)
 	s.Table.AddPoolRemovals(&l, next.Pools)
 	s.AddExternalRemovals(&l, next.ExternalRecords)

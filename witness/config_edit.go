@@ -213,7 +213,8 @@ type configDraft struct {
 	Edits []ConfigEdit `json:"edits"`
 }
 
-// configReceipt records the configuration version that an applied change created.
+// configReceipt records the configuration version that an applied change created, or the ID under
+// which the change waits for approval.
 type configReceipt struct {
 	ID      string `json:"id"`
 	Version uint64 `json:"version"`
@@ -301,8 +302,9 @@ func (tx *applier) applyEditedConfig(c Configure) {
 		tx.Err = err
 		return
 	}
+	upload := configUpload{Config: c.Config, Edits: append(edits, part.Edit)}
 	var fits bool
-	c.Config, fits = c.Config.applyEdits(tx.State.Config, append(edits, part.Edit))
+	c.Config, fits = c.Config.applyEdits(tx.State.Config, upload.Edits)
 	if !fits || part.Number != len(edits) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"the configuration was not applied. The uploaded change is incomplete or does not match version %d of "+
@@ -311,7 +313,7 @@ func (tx *applier) applyEditedConfig(c Configure) {
 		return
 	}
 	tx.Entry.Cmd = c // If the change is refused, the event describes the complete configuration.
-	tx.replaceConfig(c)
+	tx.replaceConfig(c, upload)
 	if tx.Err == nil {
 		oldestKept := max(0, len(receipts)-maxReceipts+1)
 		tx.State.changes.Applied = append(slices.Clone(receipts[oldestKept:]), configReceipt{part.ID, tx.ID})

@@ -137,15 +137,22 @@ func (v View) WitnessHealth() health.Health {
 }
 
 // PreviewConfigure returns the error with which a configuration would be refused if it were applied
-// now, or nil. It changes nothing, because it discards the state that Apply returns.
+// now, or nil. See [State.WithConfig].
+func PreviewConfigure(s *State, cfg *Config) *entry.Error {
+	_, err := s.WithConfig(cfg)
+	return err
+}
+
+// WithConfig returns the state that would result if a configuration took effect now, or the error
+// with which the configuration would be refused. It changes nothing.
 //
 // A change that disrupts a running service or weakens its protection (a loss, see
-// [State.ConfigLosses]) normally needs the author's confirmation. The preview treats all losses as
-// confirmed.
-func PreviewConfigure(s *State, cfg *Config) *entry.Error {
-	cmd := Configure{Config: *cfg}
+// [State.ConfigLosses]) normally needs the author's confirmation. WithConfig treats all losses as
+// confirmed, and the requirements of change review as met.
+func (s *State) WithConfig(cfg *Config) (*State, *entry.Error) {
+	cmd := Configure{Config: *cfg, isPreview: true}
 	if need := RequiredFeatureLevel(cmd); s.FeatureLevel > 0 && need > s.FeatureLevel {
-		return entry.Refusedf("upgrade.level",
+		return s, entry.Refusedf("upgrade.level",
 			"this configuration uses features of a newer Quorate version. Upgrade all witnesses first. "+
 				"The configuration requires feature level %d, but the witnesses use level %d",
 			need, s.FeatureLevel)
@@ -153,13 +160,13 @@ func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	for _, l := range s.ConfigLosses(cfg) {
 		cmd.ConfirmedLosses = append(cmd.ConfirmedLosses, l.Name)
 	}
-	_, res, _ := s.Apply(entry.Entry{
+	next, res, _ := s.Apply(entry.Entry{
 		Index: s.Index + 1,
 		Term:  s.Term,
 		Stamp: entry.Stamp{Time: s.Now, Wall: s.Wall},
 		Cmd:   cmd,
 	})
-	return res.Err
+	return next, res.Err
 }
 
 // PreviewPool returns the decision about a DNS pool that would follow an operator's override, and

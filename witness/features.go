@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -126,6 +127,22 @@ var features = []feature{
 	{commands: adaptHandlers((*applier).riskTx, risklog.Commands)},
 	// The record of availability is unchanged by a restore. See service/availability/recorder.
 	{commands: adaptHandlers((*applier).availabilityTx, availability.Commands)},
+	{
+		commands: adaptHandlers((*applier).changeTx, change.Commands),
+		restore: func(a *applier, c *Restore) {
+			if a.State.Config.ChangeReview.IsEnabled() {
+				a.changeTx().RecordRestore(c.By, c.Source)
+			}
+		},
+		jobs: []Job{
+			{
+				"pending changes",
+				10 * time.Second,
+				false,
+				func(v View) []entry.Command { return v.State.Changes.DueCommands(v.Now.Add(v.State.Leaderless)) },
+			},
+		},
+	},
 }
 
 // commands maps the name of each command in the Raft log to its handler. It contains the commands
@@ -134,6 +151,7 @@ var commands = func() map[string]entry.Handler[*applier] {
 	handlers := []entry.Handler[*applier]{
 		entry.NewHandler((*applier).applyConfigure),
 		entry.NewHandler((*applier).applyConfigPart),
+		entry.NewHandler((*applier).applyApproveChange),
 		entry.NewHandler((*applier).applyReseal),
 		entry.NewHandler((*applier).applyObservations),
 		entry.NewHandler((*applier).applyRestore),
@@ -199,6 +217,10 @@ func (tx *applier) availabilityTx() availability.Tx {
 func (tx *applier) drillTx() drill.Tx { return drill.Tx{Tx: tx.recoveryTx(), State: &tx.State.Drills} }
 
 func (tx *applier) riskTx() risklog.Tx { return risklog.Tx{Tx: &tx.Tx, Risks: &tx.State.Risks} }
+
+func (tx *applier) changeTx() change.Tx {
+	return change.Tx{Tx: &tx.Tx, State: &tx.State.Changes, Access: &tx.State.Directory}
+}
 
 func (tx *applier) alertTx() alert.Tx {
 	return alert.Tx{Tx: &tx.Tx, Alerts: &tx.State.Alerts, Drills: tx.drillTx()}

@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -38,7 +40,9 @@ type State struct {
 	recovery.State
 	Drills drill.State
 	Alerts alert.State
-	Risks  risklog.State
+	// Changes has the changes of the configuration that were subject to review.
+	Changes change.State
+	Risks   risklog.State
 
 	Availability availability.State
 
@@ -97,6 +101,7 @@ func (s *State) installConfig(cfg *Config) {
 	s.linkFeatures()
 	s.Inventory.IndexHosts(s.Config.Hosts)
 	s.Registry.IndexClusters(s.Config.Clusters)
+	s.Registry.SetResidencies(s.Config.Residencies())
 }
 
 // Digest returns a rolling fingerprint of all entries applied so far. It is equal on two witnesses
@@ -131,6 +136,11 @@ func CheckInvariants(prev, next *State) []string {
 func (s *State) SealedValues() (texts []string) {
 	for _, settings := range s.Config.Settings() {
 		texts = slices.AppendSeq(texts, maps.Values(settings))
+	}
+	for _, c := range s.Changes.All() {
+		for _, version := range c.KeyVersions { // Only the prefix of a value determines its key.
+			texts = append(texts, fmt.Sprintf("%s%d:", entry.SealedPrefix, version))
+		}
 	}
 	if a := s.CA(); a != nil {
 		texts = append(texts, a.Key, a.GossipKey)

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -95,6 +96,7 @@ type fieldsAfterKV struct {
 	Drills     *drill.Snapshot       `json:"drills,omitempty"`
 	Alerts     []*alert.Alert        `json:"alerts,omitempty"`
 	SignedOut  []access.SignOut      `json:"signed_out,omitempty"`
+	Changes    []*change.Change      `json:"changes,omitempty"`
 	Risks      *risklog.Snapshot     `json:"risks,omitempty"`
 
 	Availability *availability.Snapshot `json:"availability,omitempty"`
@@ -155,6 +157,7 @@ func (s *State) toSnapshot() *snapshot {
 	snap.Availability = s.Availability.Save()
 	snap.Drills = s.Drills.Save()
 	snap.Alerts = s.Alerts.Save()
+	snap.Changes = s.Changes.All()
 	snap.Risks = s.Risks.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
@@ -221,6 +224,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Availability.Load(snap.Availability),
 		s.Drills.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
+		s.Changes.Load(snap.Changes),
 		s.Risks.Load(snap.Risks),
 	}
 	for _, err := range loadErrors {

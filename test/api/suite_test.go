@@ -123,6 +123,8 @@ var unreachableOperations = []string{
 	"get-alert", "acknowledge-alert", "test-receiver", // No receiver is configured, so there is no alert.
 	// The suite knows no token to send, and there is no identity provider. See test/webui.
 	"sign-in", "to-provider", "from-provider",
+	// Change review is off, so there is no change.
+	"get-change", "approve-change", "reject-change", "review-change",
 	"get-service", // No business service is configured.
 	"get-run",     // No primary is ever replaced here.
 	"report-sbd",  // No corosync node is connected here. See test/disasters/pacemaker.

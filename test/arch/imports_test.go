@@ -37,6 +37,7 @@ var corePackages = map[string][]string{
 	"witness/pool":                        {"witness/host"},
 	"witness/zone":                        {"witness/host"},
 	"witness/access":                      {"witness/host"},
+	"witness/change":                      {"witness/access"},
 	"witness/membership":                  {"witness/host"},
 	"witness/secret":                      {"witness/host"},
 	"witness/audit":                       {"witness/host"},
@@ -51,6 +52,7 @@ var corePackages = map[string][]string{
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
 		"witness/service/availability",
+		"witness/change",
 		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit",
 		"witness/recovery/drill", "witness/alert", "witness/service", "witness/service/risklog",
 	},

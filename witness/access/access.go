@@ -30,6 +30,9 @@ type Principal struct {
 
 	// LinkedLogins lists the logins with which an identity provider account has signed in.
 	LinkedLogins []LinkedLogin `json:"links,omitempty"`
+	// Issuers lists the admins who created the principal, or changed who can act as it, while
+	// configuration changes required approval. See [Directory.MayBeControlledByOneUser].
+	Issuers entry.Accounts `json:"issuers,omitempty"`
 
 	// Version is the index of the log entry that last changed the principal.
 	Version   uint64 `json:"version"`
@@ -67,8 +70,8 @@ type Token struct {
 	// Description states the purpose of the token.
 	Description string `json:"text,omitempty"`
 
-	// Accounts lists the identity provider accounts that could have created the token, and that may
-	// therefore know its secret.
+	// Accounts lists the issuers of the token, and the identity provider accounts that could have
+	// created it. They may know its secret.
 	Accounts entry.Accounts `json:"accounts,omitempty"`
 }
 

@@ -117,11 +117,14 @@ func (p *Principal) linksForLogins(logins []string) (kept []LinkedLogin) {
 }
 
 // WithLinkedAccounts returns a set of accounts together with the accounts that are linked to a
-// principal.
+// principal, and with the principal's issuers.
 func (s *Directory) WithLinkedAccounts(accounts entry.Accounts, principal string) entry.Accounts {
 	if p := s.Principal(principal); p != nil {
 		for _, link := range p.LinkedLogins {
 			accounts = accounts.With(link.Account)
+		}
+		if p.Issuers != "" {
+			accounts = accounts.With(p.Issuers.List()...)
 		}
 	}
 	return accounts
@@ -173,7 +176,7 @@ func (s *Directory) possibleIdentities(a entry.Actor) (names, accounts []string)
 	for _, element := range all.List() {
 		if name, claimed := strings.CutPrefix(element, claimedPrefix); claimed {
 			names = append(names, s.UserOf(name))
-		} else {
+		} else if !isIssuer(element) {
 			accounts = append(accounts, element)
 		}
 	}

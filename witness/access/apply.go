@@ -52,6 +52,7 @@ func (tx Tx) setPrincipal(cmd SetPrincipal) *entry.Error {
 	principal.ReviewedAt = 0
 	principal.Reviewer = ""
 	principal.LinkedLogins = nil
+	principal.Issuers = tx.issuersAfterUpdate(old, &principal)
 	if cmd.Token != nil && old == nil {
 		if err := tx.State.checkToken(cmd.Token); err != nil {
 			return err
@@ -152,7 +153,7 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 		return entry.Errorf(entry.CodeNotFound,
 			"there is no user or service account %q. List the existing ones with `witnessctl access list`", c.Principal)
 	}
-	c.Token.Accounts = tx.Accounts()
+	c.Token.Accounts = tx.Hooks.IssuedAccounts()
 	if err := tx.State.checkToken(&c.Token); err != nil {
 		return err
 	}

@@ -169,7 +169,7 @@ func (tx Tx) setBreakGlassCodes(c SetBreakGlassCodes) *entry.Error {
 	}
 	tx.State.breakGlass = slices.Clone(c.Codes)
 	for i := range tx.State.breakGlass {
-		tx.State.breakGlass[i].Accounts = tx.Accounts()
+		tx.State.breakGlass[i].Accounts = tx.Hooks.IssuedAccounts()
 	}
 	tx.Emit(entry.Event{
 		Kind: "break-glass-codes", Severity: entry.SeverityWarn,

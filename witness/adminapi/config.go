@@ -17,10 +17,25 @@ type ConfigBody struct {
 // ConfigApplyResponse is the response to a request that applies a configuration.
 type ConfigApplyResponse struct {
 	api.Meta
-	Applied bool              `json:"applied" doc:"false for a dry run, and if there were no changes"`
+	Applied bool              `json:"applied" doc:"false for a dry run, if there were no changes, and if the change waits for approval"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
 	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change, such as fencing or DNS names; the change is applied only if the request confirms each item by its name"`
+
+	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"what change review demands; absent if the change is not subject to review"`
+	Pending      uint64                  `json:"pending,omitempty" doc:"the ID under which the change waits for approval from a second user"`
+	Unreviewed   uint64                  `json:"unreviewed,omitempty" doc:"the ID under which a second user must review the emergency change"`
+}
+
+// ChangeBody describes one change of the configuration that was subject to change review.
+type ChangeBody struct {
+	api.Meta
+	Change  api.ConfigChange `json:"change"`
+	Summary []string         `json:"summary" doc:"the differences as lines of text, with secrets masked; incomplete if change.differences is higher than their number"`
+
+	Changes      []manifest.Change       `json:"changes" doc:"all differences that an approval would apply; empty unless the change is pending"`
+	Losses       []host.Loss             `json:"losses" doc:"what running services would lose through an approval now; empty unless the change is pending"`
+	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"absent unless the change is pending"`
 }
 
 // ConfigCheckResponse is the result of validating a configuration without applying it.

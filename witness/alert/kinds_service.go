@@ -108,6 +108,20 @@ var serviceKinds = []Kind{
 			"If you do not use Patroni, configure a standby at another site as synchronous.",
 	},
 	{
+		ID:          ResidencyViolated,
+		Severity:    Warning,
+		NotifyAfter: 10 * time.Second,
+		Title:       "a cluster violates data residency",
+		IfIgnored:   "the member keeps running where it is",
+		Impact: "The primary runs in a jurisdiction that the `residency` of a service does not allow, or a member " +
+			"may keep the data in such a jurisdiction. Quorate does not stop a running member for this reason.",
+		LikelyCauses: "The primary was already running when `residency` was set, or when the cluster was adopted. " +
+			"Alternatively, a member has joined the cluster without being configured.",
+		Clears: "when the primary runs in an allowed jurisdiction, and all members are configured",
+		Steps: "If the alert names the primary, move that role to an allowed member with `witnessctl switchover`.\n" +
+			"If the alert names a member that is not configured, add it to `members`, or stop it and delete its data.",
+	},
+	{
 		ID:           Degraded,
 		Topic:        "cluster",
 		Severity:     Warning,
@@ -282,6 +296,32 @@ var serviceKinds = []Kind{
 			"To approve a power action or a switchover, run `witnessctl fence approve`. " +
 			"To approve a step of a recovery plan or drill, run `witnessctl execution approve`. To deny the request, " +
 			"use `deny` instead of `approve`.",
+	},
+	{
+		ID:           ChangePending,
+		Severity:     Info,
+		NotifyAfter:  2 * time.Second,
+		Title:        "a configuration change is waiting for approval",
+		IfIgnored:    "the change expires without being applied",
+		Impact:       "The change is not in effect yet. Failover continues under the current configuration.",
+		LikelyCauses: "`change_review` requires that a second user approves each change.",
+		Clears:       "when the change is approved or rejected, expires, or is superseded by another change",
+		Steps: "Read the change with `witnessctl change show`.\n" +
+			"Run `witnessctl change approve` or `witnessctl change reject`. The author cannot approve the change.",
+	},
+	{
+		ID:          ChangeUnreviewed,
+		Severity:    Warning,
+		NotifyAfter: 2 * time.Second,
+		Title:       "an emergency change has not been reviewed",
+		IfIgnored:   "the change stays in effect, and this alert stays open",
+		Impact: "The configuration was changed without the ticket, the approval or the freezes that " +
+			"`change_review` requires.",
+		LikelyCauses: "An admin has applied a change with `--emergency`, or has restored the witnesses.",
+		Clears:       "when a user other than the author has reviewed the change",
+		Steps: "Read the change with `witnessctl change show`.\n" +
+			"If the change is wrong or no longer needed, apply another change that undoes it.\n" +
+			"Record your review with `witnessctl change review`.",
 	},
 	{
 		ID:          ExecutionStopped,

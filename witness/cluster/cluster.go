@@ -35,6 +35,10 @@ type Cluster struct {
 	// because a configuration that changes the kind of a cluster is refused.
 	kind Kind
 
+	// residency limits which members may become the primary, or is nil. Like Spec, it comes from
+	// the configuration.
+	residency *Residency
+
 	// Name identifies the cluster in the configuration and in the [Registry]. It always equals
 	// Spec.Name and never changes.
 	Name string `json:"name"`

@@ -192,6 +192,7 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 		}
 		c := *old
 		c.Spec = spec
+		c.residency = tx.State.residencies[spec.Name]
 		// A member may have been configured or moved since it wrote its key.
 		c.Members = append([]Member(nil), old.Members...)
 		for j := range c.Members {
@@ -204,6 +205,11 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 		c.kind.Reconfigure(tx, &c)
 		tx.Put(&c, true)
 	}
+	for i := range specs {
+		if enforcer := tx.State.Cluster(specs[i].Name).residencyEnforcer(); enforcer != nil {
+			enforcer.ApplyResidency(tx, specs[i].Name)
+		}
+	}
 }
 
 // adoptCluster starts to manage a newly configured cluster. Keys that Patroni wrote earlier are
@@ -211,6 +217,7 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 // continue.
 func (tx Tx) adoptCluster(spec *ClusterSpec) {
 	c := &Cluster{Name: spec.Name, Spec: spec, kind: tx.State.Kinds.Of(spec)}
+	c.residency = tx.State.residencies[spec.Name]
 	if old := tx.State.RemovedCluster(spec.Name); old != nil {
 		// A token from before the removal may still exist, and must not become valid again.
 		c.Epoch = old.Epoch

@@ -42,6 +42,7 @@ func (Txn) CommandName() string { return "txn" }
 // would make. Examining the request would not be enough, because a range or a nested transaction
 // can reach the leader key without naming it.
 func (tx Tx) applyTxn(cmd Txn) {
+	cmd.Req = tx.State.restrictPuts(cmd.Req)
 	next, res, events, err := tx.State.KV.Txn(cmd.Req)
 	if err == nil && !tx.State.fitsQuota(next, events) {
 		err = kv.ErrNoSpace
@@ -99,8 +100,11 @@ const RuleStandbysAttached = "promotion.standbys-attached"
 // isLostRace reports whether a refusal is answered as a failed comparison instead of an error.
 // Patroni stops replicating from the former primary after a lost race, but not after an error.
 func isLostRace(refusal *entry.Error, req *kv.TxnRequest) bool {
+	if refusal == nil {
+		return false
+	}
 	isConditionalPut := len(req.Compare) > 0 && len(req.Failure) == 0
-	return refusal != nil && refusal.Rule == RuleStandbysAttached && isConditionalPut
+	return isConditionalPut && (refusal.Rule == RuleStandbysAttached || refusal.Rule == RuleResidency)
 }
 
 // commitKeys installs next as the key-value store, and updates the clusters whose keys have
@@ -155,8 +159,9 @@ type keyChange struct {
 }
 
 // checkKeyChanges refuses a transaction that writes read-only keys, acts in the name of another
-// member, or would let a member become primary before the current primary is known to have stopped.
-// The last two refusals emit an event, unless they are reported as a lost race.
+// member, violates data residency, or would let a member become primary before the current primary
+// is known to have stopped. All but the first refusal emit an event, except for the routine wait of
+// [RuleStandbysAttached].
 func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
 	for i := range change.events {
 		name, rest := tx.State.ClusterOfKey(string(change.events[i].KV.Key))
@@ -172,6 +177,9 @@ func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
 			}
 		}
 		err := tx.State.checkSender(c, change.txn, rest, &change.events[i])
+		if enforcer := c.residencyEnforcer(); err == nil && enforcer != nil && change.events[i].Type == kv.Put {
+			err = enforcer.CheckResidencyOfPut(c, rest, change.events[i].KV.Value)
+		}
 		if err == nil && c.ProtectsLeaderKey() {
 			if rest == "leader" {
 				err = tx.checkLeaderKeyChange(c, change, &change.events[i])
@@ -179,7 +187,7 @@ func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
 				err = kind.CheckKeyChange(c, rest, change.events[i].KV.Value)
 			}
 		}
-		if isLostRace(err, change.req) {
+		if isLostRace(err, change.req) && err.Rule == RuleStandbysAttached {
 			return err
 		}
 		if err != nil {

@@ -8,8 +8,10 @@ import (
 
 // Losses adds to the collector what the clusters that are in use would lose under the next
 // configuration, such as members, fencing or DNS names. The specs are the clusters of that
-// configuration.
-func (s *Registry) Losses(to *host.LossCollector, next Config, specs []ClusterSpec) {
+// configuration, and residencies has their limits on the location of the primary.
+func (s *Registry) Losses(
+	to *host.LossCollector, next Config, specs []ClusterSpec, residencies map[string]*Residency,
+) {
 	l := clusterLosses{to, s, next}
 	for name, c := range s.clusters.All() {
 		if !c.kind.Status(c).InUse {
@@ -22,6 +24,7 @@ func (s *Registry) Losses(to *host.LossCollector, next Config, specs []ClusterSp
 			l.addRemovalLosses(c)
 		} else {
 			l.addChangeLosses(c, spec)
+			l.addResidencyLoss(c, spec, residencies[name])
 		}
 	}
 	l.addRenameLosses(specs)
@@ -130,5 +133,14 @@ func (l clusterLosses) addChangeLosses(c *Cluster, spec *ClusterSpec) {
 	}
 	if c.Spec.Zone != "" && (spec.Zone == "" || textutil.FQDN(spec.Zone) != textutil.FQDN(c.Spec.Zone)) {
 		l.addDNSLoss(c.Spec)
+	}
+}
+
+// addResidencyLoss adds a loss if data residency would leave a cluster with only one member that may
+// become the primary.
+func (l clusterLosses) addResidencyLoss(c *Cluster, spec *ClusterSpec, next *Residency) {
+	if len(spec.Members) > 1 && next.CountAllowed(spec) == 1 && c.residency.CountAllowed(c.Spec) > 1 {
+		l.Add(host.LossProtection, "data residency will allow only one member to become the primary. "+
+			"If that member fails, the cluster will stay down")
 	}
 }

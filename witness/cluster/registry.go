@@ -46,7 +46,8 @@ type Registry struct {
 
 	// extraPlacements has the members on a host besides the one in Placements.
 	extraPlacements map[string][]host.Placement
-	groups          map[string][]string // groups maps a colocation group to its clusters.
+	groups          map[string][]string   // groups maps a colocation group to its clusters.
+	residencies     map[string]*Residency // residencies has the clusters that data residency limits.
 }
 
 // Config is the part of the configuration that this package needs.

@@ -55,6 +55,7 @@ func (s *Registry) Load(
 		}
 		c.Spec = s.Config.Cluster(c.Name)
 		c.kind = s.Kinds.Of(c.Spec)
+		c.residency = s.residencies[c.Name]
 		var kindState json.RawMessage
 		if raw, ok := c.KindState.(*json.RawMessage); ok {
 			kindState = *raw

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Accounts is a set of accounts at an identity provider, sorted and separated by spaces. Package
-// access defines its elements. It is a string so that the structs that contain it stay comparable.
+// Accounts is a set of identity provider accounts and of issuers of credentials, sorted and separated
+// by spaces. Package access defines its elements. It is a string so that the structs that contain it
+// stay comparable.
 type Accounts string
 
 // List returns the elements of the set.
@@ -24,12 +25,4 @@ type Actor struct {
 	Principal  string   // The authenticated principal.
 	OnBehalfOf string   // The user for whom a service account claims to act.
 	Accounts   Accounts // The accounts that could have used the actor's credential.
-}
-
-// Accounts returns the accounts that could have sent the current command.
-func (tx *Tx) Accounts() Accounts {
-	if tx.Attribution == nil {
-		return ""
-	}
-	return tx.Attribution.Accounts
 }

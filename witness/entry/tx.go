@@ -42,6 +42,11 @@ type Hooks interface {
 	// SecretsResealed reports that secrets were encrypted again, so that an old data key may now be
 	// unused.
 	SecretsResealed()
+	// RequiresChangeApproval reports whether a second user must approve changes of the configuration.
+	RequiresChangeApproval() bool
+	// IssuedAccounts returns the accounts to record in a credential that the current command issues.
+	// They name everyone who may know that credential.
+	IssuedAccounts() Accounts
 }
 
 // recordEvent fills in the sequence number, time, author and hash of an event, and appends the

@@ -67,6 +67,7 @@ const (
 	CauseUntestedDevice        = "untested-device"
 	CauseUnknownSite           = "unknown-site"
 	CauseApplyLag              = "apply-lag"
+	CauseResidency             = "residency"
 )
 
 // These are the causes of all other statuses. [Causes] describes them.
@@ -173,6 +174,11 @@ var Causes = []CauseInfo{
 		Partial,
 		"all replicas are behind in applying the changes they received, so a failover would be delayed",
 		"find out what slows down or blocks replication",
+	},
+	{
+		CauseResidency, Partial,
+		"the primary runs in a jurisdiction that data residency does not allow, or a member's location is unknown",
+		"switch over to a member in an allowed jurisdiction, and configure every member",
 	},
 	{
 		CauseUnfenced, Unfenced,

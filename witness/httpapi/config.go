@@ -33,6 +33,7 @@ type ChangeInput struct {
 	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. An authenticated user is recorded under their own name"`
 	Confirm     []string `query:"confirm" doc:"comma-separated names of the running services that you allow the change to disrupt. If the change would disrupt another service, it is rejected with rule config.confirm, and the response lists the effects"`
 	DryRun      bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
+	Emergency   bool     `query:"emergency" doc:"skip the ticket, the approval and the freezes that change review requires. A reason is required, and a second user must review the change afterwards"`
 	Precondition
 }
 

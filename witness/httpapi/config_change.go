@@ -14,6 +14,8 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
@@ -95,6 +97,10 @@ func (a *API) tryChangeConfig(
 		}
 	}
 	out.Losses = cloneNonNil(s.ConfigLosses(cfg))
+	review := change.Request{Emergency: in.Emergency, InactiveFreezes: inactiveFreezes(s)}
+	if len(out.Changes) > 0 {
+		out.Requirements = apiconv.ChangeRequirements(s.ReviewRequirements(cfg, review.InactiveFreezes))
+	}
 	// If no configuration was ever applied (version 0), even a change without differences is
 	// committed.
 	if in.DryRun || len(out.Changes) == 0 && s.ConfigVersion != 0 {
@@ -119,13 +125,27 @@ func (a *API) tryChangeConfig(
 	if len(out.Losses) > 0 {
 		cmd.ConfirmedLosses = in.Confirm
 	}
-	newVersion, err := a.commitConfig(ctx, s, cmd)
+	if out.Requirements != nil {
+		review.Credential = callerOf(ctx).credential
+		review.Summary = summarizeChanges(out.Changes)
+		cmd.Review = review
+	}
+	id, err := a.commitConfig(ctx, s, cmd)
 	if err != nil {
 		return adminapi.ConfigApplyResponse{}, err
 	}
 	out.Meta = a.metaOf(a.backend.State())
+	// The state machine has found the same requirements, because it has used the same version.
+	switch {
+	case out.Requirements == nil:
+	case in.Emergency:
+		out.Unreviewed = id
+	case out.Requirements.Approval:
+		out.Pending = id
+		return out, nil
+	}
 	out.Applied = true
-	out.Version = newVersion
+	out.Version = id
 	return out, nil
 }
 
@@ -171,9 +191,9 @@ const (
 )
 
 // commitConfig writes a change to the configuration of s to the Raft log, and returns the new
-// version. A large change takes several entries, and only the last one puts it into effect. A
-// failure before the last entry therefore means that nothing was applied. A witness that has no
-// quorum at the start does not retry.
+// version, or the ID under which the change waits for approval. A large change takes several entries,
+// and only the last one puts it into effect. A failure before the last entry therefore means that
+// nothing was applied. A witness that has no quorum at the start does not retry.
 func (a *API) commitConfig(ctx context.Context, s *witness.State, c witness.Configure) (uint64, error) {
 	var res witness.Result
 	var err error

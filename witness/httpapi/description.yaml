@@ -255,6 +255,7 @@ operations:
 # TestEnumsMatchConstants compares the values with the constants in a package whose name or type matches a pattern.
 words:
   - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
+  - {go: witness/change ^Status, of: [ConfigChange.status], are: [pending, applied, rejected, expired, superseded, unreviewed, reviewed]}
   - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
   - {go: witness/cluster ^Action, of: [Action.kind, PlannedAction.kind], are: [fence-off, fence-on, release, revoke, switchover, self-fenced]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
@@ -284,7 +285,7 @@ words:
     are: [ready, unfenced, quorum-at-risk, paused, no-candidate, no-device, device-unreachable, wrong-device, wrong-host, device-unchecked, fence-limit, no-vote, vote-not-transferable, unconfigured-node, switchover,
       witness-isolated, primary-unresponsive, primary-unhealthy, membership-unstable, fencing, self-fencing, electing, vote-moving, no-primary-yet, no-successor, fencing-unconfirmed, failover-blocked, no-quorum,
       evidence-lost, quorum-at-one-site, manual-failover, assumed, fence-unavailable, unknown-fencing, replica-api-unreachable,
-      untested-device, unknown-site, apply-lag]
+      untested-device, unknown-site, apply-lag, residency]
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true

@@ -175,6 +175,9 @@ var effects = map[string][]effect{
 // harmless gives the reason why each other operation that changes something cannot promote a member
 // or switch power on behalf of a user with a scoped role.
 var harmless = map[string][]string{
+	"it needs a role for all clusters; package change tests its permissions and freezes": {
+		"approve-change", "reject-change", "review-change",
+	},
 	"it only stops or delays work; a rollback is covered by TestRollbackUsesTheRightsOfItsOperator": {
 		"cancel", "deny", "deny-execution", "pause-execution", "abort-execution", "skip-drill",
 	},

@@ -41,6 +41,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/witness/service") || strings.HasSuffix(t.PkgPath(), "/service/status") {
 		return "Service" + name
 	}
+	if strings.HasSuffix(t.PkgPath(), "/witness/change") {
+		return "ChangeReview" + name
+	}
 	if strings.HasSuffix(t.PkgPath(), "/alert") && name == "Policy" {
 		return "Alert" + name
 	}

@@ -7,7 +7,7 @@ var changeEffects = map[string]string{
 	"+sites":       "hosts and witnesses can be assigned to this site",
 	"-sites":       "hosts and witnesses can no longer be assigned to this site",
 	"sites.region": "`region` is for information only and changes no behavior",
-	"sites.jurisdiction": "this setting affects DNS pools with `routing_policy: network`. " +
+	"sites.jurisdiction": "this setting affects data residency, and DNS pools with `routing_policy: network`. " +
 		"If a client's site has no healthy target, the client is sent to another site in the same jurisdiction",
 	"sites.egress_price": "this price is used only to show the cost of the replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
@@ -131,7 +131,8 @@ var changeEffects = map[string]string{
 	"services.environment": "`environment` marks whether the service is in production",
 	"services.rto":         "the downtime of the service is compared with this RTO",
 	"services.rpo":         "the data loss of the service is compared with this RPO",
-	"services.residency":   "`residency` lists the jurisdictions in which the data of the service may be",
+	"services.residency": "only members in the allowed jurisdictions can be promoted. " +
+		"A running primary is not stopped",
 
 	"+zones":             "the witnesses serve this DNS zone",
 	"-zones":             "the witnesses refuse DNS queries for this zone",
@@ -189,6 +190,8 @@ var changeEffects = map[string]string{
 	"witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
 
 	"backup": "the scheduled backups of the witnesses use the new settings",
+
+	"change_review": "later configuration changes are reviewed under the new settings",
 
 	"+collectors": "all new audit events are sent to this collector",
 	"-collectors": "audit events are no longer sent to this collector",

@@ -376,8 +376,8 @@ func (tx Tx) applyCertificate(cert Certificate) {
 		return
 	}
 	old, known := tx.State.certificates.Get(cert.Serial)
-	// These identity provider accounts could have sent this command.
-	cert.Accounts = tx.Accounts()
+	// These accounts and users may have the private key.
+	cert.Accounts = tx.Hooks.IssuedAccounts()
 	if known {
 		cert.Accounts = old.Accounts
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/forecast"
@@ -45,6 +46,8 @@ var stateMetrics = map[string]metric{
 	"approvals_pending": newGauge(
 		"Number of requests that are waiting for approval by a second user.",
 	),
+	"config_changes_pending":    newGauge("Number of configuration changes that are waiting for approval."),
+	"config_changes_unreviewed": newGauge("Number of emergency changes that no second user has reviewed yet."),
 	"host_fenceable": newGauge("1 if at least one witness can fence the host, "+
 		"and 0 if all witnesses that have checked cannot. Absent while this is unknown.", "host"),
 	"fence_device_ready": newGauge(
@@ -97,6 +100,8 @@ var stateMetrics = map[string]metric{
 		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),
 	"cluster_evidence_lost": newGauge("1 if the cluster has lost a way to prove that a failed primary has stopped, "+
 		"because its settings changed. The evidence label names the kind of proof.", "cluster", "evidence"),
+	"cluster_residency_violations": newGauge("Number of members that violate data residency. "+
+		"Absent for a cluster whose services set no residency.", "cluster"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
 		"cluster"),
 }
@@ -131,6 +136,8 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		}
 	}
 	put("approvals_pending", float64(waiting))
+	put("config_changes_pending", float64(len(s.Changes.WithStatus(change.StatusPending))))
+	put("config_changes_unreviewed", float64(len(s.Changes.WithStatus(change.StatusUnreviewed))))
 	put("power_actions_pending", float64(len(s.PendingActions())))
 	put("kv_revision", float64(s.KV.Revision()))
 	put("kv_size_bytes", float64(s.KV.Size()))
@@ -149,6 +156,9 @@ func putHealth(put sink, name string, h health.Health, labels ...string) {
 func putClusters(put sink, v witness.View, cache *forecast.Cache) {
 	var forecasts []clusterForecast
 	for name, c := range v.State.Clusters() {
+		if c.Residency() != nil {
+			put("cluster_residency_violations", float64(len(c.ResidencyViolations())), name)
+		}
 		h := v.Health(name)
 		putHealth(put, "cluster_health", h, name)
 		putFailoverReadiness(put, v, c, &h)

@@ -44,6 +44,21 @@ func (d Specs) FreezeFindings(name string, now time.Time) (out []health.Finding)
 	return out
 }
 
+// InactiveFreezes returns the names of the change freezes that are not in effect at a time, for any
+// cluster. The state machine must not call it, because it depends on time zone data.
+func (d Specs) InactiveFreezes(now time.Time) (names []string) {
+	containsNow := func(text string) bool {
+		window, err := calendar.Parse(text)
+		return err == nil && window.Contains(now)
+	}
+	for _, freeze := range d.Freezes {
+		if !slices.ContainsFunc(freeze.During, containsNow) {
+			names = append(names, freeze.Name)
+		}
+	}
+	return names
+}
+
 // applyOverride marks a refusal as overridden if the execution overrides its rule. It returns any
 // other finding unchanged.
 func (e *Execution) applyOverride(f health.Finding) health.Finding {

@@ -330,8 +330,14 @@ func (v View) checkPrimaryChange(
 }
 
 // checkTargetEligible returns a refusal if a member cannot be promoted. The execution may override
-// it.
+// it, unless data residency excludes the member. The witnesses would refuse that promotion anyway,
+// after the plan has already stopped the primary.
 func (v View) checkTargetEligible(e *Execution, c *cluster.Cluster, target string) []health.Finding {
+	if err := c.CheckResidency(target, false); err != nil {
+		return []health.Finding{
+			newRefusal(cluster.RuleResidency, "%s cannot become the primary of %s: %s", target, c.Name, err),
+		}
+	}
 	reason := v.StandbyLag(c, target).IneligibleReason
 	if reason == "" {
 		return nil

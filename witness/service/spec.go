@@ -64,7 +64,7 @@ type EscalationStep struct {
 }
 
 // Residency lists the jurisdictions (see [host.Site]) in which the data of a service may be. An
-// empty list allows every site.
+// empty Replicas allows every jurisdiction, and an empty Primary allows the same ones as Replicas.
 type Residency struct {
 	Primary  []string `json:"primary,omitempty" yaml:"primary,omitempty"`
 	Replicas []string `json:"replicas,omitempty" yaml:"replicas,omitempty"`

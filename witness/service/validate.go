@@ -3,7 +3,6 @@ package service
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -35,7 +34,7 @@ type validator struct {
 }
 
 // Validate adds all errors in the services, the third parties and the dependencies of hosts to v.
-// The caller validates the health checks that third parties refer to.
+// The caller validates the health checks that third parties refer to, and calls [ValidateResidency].
 //
 // A dependency that recovers more slowly than its dependent is not an error. The configuration must
 // be able to describe such a weakness, so that the weakness can be reported.
@@ -55,8 +54,6 @@ func Validate(v *host.Validator, specs Specs) {
 		c.checkService(fmt.Sprintf("services[%d]", i), &specs.Services[i])
 	}
 	c.checkAllDependencies()
-	c.checkSharedResidency("primary", func(s *Spec) []string { return s.Residency.Primary })
-	c.checkSharedResidency("replicas", func(s *Spec) []string { return s.Residency.Replicas })
 }
 
 // checkThirdParty validates one third party.
@@ -183,39 +180,6 @@ func (c *validator) checkJurisdictions(path string, names []string) {
 		if !c.jurisdictions[name] {
 			c.AddMissing("jurisdiction", name, fmt.Sprintf("%s[%d]", path, i),
 				"no site has the jurisdiction %q. Correct the name, or set `jurisdiction` for a site", name)
-		}
-	}
-}
-
-// checkSharedResidency rejects services that list the same cluster, but have no jurisdiction in
-// common for it. key is the key in `residency` whose value allowedBy returns.
-func (c *validator) checkSharedResidency(key string, allowedBy func(*Spec) []string) {
-	// These maps hold, by cluster, the jurisdictions that all services so far allow, and those
-	// services.
-	common := map[string][]string{}
-	services := map[string][]string{}
-	for i := range c.specs.Services {
-		s := &c.specs.Services[i]
-		allowed := allowedBy(s)
-		if len(allowed) == 0 || len(allowed) > maxListEntries {
-			continue
-		}
-		for _, name := range s.OwnClusters() {
-			remaining := allowed
-			if earlier, ok := common[name]; ok {
-				isExcluded := func(jurisdiction string) bool { return !slices.Contains(earlier, jurisdiction) }
-				remaining = slices.DeleteFunc(slices.Clone(allowed), isExcluded)
-			}
-			if len(remaining) == 0 {
-				c.Add(fmt.Sprintf("services[%d].residency.%s", i, key),
-					"no jurisdiction is allowed for the %s of cluster %q. "+
-						"Service %q allows %s, but other services of that cluster (%s) allow only %s",
-					key, name, s.Name, strings.Join(allowed, ", "), textutil.JoinFirst(services[name], 5),
-					strings.Join(common[name], ", "))
-				continue
-			}
-			common[name] = remaining
-			services[name] = append(services[name], s.Name)
 		}
 	}
 }

@@ -48,6 +48,7 @@ type adoptOptions struct {
 // adoptCluster defines the flags of `cluster adopt` and returns its action. Depending on the flags,
 // the action adopts a corosync cluster, a MariaDB or Redis pair, or a Patroni cluster.
 func (a *app) adoptCluster(c *cobra.Command) action {
+	a.addEmergencyFlag(c)
 	o := &adoptOptions{}
 	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil,
 		"BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS (prompts if missing)")

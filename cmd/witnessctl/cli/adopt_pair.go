@@ -190,7 +190,9 @@ func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 	if err := p.confirmPlan(); err != nil {
 		return err
 	}
-	if err := p.executePlan(ctx); err != nil {
+	if err := p.executePlan(ctx); exitCode(err) == ExitApprovalPending {
+		return err // The configuration is the first step, so there is nothing to roll back yet.
+	} else if err != nil {
 		return p.rollBackAfterFailure(ctx, err)
 	}
 	p.report.Result = pairAdopted
@@ -282,7 +284,7 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 		return err
 	}
 	p.before = current.Config
-	if p.before.Cluster(name) != nil {
+	if p.before.Cluster(name) != nil && !p.resumesAfterApproval(ctx) {
 		p.report.Problemf("The cluster %s already exists on the witnesses. "+
 			"If this is a different cluster, choose another --name. "+
 			"If an earlier adoption of this cluster was interrupted, add --rollback to undo it.", name)
@@ -433,4 +435,14 @@ func shortName(host string) string {
 	}
 	name, _, _ := strings.Cut(host, ".")
 	return name
+}
+
+// resumesAfterApproval reports whether the configured cluster can be the result of an earlier run that
+// stopped to wait for the approval of its change. Such a cluster has never had a primary.
+func (p *pairAdoption) resumesAfterApproval(ctx context.Context) bool {
+	if !p.before.ChangeReview.RequiresApproval() {
+		return false
+	}
+	view, err := p.queryCluster(ctx)
+	return err == nil && view.Epoch == 0
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/agent/pairproto"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
@@ -220,7 +221,13 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 		}
 	}
 	names := buildQuery("name", strings.Join(added, ","), "by", p.app.by, "confirm", name)
-	return p.app.send(ctx, apiCall{method: http.MethodDelete, path: "/v1/config", query: names}, nil)
+	p.app.markEmergency(names)
+	var result adminapi.ConfigApplyResponse
+	remove := apiCall{method: http.MethodDelete, path: "/v1/config", query: names}
+	if err := p.app.send(ctx, remove, &result); err != nil {
+		return err
+	}
+	return pendingChangeError(&result)
 }
 
 // listAdditions returns the objects that this run has added, as KIND/NAME, and the previous

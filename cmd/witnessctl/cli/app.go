@@ -36,6 +36,7 @@ type app struct {
 	client             *clientConfig
 	tls                *tls.Config
 	by, reason, ticket string           // These fields hold the flags as they were typed.
+	emergency          bool             // emergency is the flag --emergency.
 	attribution        *api.Attribution // attribution is nil for a command that changes nothing.
 }
 

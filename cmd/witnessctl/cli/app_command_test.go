@@ -31,6 +31,7 @@ var readOnlyCommands = []string{
 	"execution", "execution list", "execution show", "explain", "fence", "fence history", "fence status", "fence test",
 	"help", "init", "join", "plan", "plan list", "plan show", "qnetd", "qnetd status", "report",
 	"service", "service list", "service report", "service show",
+	"change", "change list", "change show",
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
 	"whatif",
 }

@@ -359,6 +359,7 @@ func (a *app) clusterNames(ctx context.Context) ([]string, error) {
 func (a *app) removeCluster(c *cobra.Command) action {
 	var options changeOptions
 	options.addFlags(c)
+	a.addEmergencyFlag(c)
 	return func(ctx context.Context, args []string) error {
 		body, err := a.fetchConfig(ctx)
 		if err != nil {

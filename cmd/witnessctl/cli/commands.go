@@ -20,7 +20,7 @@ func commandGroups(a *app) []commandGroup {
 			a.eventsCommand(), a.alertCommand(), a.doctorCommand(), a.explainCommand(),
 		}},
 		{"setup", "Setup and configuration:", []command{
-			a.initCommand(), a.joinCommand(), a.applyCommand(), a.configCommand(), a.dnsCommand(),
+			a.initCommand(), a.joinCommand(), a.applyCommand(), a.configCommand(), a.changeCommand(), a.dnsCommand(),
 		}},
 		{"recovery", "Disaster recovery:", []command{
 			a.serviceCommand(), a.whatIfCommand(),

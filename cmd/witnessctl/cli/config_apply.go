@@ -102,6 +102,9 @@ prompted. In a script, pass each name with --yes NAME.
 
 A dry run (--dry-run) lists the changes and prints a command that applies them. That
 command is refused if the configuration has changed since the dry run.
+
+If change review is on, a change may need --ticket, or may wait for a second user's
+approval (exit code 3). See "witnessctl change --help".
 `
 
 func (a *app) applyCommand() command {
@@ -123,7 +126,9 @@ This works only if you change nothing else in that device's entry.
 ` + exitHelp,
 		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'
   witnessctl apply -f common.yaml -f clusters/ --dry-run
-  witnessctl apply -f everything/ --prune --yes demo`,
+  witnessctl apply -f everything/ --prune --yes demo
+  witnessctl apply -f quorate.yaml --ticket CHG-1042
+  witnessctl apply -f quorate.yaml --emergency --reason 'the BMC was replaced'`,
 	}
 }
 
@@ -136,6 +141,7 @@ func (a *app) applyConfig(c *cobra.Command) action {
 	var prune bool
 	addFileFlag(c, &files)
 	options.addFlags(c)
+	a.addEmergencyFlag(c)
 	c.Flags().BoolVar(&prune, "prune", false, "remove all items that are not in the files")
 	c.SuggestFor = []string{"diff"}
 	return func(ctx context.Context, _ []string) error {
@@ -173,6 +179,7 @@ func (a *app) changeConfig(
 	send := func(dry bool) (*adminapi.ConfigApplyResponse, error) {
 		q := buildQuery("by", a.by, "confirm", strings.Join(options.confirmed, ","))
 		maps.Copy(q, params)
+		a.markEmergency(q)
 		if options.baseVersion != 0 {
 			q.Set("base", strconv.FormatUint(options.baseVersion, 10))
 		}
@@ -209,7 +216,10 @@ func (a *app) changeConfig(
 	if err != nil {
 		return err
 	}
-	return a.print(result, func(w io.Writer) { options.writeResult(w, result, changesShown) })
+	if err := a.print(result, func(w io.Writer) { options.writeResult(w, result, changesShown) }); err != nil {
+		return err
+	}
+	return pendingChangeError(result)
 }
 
 // writeResult prints the outcome of a configuration change or of its dry run. The list of applied
@@ -218,20 +228,35 @@ func (ch *changeOptions) writeResult(w io.Writer, result *adminapi.ConfigApplyRe
 	switch {
 	case ch.dryRun:
 		writeConfigChanges(w, result)
+		writeRequirements(w, result.Requirements)
 		fmt.Fprintf(w, "dry run: %s, nothing was applied\n", formatCount(len(result.Changes), "change"))
 		if len(result.Changes) > 0 {
 			fmt.Fprintf(w, "to apply exactly these changes, run:\n  %s\n", ch.formatApplyCommand(result))
 		}
-	case result.Applied:
+	case result.Applied, result.Pending != 0:
 		if !changesShown {
 			for _, c := range result.Changes {
 				fmt.Fprintln(w, c)
 			}
 		}
-		fmt.Fprintf(w, "applied: %s, configuration version %d\n",
-			formatCount(len(result.Changes), "change"), result.Version)
+		writeCommitOutcome(w, result)
 	default:
 		fmt.Fprintf(w, "no changes: the configuration is still at version %d\n", result.Version)
+	}
+}
+
+// writeCommitOutcome prints whether a change was applied or waits for approval.
+func writeCommitOutcome(w io.Writer, result *adminapi.ConfigApplyResponse) {
+	count := formatCount(len(result.Changes), "change")
+	if result.Pending != 0 {
+		writeFreezes(w, result.Requirements)
+		fmt.Fprintf(w, "submitted for approval: %s, change ID %d\n", count, result.Pending)
+		return
+	}
+	fmt.Fprintf(w, "applied: %s, configuration version %d\n", count, result.Version)
+	if result.Unreviewed != 0 {
+		fmt.Fprintf(w, "a second user must review this emergency change:\n"+
+			"  witnessctl change review %d --reason TEXT\n", result.Unreviewed)
 	}
 }
 
@@ -339,7 +364,8 @@ func (a *app) fetchConfig(ctx context.Context) (*adminapi.ConfigBody, error) {
 }
 
 // patchConfig creates or replaces the objects in cfg, and returns the new configuration version.
-// The witnesses refuse the change if the configuration is no longer at the version base.
+// The witnesses refuse the change if the configuration is no longer at the version base. A change
+// that waits for approval is an error, because the caller's next steps depend on the change.
 func (a *app) patchConfig(
 	ctx context.Context, cfg *witness.Config, base uint64, q url.Values,
 ) (version uint64, err error) {
@@ -348,6 +374,7 @@ func (a *app) patchConfig(
 		return 0, err
 	}
 	q.Set("base", strconv.FormatUint(base, 10))
+	a.markEmergency(q)
 	var done adminapi.ConfigApplyResponse
 	err = a.send(ctx,
 		apiCall{
@@ -358,6 +385,9 @@ func (a *app) patchConfig(
 			contentType:  "application/yaml",
 			isRepeatable: true,
 		}, &done)
+	if err == nil && done.Pending != 0 {
+		err = fmt.Errorf("%w. After the approval, run this command again", pendingChangeError(&done))
+	}
 	return done.Version, err
 }
 
@@ -365,6 +395,7 @@ func (a *app) patchConfig(
 func (a *app) removeConfig(c *cobra.Command) action {
 	var options changeOptions
 	options.addFlags(c)
+	a.addEmergencyFlag(c)
 	return func(ctx context.Context, args []string) error {
 		return a.removeObjects(ctx, args, options)
 	}

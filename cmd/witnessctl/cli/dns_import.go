@@ -53,6 +53,7 @@ func (a *app) importRecords(c *cobra.Command) action {
 	c.Flags().BoolVar(&yes, "yes", false, "apply the changes without asking for confirmation")
 	c.Flags().BoolVar(&dry, "dry-run", false, "show the changes without applying them")
 	_ = c.MarkFlagRequired("zone")
+	a.addEmergencyFlag(c)
 	return func(ctx context.Context, args []string) error {
 		by := a.by
 		if a.reason != "" {

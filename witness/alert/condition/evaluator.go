@@ -131,6 +131,7 @@ func (t *Evaluator) appendGlobalConditions(out []alert.Condition, v witness.View
 		}
 		out = append(out, siteConditions(v, &observed, hosts)...)
 		out = append(out, requestConditions(s)...)
+		out = append(out, changeConditions(s)...)
 		out = append(out, executionConditions(v)...)
 		out = append(out, drillConditions(s, wall)...)
 		out = append(out, dnsConditions(s)...)

@@ -3,6 +3,7 @@ package condition
 import (
 	"slices"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
@@ -46,8 +47,21 @@ func protectionConditions(
 	}
 	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.UntestedDevice })
 	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntestedDevice && untested
-	if h.Status == health.Partial && !reported {
+	if h.Status == health.Partial && !reported && h.Cause != health.CauseResidency {
 		out = append(out, withSteps(alert.NewCondition(alert.Partial, c.Name, "%s", h.Reason), h.NextSteps...))
 	}
 	return out
+}
+
+// residencyConditions returns one condition if a cluster violates data residency, and otherwise nil.
+func residencyConditions(c *cluster.Cluster) []alert.Condition {
+	violations := c.ResidencyViolations()
+	if len(violations) == 0 {
+		return nil
+	}
+	condition := alert.NewCondition(alert.ResidencyViolated, c.Name, "%s", violations[0].Text)
+	if more := len(violations) - 1; more > 0 {
+		condition.Text += ". The cluster has " + textutil.FormatCount(more, "more violation")
+	}
+	return []alert.Condition{withSteps(condition, violations[0].Remedy)}
 }

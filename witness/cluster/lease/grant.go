@@ -43,6 +43,9 @@ func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member strin
 // lease occupied until then.
 func checkPromotionAt(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) *entry.Error {
 	// The member must be able and allowed to serve.
+	if err := checkResidency(c, member); err != nil {
+		return entry.Refusedf(cluster.RuleResidency, "%s", err)
+	}
 	if err := checkReady(s, c, member); err != nil {
 		return entry.Refusedf("lease.ready", "%s", err)
 	}
@@ -81,6 +84,15 @@ func (Kind) CheckEligible(s *cluster.Registry, c *cluster.Cluster, m *cluster.Me
 	return checkEligible(s, c, m.Name)
 }
 
+// CheckRejoined implements [cluster.RejoinChecker]. It is like CheckEligible, but accepts a member that
+// data residency excludes from a promotion.
+func (Kind) CheckRejoined(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) error {
+	if err := checkRunning(s, c, m.Name); err != nil {
+		return err
+	}
+	return checkReplicaCaughtUp(c, m.Name)
+}
+
 // checkEligible returns an error if a member is not ready or lacks data. Unlike checkPromotionAt,
 // it can be used while a primary is running, to find the members that could take over.
 func checkEligible(s *cluster.Registry, c *cluster.Cluster, member string) error {
@@ -94,8 +106,22 @@ func checkEligible(s *cluster.Registry, c *cluster.Cluster, member string) error
 //
 // Invariant: a new primary is connected, reports that it is ready, and is on a host that is neither
 // fenced nor being powered off. If self-fencing is the only way to stop a failed primary, the
-// member has the required kind. Otherwise the next failover could not rule out two primaries.
+// member has the required kind. Otherwise the next failover could not rule out two primaries. The
+// member is also in a jurisdiction that data residency allows.
 func checkReady(s *cluster.Registry, c *cluster.Cluster, member string) error {
+	if err := checkRunning(s, c, member); err != nil {
+		return err
+	}
+	return checkResidency(c, member)
+}
+
+// checkResidency returns an error if data residency forbids a member to acquire the lease.
+func checkResidency(c *cluster.Cluster, member string) error {
+	return c.CheckResidency(member, StateOf(c).Replica(member).Report.Primary)
+}
+
+// checkRunning applies the rules of checkReady, except for data residency.
+func checkRunning(s *cluster.Registry, c *cluster.Cluster, member string) error {
 	candidate := StateOf(c).Replica(member)
 	spec := c.Spec.Member(member)
 	switch {
@@ -237,7 +263,7 @@ func checkAgainstReplica(c *cluster.Cluster, candidate, other *Replica) error {
 	if other == candidate {
 		return state.checkNoDataLost(candidate)
 	}
-	if state.isExemptFromComparison(other) {
+	if state.isExemptFromComparison(other, c.Residency()) {
 		return nil
 	}
 	if err := checkHasReceivedWrites(c, candidate, other); err != nil {
@@ -267,7 +293,8 @@ func (r *State) checkNoDataLost(candidate *Replica) error {
 }
 
 // isExemptFromComparison reports whether a candidate may be promoted even if other is ahead of it.
-func (r *State) isExemptFromComparison(other *Replica) bool {
+func (r *State) isExemptFromComparison(other *Replica, residency *cluster.Residency) bool {
+	isNeverPromoted := other.Report.NoFailover != "" || !residency.Allows(other.Member)
 	switch {
 	case other.Member == r.Latest.Member:
 		// A failover may lose writes that only the primary had. They are asynchronous or were not
@@ -276,7 +303,7 @@ func (r *State) isExemptFromComparison(other *Replica) bool {
 	case r.Latest.Unreplicated != "":
 		// The positions of the replicas can no longer be compared with the primary's position.
 		return true
-	case r.Latest.Mode == "" && other.Report.NoFailover != "":
+	case r.Latest.Mode == "" && isNeverPromoted:
 		// Replication is asynchronous, and other is never promoted automatically. Waiting for it
 		// would block the failover forever.
 		return true

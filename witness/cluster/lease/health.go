@@ -181,7 +181,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	var lacking []string
 	for i := range c.Spec.Members {
 		spec := &c.Spec.Members[i]
-		notReady := checkReady(s, c, spec.Name)
+		notReady := checkRunning(s, c, spec.Name)
 		switch {
 		// After a restore from a backup, no member is promoted until every other member has
 		// reported or is confirmed off.
@@ -203,6 +203,10 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			builder.AddIneligible(spec, "is not ready: "+notReady.Error())
 			builder.AddStep(spec.Name+" is not ready. `witnessctl cluster show "+c.Name+
 				"` gives the cause, and the agent's log has the details:", spec.Host, "journalctl -u witness-agent -e")
+		case checkResidency(c, spec.Name) != nil:
+			if eligible, _ := findCandidates(s, c); len(eligible) == 0 {
+				builder.AddResidencyStep(spec)
+			}
 		case checkReplicaCaughtUp(c, spec.Name) != nil:
 			lacking = append(lacking, spec.Name)
 		case c.Primary == "" && checkAllMembersReported(s, c, spec.Name) != nil:

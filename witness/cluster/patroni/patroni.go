@@ -23,6 +23,7 @@ func (Kind) Name() string { return Name }
 var _ interface {
 	cluster.ExternalSwitchovers
 	cluster.ProbeRecorder
+	cluster.ResidencyEnforcer
 	cluster.SuccessionKind
 	cluster.EvidenceTracker
 } = Kind{}
@@ -94,8 +95,12 @@ func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
 }
 
 // CheckPromotion refuses to promote a replica while a primary that the witnesses do not know may be
-// running. That is possible after a migration from another etcd, and after a restore.
+// running. That is possible after a migration from another etcd, and after a restore. It also
+// refuses a member that data residency excludes.
 func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	if err := refuseExcluded(c, member); err != nil {
+		return err
+	}
 	if err := checkPromotionAfterMigration(s, c, member); err != nil {
 		return err
 	}

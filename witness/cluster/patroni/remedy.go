@@ -120,6 +120,8 @@ func addMemberRecoverySteps(builder *cluster.RemediationBuilder) {
 				restartPatroni)
 		case m.Healthy() && hasCandidate:
 			// A running member needs no steps as long as some replica could take over.
+		case m.Healthy() && checkResidency(builder.Cluster, m.Name) != nil:
+			builder.AddResidencyStep(spec)
 		case m.Healthy():
 			addEligibilitySteps(builder, race, spec, m)
 		case m.State == "stopped":

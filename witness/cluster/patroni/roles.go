@@ -50,13 +50,22 @@ func newLeaderRace(s *cluster.Registry, c *cluster.Cluster) *leaderRace {
 
 // checkCandidate returns an error if a member could not take over after a failure of the primary.
 func (r *leaderRace) checkCandidate(m *cluster.Member) error {
-	return r.checkMember(m, r.keys.CheckEligible)
+	return r.checkPromotable(m, r.keys.CheckEligible)
 }
 
 // checkSwitchoverTarget returns an error if the primary could not switch over gracefully to a
 // member.
 func (r *leaderRace) checkSwitchoverTarget(m *cluster.Member) error {
-	return r.checkMember(m, r.keys.CheckSwitchoverEligible)
+	return r.checkPromotable(m, r.keys.CheckSwitchoverEligible)
+}
+
+// checkPromotable is like checkMember, but first applies data residency. Patroni's own rule would
+// only name the tag that the witnesses have added to an excluded member.
+func (r *leaderRace) checkPromotable(m *cluster.Member, patroniRule func(*eligibility.Member) error) error {
+	if err := checkResidency(r.cluster, m.Name); err != nil {
+		return err
+	}
+	return r.checkMember(m, patroniRule)
 }
 
 // checkMember returns an error if a member cannot be promoted. It first checks the facts that only

@@ -59,6 +59,12 @@ func checkCandidateExists(s *cluster.Registry, c *cluster.Cluster) (bool, health
 	if !ok {
 		text = fmt.Sprintf("no replica of %s can take over from %s, so fencing the primary would not help",
 			c.Name, c.Primary)
+		// An operator would otherwise see a healthy replica, and no reason why it is not promoted.
+		for _, m := range c.Members {
+			if err := checkResidency(c, m.Name); err != nil {
+				text += ". " + cluster.FormatIneligible(m.Name, err.Error())
+			}
+		}
 	}
 	return ok, health.Finding{
 		Rule: "candidate.exists", Verdict: health.VerdictOf(ok), Text: text,

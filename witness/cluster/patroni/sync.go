@@ -118,10 +118,10 @@ func syncSetupSteps(c *cluster.Cluster, settings eligibility.Settings) []api.Rem
 }
 
 // canPromoteAny reports whether one of the named standbys is a configured member that has a member
-// key and whose host is not fenced.
+// key, whose host is not fenced, and that data residency allows as the primary.
 func canPromoteAny(s *cluster.Registry, c *cluster.Cluster, standbys []string) bool {
 	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool {
-		usable := m.Host != "" && !s.Host(m.Host).Fenced
+		usable := m.Host != "" && !s.Host(m.Host).Fenced && c.Residency().Allows(m.Name)
 		return usable && m.Name != c.Primary && isNamed(standbys, m.Name)
 	})
 }

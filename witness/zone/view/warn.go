@@ -6,7 +6,6 @@ import (
 
 	"github.com/quorate/quorate/dnsfailover"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -18,7 +17,7 @@ func Warnings(cfg *witness.Config) []host.ValidationError {
 	if !slices.ContainsFunc(cfg.Zones, func(z zone.ZoneSpec) bool { return z.Records != "" }) {
 		return nil
 	}
-	s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: witness.Configure{Config: *cfg}})
+	s, _ := witness.New().WithConfig(cfg)
 	view, _ := new(Builder).View(s) // Validate reports these errors.
 	isMissing := view.MissingNameFunc()
 	var out []host.ValidationError
