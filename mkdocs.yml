@@ -78,6 +78,8 @@ nav:
           - Business services: guides/services.md
           - What-if analysis: guides/what-if.md
           - guides/service-reports.md
+          - guides/data-residency.md
+          - guides/change-review.md
           - guides/maintenance.md
           - guides/replace-witness.md
           - guides/backup.md

@@ -857,14 +857,14 @@
   default: 0s
   example: 15m
 - key: services[].residency
-  text: The jurisdictions in which the data of the service may be. Each must be the `jurisdiction` of a site. Services that list the same cluster must have a jurisdiction in common.
+  text: The jurisdictions in which the data of the service may be. It applies to all clusters that the service depends on, directly or indirectly. Each member of those clusters must be at a site that has a `jurisdiction`. See [Data residency](../guides/data-residency.md).
 - key: services[].residency.primary
-  text: The jurisdictions for the primaries.
+  text: The jurisdictions in which a member may be promoted to primary. A primary that is already running elsewhere is reported, but not stopped.
   typical: true
-  default_text: any
+  default_text: those of `replicas`
   example: [IE]
 - key: services[].residency.replicas
-  text: The jurisdictions for the replicas.
+  text: The jurisdictions in which members may be configured. The list must include those of `primary`.
   typical: true
   default_text: any
   example: [IE, DE]
@@ -2108,6 +2108,30 @@
   text: How old the newest backup can be before an alert is raised.
   default_text: three times `interval`
   example: 48h
+
+- key: change_review
+  text: The requirements for changes of this configuration that affect protection. A change of this section must meet the current requirements too. See [Change review](../guides/change-review.md).
+- key: change_review.ticket
+  text: With `required`, a change must name a ticket (`--ticket`).
+  values: [optional, required]
+  default: optional
+  typical: true
+  example: required
+- key: change_review.approval
+  text: With `two-person`, a change takes effect only when a second user approves it. This requires access control.
+  values: [none, two-person]
+  default: none
+  typical: true
+  example: two-person
+- key: change_review.approval_timeout
+  text: How long a change waits for approval before it expires, from 1m to 30d.
+  default: 24h
+  example: 72h
+- key: change_review.during_freeze
+  text: With `block`, no change takes effect during one of the `freezes`, unless it is an emergency change.
+  values: [block, allow]
+  default_text: "`block` if a ticket or an approval is required, and otherwise `allow`"
+  example: block
 
 - key: collectors
   text: Syslog servers, such as a SIEM, that receive every new audit event over TLS. You can configure up to 8 collectors.
