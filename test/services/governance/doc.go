@@ -1,0 +1,3 @@
+// Package governance tests data residency on a real Patroni cluster, and change review on real
+// witnesses.
+package governance
