@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // maxBody is the maximum number of bytes that are read from one response.
@@ -36,6 +37,8 @@ type transport struct {
 	origin  *url.URL
 	timeout time.Duration   // timeout limits one request, including its response.
 	callCtx context.Context // callCtx is the context of the Device method that is currently running.
+	// pause is the delay before each request. It is 0 for fencing, and slows down other readers.
+	pause time.Duration
 	// cert is the certificate that the BMC presented most recently.
 	cert atomic.Pointer[x509.Certificate]
 	// clockOffset is how far the BMC's clock is ahead of the local clock, in whole seconds,
@@ -98,6 +101,9 @@ func (w *transport) checkOrigin(u *url.URL) error {
 func (w *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := w.checkOrigin(req.URL); err != nil {
 		return nil, err
+	}
+	if w.pause > 0 && !retry.Sleep(w.callCtx, w.pause) {
+		return nil, context.Cause(w.callCtx)
 	}
 	ctx, cancel := context.WithTimeoutCause(w.callCtx, w.timeout,
 		fmt.Errorf("no complete response within %v", w.timeout))
