@@ -69,6 +69,7 @@ nav:
           - guides/alerts.md
           - guides/monitoring.md
           - Drift between members: guides/drift.md
+          - guides/hardware.md
           - guides/recovery-plans.md
           - guides/measuring.md
           - Connection draining: guides/connection-draining.md

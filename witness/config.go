@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/change"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/hardware"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/pool"
@@ -53,6 +54,10 @@ type Config struct {
 	// Receivers are notified of alerts.
 	Receivers []alert.Receiver `json:"receivers,omitempty" yaml:"receivers,omitempty"`
 	Checks    []alert.Check    `json:"checks,omitempty" yaml:"checks,omitempty"`
+
+	HardwareHealth hardware.HealthPolicy `json:"hardware_health,omitzero" yaml:"hardware_health,omitempty"`
+	// Contracts are the warranties, licenses and support contracts whose end dates are tracked.
+	Contracts []hardware.Contract `json:"contracts,omitempty" yaml:"contracts,omitempty"`
 
 	// ThirdParties are the dependencies of services and hosts that Quorate does not manage.
 	ThirdParties []service.ThirdParty `json:"third_parties,omitempty" yaml:"third_parties,omitempty"`
@@ -297,6 +302,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	validateServices(v, c)
 	validateResidency(v, c)
 	change.Validate(v, c.ChangeReview)
+	hardware.Validate(v, c.HardwareHealth, c.Contracts)
 	audit.ValidateCollectors(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)

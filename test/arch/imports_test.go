@@ -44,6 +44,7 @@ var corePackages = map[string][]string{
 	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
 	"witness/recovery/drill":              {"witness/recovery", "witness/service"},
 	"witness/recovery/calendar":           nil,
+	"witness/hardware":                    {"witness/service"},
 	"witness/service":                     {"witness/cluster"},
 	"witness/service/risklog":             {"witness/entry"},
 	"witness/service/availability":        {"witness/recovery"},
@@ -54,6 +55,7 @@ var corePackages = map[string][]string{
 		"witness/service/availability",
 		"witness/change",
 		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit",
+		"witness/hardware",
 		"witness/recovery/drill", "witness/alert", "witness/service", "witness/service/risklog",
 	},
 }
@@ -71,6 +73,7 @@ var utilityPackages = []string{
 var allowedImports = map[string][]string{
 	"witness":            nil,
 	"witness/host/fence": {"fencing"},
+	"witness/hardware":   {"fencing"},
 	"witness/sim": {
 		"witness/leader", "witness/consensus/lessor", "witness/cluster/corosync/expiry", "witness/agent/core",
 		"witness/agent/driver",

@@ -4,13 +4,14 @@ import "time"
 
 // These are the IDs of the kinds for health checks and baselines.
 const (
-	CheckFailing       = "check-failing"
-	CheckPartlyFailing = "check-partly-failing"
-	TLSExpiring        = "tls-expiring"
-	ClusterBackupStale = "cluster-backup-stale"
-	LagHigh            = "lag-high"
-	LagRising          = "lag-rising"
-	BaselineAnomaly    = "baseline-anomaly"
+	CheckFailing         = "check-failing"
+	CheckPartlyFailing   = "check-partly-failing"
+	TLSExpiring          = "tls-expiring"
+	ClusterBackupStale   = "cluster-backup-stale"
+	BackupRetentionShort = "backup-retention-short"
+	LagHigh              = "lag-high"
+	LagRising            = "lag-rising"
+	BaselineAnomaly      = "baseline-anomaly"
 )
 
 // checkKinds lists the kinds of condition that the witnesses detect by running health checks and
@@ -74,6 +75,22 @@ var checkKinds = []Kind{
 		Clears: "within five minutes after a new backup",
 		Steps: "Run `pgbackrest info` or `barman check`, and take a backup if there is no recent backup.\n" +
 			"If a recent backup exists, check the log of witness-agent on the backup host.",
+	},
+	{
+		ID:        BackupRetentionShort,
+		Severity:  Warning,
+		Title:     "the backups of a cluster expire earlier than its tier allows",
+		IfIgnored: "data that was deleted or corrupted before the oldest backup cannot be recovered",
+		Impact: "The database cannot be restored to a time before its oldest backup, although " +
+			"`backup_retention` in its tier requires that.",
+		LikelyCauses: "The retention policy of pgBackRest or Barman is shorter than the tier requires, or it keeps " +
+			"a fixed number of backups and extra backups were taken. Someone may also have deleted a backup.",
+		Clears: "when the oldest restorable backup is old enough. After you extend the retention policy, that " +
+			"can take as long as `backup_retention`",
+		Steps: "Run `witnessctl cluster backups CLUSTER` to see how far the backups reach back.\n" +
+			"For pgBackRest, set `repo1-retention-full-type=time`, and set `repo1-retention-full` to the required " +
+			"number of days. For Barman, set `retention_policy` to a recovery window of that length.\n" +
+			"Acknowledge the alert, because it stays open until the backups have aged.",
 	},
 	{
 		ID:          LagHigh,

@@ -170,6 +170,24 @@ func (b *State) All() iter.Seq2[uint64, *Alert] { return b.alerts.All() }
 // OpenAlerts returns the unresolved alerts by root cause.
 func (b *State) OpenAlerts() iter.Seq2[string, *Alert] { return b.open.All() }
 
+// OpenConditions returns copies of the conditions in open alerts for which keep returns true,
+// without their severity, suppression and causes. A source that cannot evaluate a condition at
+// present reports such a copy, so that missing data does not resolve the alert.
+func (b *State) OpenConditions(keep func(*Condition) bool) (out []Condition) {
+	for _, a := range b.OpenAlerts() {
+		for i := range a.Conditions {
+			if keep(&a.Conditions[i]) {
+				c := a.Conditions[i]
+				c.Severity = ""
+				c.SuppressedBy = ""
+				c.Causes = nil
+				out = append(out, c)
+			}
+		}
+	}
+	return out
+}
+
 // Save returns all alerts, oldest first, for storage in a snapshot.
 func (b *State) Save() []*Alert { return textutil.CollectValues(b.alerts.All()) }
 

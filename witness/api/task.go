@@ -9,6 +9,10 @@ type BackupReport struct {
 	Label string  `json:"label,omitempty" maxLength:"100" doc:"the label of the newest complete backup; absent if there is an error"`
 	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since that backup finished, by the host's clock"`
 	Error string  `json:"error,omitempty" maxLength:"2000" doc:"why the agent found no backup"`
+
+	OldestLabel string  `json:"oldest_label,omitempty" maxLength:"100" doc:"the label of the oldest backup that can be restored"`
+	OldestAge   float64 `json:"oldest_age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the oldest backup finished, by the host's clock"`
+	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"expired if an older backup has existed, complete if none has; absent if unknown"`
 }
 
 // These are the values in a [Task] that an agent has to recognize.

@@ -151,6 +151,7 @@ func (n *Node) lookupHandler(method string) Handler {
 // The list is fixed, so that no package can add a call without documenting it in
 // docs/reference/permissions.md.
 var hosted = []string{
+	"hardware.readings",
 	"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life",
 	"probe.renewal", "qnetd.alive", "report.sign",
 	"availability.observed",

@@ -35,6 +35,7 @@ func (p *components) openAlerts() error {
 	p.evaluator.Sources = append(p.evaluator.Sources, condition.AlertingConditions)
 	p.openChecks()
 	p.openMemberReports()
+	p.openHardwareMonitor()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.evaluator.Conditions}
 	p.notifier = &notify.Notifier{
 		Node:             p.node,
@@ -70,6 +71,7 @@ func (p *components) openChecks() {
 	}
 	p.node.Handle(learner.RPCMethod, p.learner.HandleRPC)
 	p.evaluator.Sources = append(p.evaluator.Sources, p.serviceChecker.Conditions, p.learner.Conditions)
+	p.registry.MustRegister(metrics.NewClusterBackupCollector(p.node.State, p.serviceChecker.Backups))
 	p.registry.MustRegister(metrics.NewCheckCollector(p.node, p.serviceChecker))
 	p.registry.MustRegister(metrics.NewServiceCollector(p.node.View, p.serviceChecker))
 }

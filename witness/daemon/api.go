@@ -58,6 +58,8 @@ func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 		MemberReports:    p.memberReports,
 		Traffic:          p.traffic,
 		Baselines:        p.learner.Report,
+		ClusterBackups:   p.serviceChecker.Backups,
+		HostHardware:     p.hardwareMonitor.Host,
 		ConfigChecks:     drivers.ManifestChecks(p.fencer.CheckSettings),
 		FenceWarnings:    p.fenceChecker.Warnings,
 		TestHostFencing:  newHostFenceTester(p.node, p.fencer, p.fenceChecker),

@@ -27,6 +27,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/traffic"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/hardware/monitor"
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/host/fence"
 	"github.com/quorate/quorate/witness/host/probe"
@@ -61,6 +62,7 @@ type components struct {
 	liveness        *probe.LivenessProber
 	fencer          *fence.Fencer
 	fenceChecker    *fence.Checker
+	hardwareMonitor *monitor.Monitor
 	zoneKeys        *dnssec.KeyManager
 	zones           *view.Source
 	outageSimulator *outage.OutageSimulator

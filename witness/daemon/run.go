@@ -97,6 +97,7 @@ func (p *components) listWorkers() []worker {
 		p.serviceChecker.Run,
 		p.learner.Run,
 		func(ctx context.Context) error { return p.traffic.Run(ctx, node) },
+		p.hardwareMonitor.Run,
 		reporter.Run,
 		(&probe.WriteProber{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&probe.FailoverProber{Node: node, Log: log, Dial: dialHosts}).Run,

@@ -65,6 +65,16 @@ func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.Back
 	return api.BackupReportResponse{Meta: a.metaOf(s)}, nil
 }
 
+// getClusterBackups returns the age, the retention and the last restore test of a cluster's
+// database backups.
+func (a *API) getClusterBackups(_ context.Context, s *witness.State, in *clusterInput) (api.ClusterBackupsBody, error) {
+	backups, ok := a.opts.ClusterBackups(s)[in.Cluster]
+	if !ok {
+		return api.ClusterBackupsBody{}, clusterNotFoundError(s, in.Cluster)
+	}
+	return api.ClusterBackupsBody{Backups: backups}, nil
+}
+
 // checkTestTimeout is the total time for testing the health checks of a configuration file.
 const checkTestTimeout = 4 * time.Second
 

@@ -29,6 +29,7 @@ document:
     - {name: drills, description: "Recovery drills and signed reports"}
     - {name: events, description: The event history and event streams}
     - {name: fencing, description: "Fencing (STONITH) and power control of hosts"}
+    - {name: hardware, description: "Hardware health of hosts, and warranties, licenses and support contracts"}
     - {name: leases, description: "Leases for services that must have at most one active instance"}
     - {name: load balancers, description: "Health checks whose result is the HTTP status. They also accept HEAD and OPTIONS"}
     - {name: plans, description: "Recovery plans and their executions"}
@@ -309,7 +310,7 @@ words:
 # or Schema.field. Fields of the types api.Duration and entry.Duration need no entry.
 units:
   seconds: [age, last_age, primary_for, fenced_for, power_off_seconds, CheckResult.duration, DeviceTest.duration, duration_seconds, outage_seconds, outage_within_seconds, contact_limit, node_timeout,
-    device_time_seconds, overhead_seconds,
+    device_time_seconds, overhead_seconds, oldest_age,
     witness_timeout, Clock.offset, Clock.jumped, Trial.limit, SettingsRequest.limit, Watchdog.timeout, seconds_left, ResolverFetch.after,
     LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, TransitionSummary.seconds,
     SelfFencing.seconds, WhatIfImpact.seconds, WhatIfObjective.seconds, FailureDataLoss.seconds, FailureDataLoss.isolated_seconds, FailureDataLoss.max_seconds,

@@ -86,6 +86,8 @@ func (a *API) operationTable() map[string][]operation {
 	noChecks := errorIf(o.Checker == nil, entry.CodeNotFound, "health checks are not available on this witness")
 	noMemberReports := errorIf(o.MemberReports == nil, entry.CodeNotFound,
 		"reports about members are not available on this witness")
+	noHostHardware := errorIf(o.HostHardware == nil, entry.CodeNotFound,
+		"the hardware health of hosts is not available on this witness")
 	noReports := errorIf(o.SignedReport == nil, entry.CodeNotFound, "signed reports are not available on this witness")
 	noSessions := errorIf(o.Sessions == nil, entry.CodeNotFound,
 		"sign-in is not available, because this witness does not authenticate clients")
@@ -960,6 +962,16 @@ func (a *API) operationTable() map[string][]operation {
 				summary: "List the normal values (baselines) measured for network paths and databases",
 			},
 			{
+				id:          "cluster-backups",
+				route:       "GET /v1/clusters/{cluster}/backups",
+				permission:  access.PermissionRead,
+				unwatchable: true,
+				register:    serveState(a.getClusterBackups),
+				unavailable: errorIf(o.ClusterBackups == nil, entry.CodeNotFound,
+					"backup reports are not available on this witness"),
+				summary: "Get the age, retention and last restore test of a cluster's database backups",
+			},
+			{
 				id:          "report-backup",
 				route:       "POST /v1/clusters/{cluster}/backups",
 				permission:  access.PermissionKeys,
@@ -996,6 +1008,34 @@ func (a *API) operationTable() map[string][]operation {
 				register:    serveRaw(a.streamLiveReads),
 				summary: "Watch several GET endpoints, " +
 					"and receive each response again when it changes (server-sent events)",
+			},
+		},
+		"hardware": {
+			{
+				id:          "list-host-hardware",
+				route:       "GET /v1/hardware-health",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true,
+				register:    serveState(a.listHostHardware),
+				unavailable: noHostHardware,
+				summary:     "List the hosts with the health and redundancy of their power supplies and storage",
+			},
+			{
+				id:          "get-host-hardware",
+				route:       "GET /v1/hosts/{host}/hardware",
+				permission:  access.PermissionRead,
+				unwatchable: true,
+				register:    serveState(a.getHostHardware),
+				unavailable: noHostHardware,
+				summary:     "Get the power supplies, volumes and drives of a host",
+			},
+			{
+				id:         "list-contracts",
+				route:      "GET /v1/contracts",
+				permission: access.PermissionRead,
+				register:   serveState(listContracts),
+				summary:    "List the warranties, licenses and support contracts, with the cost of those that are due",
 			},
 		},
 		"audit": {

@@ -131,6 +131,10 @@ type Options struct {
 	MemberReports MemberReports
 	// Traffic measures the replication volume between sites.
 	Traffic TrafficMeter
+	// ClusterBackups returns what is known about the database backups of each cluster, by name.
+	ClusterBackups func(*witness.State) map[string]api.ClusterBackups
+	// HostHardware returns the hardware health of a configured host.
+	HostHardware func(s *witness.State, host string) api.HostHardware
 	// Baselines returns the normal values that were measured for the objects with a name, as far as
 	// the filter allows the caller to read them.
 	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report

@@ -191,7 +191,12 @@ var changeEffects = map[string]string{
 
 	"backup": "the scheduled backups of the witnesses use the new settings",
 
-	"change_review": "later configuration changes are reviewed under the new settings",
+	"change_review":   "later configuration changes are reviewed under the new settings",
+	"hardware_health": "the witnesses read the hardware health from each BMC at this interval, unless it is 0s",
+
+	"+contracts": "the contract appears in `witnessctl hardware lifecycle`, and raises an alert before it ends",
+	"-contracts": "the end date of this contract is no longer tracked",
+	"contracts":  "`witnessctl hardware lifecycle` and the alerts about the contract use the new settings",
 
 	"+collectors": "all new audit events are sent to this collector",
 	"-collectors": "audit events are no longer sent to this collector",

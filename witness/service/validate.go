@@ -23,6 +23,9 @@ const longestMonth = 31 * 24 * time.Hour
 
 var currencyPattern = regexp.MustCompile(`^[A-Z]{3}$`)
 
+// IsCurrency reports whether code has the form of an ISO 4217 currency code.
+func IsCurrency(code string) bool { return currencyPattern.MatchString(code) }
+
 // validator adds errors to the embedded Validator. The path parameter of its methods is the
 // location of the checked value in the configuration.
 type validator struct {
@@ -150,7 +153,7 @@ func (c *validator) checkImpact(path string, impact *Impact) {
 		c.Add(path+".cost_per_hour", "`cost_per_hour` must not be negative")
 	}
 	needsCurrency := impact.CostPerHour != 0 || impact.Currency != ""
-	if needsCurrency && !currencyPattern.MatchString(impact.Currency) {
+	if needsCurrency && !IsCurrency(impact.Currency) {
 		c.Add(path+".currency", "`currency` must be the three-letter code for `cost_per_hour`, such as EUR or USD")
 	}
 	c.checkText(path+".operational", impact.Operational)

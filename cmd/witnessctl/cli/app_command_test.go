@@ -29,6 +29,7 @@ var readOnlyCommands = []string{
 	"dns propagation", "dns show", "dns test", "dns trace",
 	"doctor", "drill", "drill history", "drill list", "epoch", "epoch admit", "epoch get", "epoch verify", "events",
 	"execution", "execution list", "execution show", "explain", "fence", "fence history", "fence status", "fence test",
+	"cluster backups", "hardware", "hardware health", "hardware lifecycle",
 	"help", "init", "join", "plan", "plan list", "plan show", "qnetd", "qnetd status", "report",
 	"service", "service list", "service report", "service show",
 	"change", "change list", "change show",

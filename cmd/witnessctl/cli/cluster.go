@@ -65,6 +65,7 @@ rules. With -o json, the predictions are in the field forecast.scenarios.`,
 			a.clusterDriftCommand(),
 			a.clusterSlotsCommand(),
 			a.clusterTrafficCommand(),
+			a.clusterBackupsCommand(),
 			{
 				use:      "explain CLUSTER",
 				args:     cobra.ExactArgs(1),

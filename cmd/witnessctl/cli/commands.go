@@ -26,7 +26,9 @@ func commandGroups(a *app) []commandGroup {
 			a.serviceCommand(), a.whatIfCommand(),
 			a.planCommand(), a.executionCommand(), a.drillCommand(), a.reportCommand(),
 		}},
-		{"monitoring", "Monitoring:", []command{a.checkCommand(), a.topologyCommand(), a.qnetdCommand()}},
+		{"monitoring", "Monitoring:", []command{
+			a.checkCommand(), a.hardwareCommand(), a.topologyCommand(), a.qnetdCommand(),
+		}},
 		{
 			"witnesses",
 			"Witness administration:",

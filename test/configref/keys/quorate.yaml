@@ -2088,6 +2088,53 @@
   text: The third parties that are involved, for the report.
   example: [Hosting provider]
 
+- key: hardware_health
+  text: Monitors the power supplies and the storage of each host that has a `redfish` fence device. See [Hardware health and contracts](../guides/hardware.md).
+- key: hardware_health.interval
+  text: The time between two readings of each host's BMC, from 10s to 24h. The value 0s turns the monitoring off.
+  typical: true
+  default_text: no monitoring
+  example: 5m
+
+- key: contracts
+  text: Warranties, licenses and support contracts. Quorate lists them by their end date, and raises an alert before each ends. At most 1,000 contracts can be configured.
+- key: contracts[].name
+  text: The name of the contract.
+  required: true
+  example: db1-warranty
+- key: contracts[].kind
+  text: The type of the contract.
+  required: true
+  values: [warranty, license, support]
+  example: warranty
+- key: contracts[].vendor
+  text: The company that provides the warranty, the license or the support.
+  example: Dell
+- key: contracts[].reference
+  text: The contract number or the service tag. Do not enter a license key, because this value is not stored as a secret.
+  example: 7XK4Q93
+- key: contracts[].covers
+  text: The components that the contract covers, each written as `KIND:NAME`. The kind is `host`, `site`, `cluster`, `service` or `third-party`.
+  typical: true
+  example: ["host:db1"]
+- key: contracts[].ends
+  text: The last day on which the contract is valid, in UTC.
+  required: true
+  example: "2029-03-31"
+- key: contracts[].warn_before
+  text: How long before its end the contract counts as due and raises an alert. The minimum is 1d.
+  default: 90d
+  example: 180d
+- key: contracts[].cost
+  text: The cost of renewing the contract.
+  typical: true
+  default_text: unknown
+  example: 1200
+- key: contracts[].currency
+  text: The three-letter code of the currency of `cost`. It is required if `cost` is set.
+  typical: true
+  example: EUR
+
 - key: backup
   text: Scheduled, encrypted backups of the witnesses' own state. Each witness writes them to its own disk. They do not contain your databases.
 - key: backup.recipients

@@ -40,17 +40,17 @@ func (b *Barman) validationErrors() (errs []string) {
 	return errs
 }
 
-// LatestBackup returns the ID and the end time of the newest backup that can be restored. A backup
-// that still waits for its WAL does not count. It returns an error if there is no such backup. The
-// agent reports this backup to the witnesses.
-func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
+// Report describes the newest and the oldest backup that can be restored, with their ages at the
+// time now. A backup that still waits for its WAL does not count. It returns an error if there is
+// no such backup. The agent sends the report to the witnesses.
+func (b *Barman) Report(ctx context.Context, now time.Time) (report api.BackupReport, err error) {
 	argv := []string{"barman", "--format=json"}
 	if b.ConfigFile != "" {
 		argv = append(argv, "--config="+b.ConfigFile)
 	}
 	raw, err := hook.Output(ctx, append(argv, "list-backups", b.Server)...)
 	if err != nil {
-		return "", ended, fmt.Errorf("`barman list-backups %s` failed: %w", b.Server, err)
+		return report, fmt.Errorf("`barman list-backups %s` failed: %w", b.Server, err)
 	}
 	// The output has one key for each server, and may also contain warnings.
 	var servers map[string]json.RawMessage
@@ -60,35 +60,51 @@ func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Tim
 		Status string
 	}
 	if json.Unmarshal([]byte(raw), &servers) != nil || json.Unmarshal(servers[b.Server], &backups) != nil {
-		return "", ended, fmt.Errorf("`barman list-backups` returned no data for the server %s", b.Server)
+		return report, fmt.Errorf("`barman list-backups` returned no data for the server %s", b.Server)
 	}
 	for _, backup := range backups {
-		if end, _ := backup.End.Int64(); backup.Status == "DONE" && time.Unix(end, 0).After(ended) {
-			label, ended = backup.ID, time.Unix(end, 0)
+		end, _ := backup.End.Int64()
+		if backup.Status != "DONE" || end <= 0 {
+			continue
+		}
+		age := now.Sub(time.Unix(end, 0)).Seconds()
+		if report.Label == "" || age < report.Age {
+			report.Label, report.Age = backup.ID, age
+		}
+		if report.OldestLabel == "" || age > report.OldestAge {
+			report.OldestLabel, report.OldestAge = backup.ID, age
 		}
 	}
-	if label == "" {
-		return "", ended, fmt.Errorf("no backup can be restored. "+
+	if report.Label == "" {
+		return report, fmt.Errorf("no backup can be restored. "+
 			"The Barman server %s has %s, and none has the status DONE. Run `barman check %[1]s`",
 			b.Server, textutil.FormatCount(len(backups), "backup"))
 	}
-	return label, ended, nil
+	return report, nil
 }
 
-// reportBackups periodically reports the age of the newest backup to the witnesses, until ctx ends.
+// reportBackups periodically reports the newest and oldest backups to the witnesses, until ctx ends.
 // The witnesses use the reports for their checks, and do not write them to the Raft log. A report
 // that could not be delivered is sent again after 10 s.
-func (w *Worker) reportBackups(ctx context.Context, latestBackup func(context.Context) (string, time.Time, error)) {
+func (w *Worker) reportBackups(
+	ctx context.Context, query func(context.Context, time.Time) (api.BackupReport, error),
+) {
 	for ctx.Err() == nil {
 		queryCtx, cancel := context.WithTimeout(ctx, backupQueryTimeout)
-		label, ended, queryErr := latestBackup(queryCtx)
+		queriedAt := time.Now()
+		found, queryErr := query(queryCtx, queriedAt)
 		cancel()
 		for next := time.Now().Add(backupReportInterval); ctx.Err() == nil && time.Now().Before(next); {
-			report := api.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
+			report := found
+			report.Host = w.Host
+			report.Age = max(0, found.Age+time.Since(queriedAt).Seconds())
+			if found.OldestLabel != "" {
+				report.OldestAge = max(0, found.OldestAge+time.Since(queriedAt).Seconds())
+			}
 			if queryErr != nil {
 				report = api.BackupReport{Host: w.Host, Error: textutil.TruncateDetail(queryErr.Error())}
 			}
-			body, _ := json.Marshal(report) // The report contains only strings and a number.
+			body, _ := json.Marshal(report) // The report contains only strings and numbers.
 			_, err := w.witnesses.DoHedged(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)
 			delay := 10 * time.Second
 			if err == nil || client.IsFinal(err) {

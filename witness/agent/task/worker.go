@@ -67,9 +67,9 @@ func (w *Worker) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if w.PgBackRest != nil {
-		wg.Go(func() { w.reportBackups(ctx, w.PgBackRest.LatestBackup) })
+		wg.Go(func() { w.reportBackups(ctx, w.PgBackRest.Report) })
 	} else if w.Barman != nil {
-		wg.Go(func() { w.reportBackups(ctx, w.Barman.LatestBackup) })
+		wg.Go(func() { w.reportBackups(ctx, w.Barman.Report) })
 	}
 
 	running := map[string]context.CancelCauseFunc{}

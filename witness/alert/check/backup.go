@@ -35,7 +35,14 @@ func (c *Checker) RecordBackupReport(cluster string, r api.BackupReport) {
 	defer c.mu.Unlock()
 	r.Label = textutil.TruncateDetail(r.Label)
 	r.Error = textutil.TruncateDetail(r.Error)
-	c.storeBackupReport(cluster, r, time.Now())
+	r.OldestLabel = textutil.TruncateDetail(r.OldestLabel)
+	now := time.Now()
+	for _, previous := range c.backupReports[cluster] {
+		if previous.Host == r.Host {
+			r = withObservedExpiry(r, previous, now)
+		}
+	}
+	c.storeBackupReport(cluster, r, now)
 }
 
 // storeBackupReport stores a report if it is newer than the stored one from the same host, and then

@@ -4,7 +4,7 @@
 //
 // Start reading at [Checker]. probe.go, dns.go and backup.go make the attempts, and peers.go
 // fetches the results of the other witnesses. verdict.go and trend.go use no clock and no network.
-// The user guide is docs/guides/monitoring.md.
+// retention.go compares the reported backups with the tiers. The user guide is docs/guides/monitoring.md.
 package check
 
 import (
@@ -109,7 +109,9 @@ func (c *Checker) Run(ctx context.Context) error {
 				version = v.State.ConfigVersion
 			}
 			c.updateLag(v)
-			c.fetchFromPeers(ctx, v.Voters)
+			if len(v.State.Config.Checks) > 0 || hasBackupObjectives(v.State.Config) {
+				c.fetchFromPeers(ctx, v.Voters)
+			}
 		}
 		return nil
 	})
@@ -283,11 +285,12 @@ func (c *Checker) Statuses(v witness.View) []alert.CheckStatus {
 	return out
 }
 
-// Conditions returns the current alert conditions for failing checks and replication lag.
+// Conditions returns the current alert conditions for failing checks, replication lag and the
+// retention of backups.
 func (c *Checker) Conditions(v witness.View) []alert.Condition {
 	statuses := c.Statuses(v)
 	c.mu.Lock()
 	findings := c.lagFindings
 	c.mu.Unlock()
-	return buildConditions(v.State, statuses, findings)
+	return append(buildConditions(v.State, statuses, findings), c.retentionConditions(v.State)...)
 }

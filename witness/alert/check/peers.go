@@ -67,8 +67,7 @@ type peerBackupReport struct {
 }
 
 // HandleRPC serves [RPCMethod]. The request is a JSON number of seconds. The response holds the
-// results that this witness obtained, and the backup reports that it stored, within that time. A
-// backup check that started within that time includes all reports for its cluster.
+// results that this witness obtained, and the backup reports that it stored, within that time.
 func (c *Checker) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var maxAgeSeconds float64
 	if err := json.Unmarshal(req, &maxAgeSeconds); err != nil {
@@ -83,13 +82,12 @@ func (c *Checker) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, er
 		if r, tried := w.results[c.Node.Name()]; tried && now.Sub(r.startedAt).Seconds()-r.Duration <= maxAgeSeconds {
 			out.Results = append(out.Results, peerResult{name, w.checksum, r.withAges(now)})
 		}
-		if w.spec.Driver != alert.CheckBackup {
-			continue
-		}
-		for _, r := range c.backupReports[w.spec.Cluster] {
-			if now.Sub(r.storedAt).Seconds() <= maxAgeSeconds || now.Sub(w.started).Seconds() <= maxAgeSeconds {
+	}
+	for cluster, reports := range c.backupReports {
+		for _, r := range reports {
+			if now.Sub(r.storedAt).Seconds() <= maxAgeSeconds {
 				out.Reports = append(out.Reports, peerBackupReport{
-					w.spec.Cluster, now.Sub(r.firstReceivedAt).Seconds(), r.BackupReport,
+					cluster, now.Sub(r.firstReceivedAt).Seconds(), r.BackupReport,
 				})
 			}
 		}
@@ -104,7 +102,7 @@ func (c *Checker) fetchFromPeers(ctx context.Context, voters []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range voters {
-		if name == c.Node.Name() || len(c.running) == 0 {
+		if name == c.Node.Name() {
 			continue
 		}
 		if c.peers[name] == nil {

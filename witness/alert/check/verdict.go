@@ -118,16 +118,8 @@ func buildConditions(s *witness.State, statuses []alert.CheckStatus, lags []lagF
 	if len(undecided) == 0 {
 		return out
 	}
-	for _, a := range s.Alerts.OpenAlerts() {
-		for _, c := range a.Conditions {
-			if undecided[c.Subject] {
-				// Clear the fields that are derived again from the current state.
-				c.Severity = ""
-				c.SuppressedBy = ""
-				c.Causes = nil
-				out = append(out, AddClusterContext(s, c.Cluster, c))
-			}
-		}
+	for _, c := range s.Alerts.OpenConditions(func(c *alert.Condition) bool { return undecided[c.Subject] }) {
+		out = append(out, AddClusterContext(s, c.Cluster, c))
 	}
 	return out
 }
@@ -146,7 +138,7 @@ func AddClusterContext(s *witness.State, name string, c alert.Condition) alert.C
 	c.Cluster = name
 	c.Tier = s.Config.ClusterTier(cl.Spec).Name
 	// Neither a failover nor a plan explains an expiring certificate or a missing backup.
-	if c.Kind == alert.TLSExpiring || c.Kind == alert.ClusterBackupStale {
+	if c.Kind == alert.TLSExpiring || c.Kind == alert.ClusterBackupStale || c.Kind == alert.BackupRetentionShort {
 		return c
 	}
 	for _, m := range cl.Spec.Members {

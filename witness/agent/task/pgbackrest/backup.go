@@ -146,27 +146,44 @@ type backup struct {
 	version string // version is the PostgreSQL version.
 }
 
-// fetchLatestBackup returns the newest backup of the stanza, or an error if there is none.
-func (c *Config) fetchLatestBackup(ctx context.Context) (*backup, error) {
+// stanza is one stanza in the output of `pgbackrest info --output=json`.
+type stanza struct {
+	Backup []*backup // Backup lists the oldest backup first.
+	DB     []struct {
+		ID      int
+		Version string
+	}
+	// Archive names the first WAL segment of each database. A major upgrade starts a new database.
+	Archive []struct {
+		Database struct{ ID int }
+		Min      string
+	}
+	Status struct{ Message string }
+}
+
+// fetchStanza returns the configured stanza, or an error if it has no backup.
+func (c *Config) fetchStanza(ctx context.Context) (*stanza, error) {
 	raw, err := c.runPgBackRest(ctx, "info", c.repoFlag(), "--output=json")
 	if err != nil {
 		return nil, err
 	}
-	var stanzas []struct {
-		Backup []*backup
-		DB     []struct {
-			ID      int
-			Version string
-		}
-		Status struct{ Message string }
-	}
+	var stanzas []stanza
 	if err := json.Unmarshal([]byte(raw), &stanzas); err != nil || len(stanzas) != 1 {
 		return nil, errors.Join(errors.New("`pgbackrest info` returned no data for the stanza "+c.Stanza), err)
 	}
-	s := stanzas[0]
+	s := &stanzas[0]
 	if len(s.Backup) == 0 {
 		return nil, fmt.Errorf("the stanza %s has no backup. Take a backup first. Status from pgBackRest: %s",
 			c.Stanza, textutil.TruncateDetail(s.Status.Message))
+	}
+	return s, nil
+}
+
+// fetchLatestBackup returns the newest backup of the stanza, or an error if there is none.
+func (c *Config) fetchLatestBackup(ctx context.Context) (*backup, error) {
+	s, err := c.fetchStanza(ctx)
+	if err != nil {
+		return nil, err
 	}
 	b := s.Backup[len(s.Backup)-1]
 	for _, db := range s.DB {
@@ -175,16 +192,6 @@ func (c *Config) fetchLatestBackup(ctx context.Context) (*backup, error) {
 		}
 	}
 	return b, nil
-}
-
-// LatestBackup returns the label and the end time of the newest backup of any type. The agent
-// reports this backup to the witnesses.
-func (c *Config) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
-	b, err := c.fetchLatestBackup(ctx)
-	if err != nil {
-		return "", ended, err
-	}
-	return b.Label, time.Unix(b.Timestamp.Stop, 0), nil
 }
 
 func (c *Config) repoFlag() string { return fmt.Sprint("--repo=", c.Repo) }
