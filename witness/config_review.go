@@ -150,9 +150,11 @@ func (c *Config) clustersWithApproveRoles(scope changeScope) (names []string) {
 	return names
 }
 
-// RequiresChangeApproval implements [entry.Hooks].
+// RequiresChangeApproval implements [entry.Hooks]. An unreviewed emergency change counts too. Its
+// author could otherwise turn approvals off in that change, and then issue the reviewer's credential.
 func (tx *applier) RequiresChangeApproval() bool {
-	return tx.State.Config.ChangeReview.RequiresApproval()
+	hasUnreviewed := len(tx.State.Changes.WithStatus(change.StatusUnreviewed)) > 0
+	return hasUnreviewed || tx.State.Config.ChangeReview.RequiresApproval()
 }
 
 // IssuedAccounts implements [entry.Hooks].

@@ -304,6 +304,15 @@ func TestAnEmergencyChangeStaysFlaggedUntilItsReview(t *testing.T) {
 	must.Equal(t, f.State().Changes.Get(id).Author.Ticket, "INC-1")
 }
 
+func TestOneAdminCannotIssueBothSidesOfAReview(t *testing.T) {
+	f := newFixture(t, twoPerson)
+	f.addUser("anna", "author", access.RoleAdmin)
+	id := f.submit("author", emergency, turnReviewOff)
+	f.addUser("anna", "reviewer", access.RoleApprover)
+	f.expectRule(change.RuleSecondPerson, f.review("reviewer", "", id))
+	f.MustApply(f.review("ben", "", id))
+}
+
 func TestABreakGlassChangeCanBeReviewed(t *testing.T) {
 	f := newFixture(t, twoPerson)
 	sendAsAnna := func(review change.Request) entry.Command {
