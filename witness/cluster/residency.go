@@ -80,6 +80,25 @@ func (c *Cluster) CheckResidency(member string, runsAsPrimary bool) error {
 	return c.residency.Check(member)
 }
 
+// CheckGroupResidency returns an error if data residency forbids the promotion of a replica, or keeps
+// another cluster of its colocation group from following it to the same host.
+func (s *Registry) CheckGroupResidency(c *Cluster, member string) error {
+	target := c.Spec.Member(member)
+	if err := c.CheckResidency(member, false); err != nil || target == nil {
+		return err
+	}
+	for _, other := range s.ColocationGroup(c)[1:] { // The first element is c itself.
+		follower := other.Spec.MemberOn(target.Host)
+		if follower == nil {
+			continue
+		}
+		if err := other.CheckResidency(follower.Name, false); err != nil {
+			return fmt.Errorf("it cannot take over %s, which is in the same colocation group: %w", other.Name, err)
+		}
+	}
+	return nil
+}
+
 // ResidencyViolation describes a member that runs where data residency does not allow it.
 type ResidencyViolation struct {
 	Member    string

@@ -333,7 +333,7 @@ func (v View) checkPrimaryChange(
 // it, unless data residency excludes the member. The witnesses would refuse that promotion anyway,
 // after the plan has already stopped the primary.
 func (v View) checkTargetEligible(e *Execution, c *cluster.Cluster, target string) []health.Finding {
-	if err := c.CheckResidency(target, false); err != nil {
+	if err := v.State.clusters.CheckGroupResidency(c, target); err != nil {
 		return []health.Finding{
 			newRefusal(cluster.RuleResidency, "%s cannot become the primary of %s: %s", target, c.Name, err),
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/service"
 )
 
 // describeEffect predicts a failure for the only cluster of a view, and returns the result as text.
@@ -223,5 +224,45 @@ func TestPredictionsAgreeWithForecasts(t *testing.T) {
 			must.Equal(t, fmt.Sprint(got.Outcome, got.Candidates, got.Seconds, got.Evidence),
 				fmt.Sprint(outcomes[want.Outcome], want.Candidates, want.Seconds, want.Evidence), seed, want.Summary)
 		}
+	}
+}
+
+// One cache serves clusters that differ only in their residency.
+func TestPredictionsRespectResidency(t *testing.T) {
+	var cache forecast.TrialCache
+	failovers := 0
+	for seed := range uint64(16) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		l := pick(r, randomPatroni, randomLease)(t, r)
+		for _, allowed := range [][]string{{"h1", "h2", "h3"}, {"h1", "h2"}, {"h1", "h3"}, {"h2", "h3"}, {"h1"}} {
+			cfg := l.Config()
+			cfg.Sites = nil
+			for i := range cfg.Hosts {
+				h := &cfg.Hosts[i]
+				h.Site = h.Name
+				cfg.Sites = append(cfg.Sites, host.Site{Name: h.Site, Jurisdiction: h.Name})
+			}
+			cfg.Services = []service.Spec{{
+				Name:      "shop",
+				DependsOn: []service.Component{service.KindCluster.Named(cfg.Clusters[0].Name)},
+				Residency: service.Residency{Primary: allowed},
+			}}
+			limited, err := l.State().WithConfig(&cfg)
+			must.Equal(t, err, nil)
+			v := l.View()
+			v.State = limited
+			c := limited.Cluster(cfg.Clusters[0].Name)
+			own := forecast.NewPredictor(v, c, nil, nil).Predict(loseHosts("h1"))
+			shared := forecast.NewPredictor(v, c, nil, &cache).Predict(loseHosts("h1"))
+			must.Equal(t, string(must.Get(json.Marshal(shared))(t)), string(must.Get(json.Marshal(own))(t)),
+				seed, allowed)
+			for _, name := range own.Candidates {
+				failovers++
+				must.Equal(t, slices.Contains(allowed, c.Spec.Member(name).Host), true, seed, allowed, name)
+			}
+		}
+	}
+	if failovers == 0 || cache.Len() == 0 {
+		t.Error("no failover was predicted, so nothing was checked")
 	}
 }

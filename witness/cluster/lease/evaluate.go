@@ -345,6 +345,8 @@ func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluste
 		refuse("switchover.target", "%s is already the primary of %s", to, c.Name)
 	case checkReady(s, c, to) != nil:
 		refuse("switchover.target", "%s cannot take over: %s", to, checkReady(s, c, to))
+	case s.CheckGroupResidency(c, to) != nil:
+		refuse(cluster.RuleResidency, "%s cannot take over: %s", to, s.CheckGroupResidency(c, to))
 	case !c.LacksLivePrimary() && ApplyLag(c, to) > 0:
 		refuse("switchover.apply-lag",
 			"cannot switch over yet, because %[1]s has an apply lag of at least %[2]s. "+

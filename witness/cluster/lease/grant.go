@@ -87,10 +87,15 @@ func (Kind) CheckEligible(s *cluster.Registry, c *cluster.Cluster, m *cluster.Me
 // CheckRejoined implements [cluster.RejoinChecker]. It is like CheckEligible, but accepts a member that
 // data residency excludes from a promotion.
 func (Kind) CheckRejoined(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) error {
-	if err := checkRunning(s, c, m.Name); err != nil {
+	return checkRejoined(s, c, m.Name)
+}
+
+// checkRejoined applies the rules of checkEligible, except for data residency.
+func checkRejoined(s *cluster.Registry, c *cluster.Cluster, member string) error {
+	if err := checkRunning(s, c, member); err != nil {
 		return err
 	}
-	return checkReplicaCaughtUp(c, m.Name)
+	return checkReplicaCaughtUp(c, member)
 }
 
 // checkEligible returns an error if a member is not ready or lacks data. Unlike checkPromotionAt,
@@ -411,10 +416,13 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	}
 
 	// Rule 2: The member has reached the latest primary's final position, if that is known. After
-	// one TTL, this is required only if that primary could take over again without any loss.
+	// one TTL, this is required only if that primary could take over again without any loss. A
+	// primary that has handed over gracefully counts even if data residency excludes it. Otherwise
+	// the switchover that resolves a violation could lose writes.
 	isWithinTTL := vacantFor(s, c, now) < TTL(c.Spec)
 	if !candidate.Report.Position.Covers(latest.FinalPosition) {
-		if isWithinTTL || checkEligible(s, c, latest.Member) == nil {
+		isHandingOver := latest.Graceful && checkRejoined(s, c, latest.Member) == nil
+		if isWithinTTL || isHandingOver || checkEligible(s, c, latest.Member) == nil {
 			return fmt.Errorf("it is missing writes. Its replication position is %s, but %s wrote up to %s",
 				candidate.Report.Position, latest.Member, latest.FinalPosition)
 		}
