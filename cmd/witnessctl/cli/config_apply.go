@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
@@ -78,12 +79,7 @@ func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) 
 		words = append(words, "--yes", name)
 	}
 	words = append(words, "--base-version", strconv.FormatUint(plan.Version, 10))
-	for i, w := range words {
-		if w == "" || strings.ContainsAny(w, " \t\n'\"$`\\;&|<>()*?[]#~!{}") {
-			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(words, " ")
+	return escape.Shell(words...)
 }
 
 const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it does any of these:

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
@@ -170,14 +171,22 @@ func addEligibilitySteps(
 	}
 }
 
-// patronictlCommand returns a patronictl command line for a cluster. Patroni identifies a cluster
-// by its scope, which is the last part of the key prefix. For Citus, the prefix ends with the scope
-// and a group number. The witnesses do not know the configuration's path, so this uses Debian's.
-func patronictlCommand(c *cluster.Cluster, verb string, members ...string) string {
-	parts := strings.Split(strings.Trim(c.Spec.Prefix(), "/"), "/")
-	scope, group := parts[len(parts)-1], ""
+// Patronictl returns a patronictl command line for a cluster, escaped for a shell. Patroni
+// identifies a cluster by its scope, which is the last part of the key prefix. For Citus, the prefix
+// ends with the scope and a group number. The witnesses do not know the configuration's path, so
+// this uses Debian's.
+func Patronictl(spec *cluster.ClusterSpec, verb string, members []string, options ...string) string {
+	parts := strings.Split(strings.Trim(spec.Prefix(), "/"), "/")
+	scope := parts[len(parts)-1]
 	if _, err := strconv.Atoi(scope); err == nil && len(parts) > 2 {
-		scope, group = parts[len(parts)-2], " --group "+scope
+		options = append([]string{"--group", scope}, options...)
+		scope = parts[len(parts)-2]
 	}
-	return strings.Join(append([]string{"patronictl -c /etc/patroni/config.yml", verb, scope}, members...), " ") + group
+	operands := append([]string{scope}, members...)
+	return escape.ShellCommand("patronictl -c /etc/patroni/config.yml "+verb, operands, options...)
+}
+
+// patronictlCommand is like [Patronictl] for a command without options.
+func patronictlCommand(c *cluster.Cluster, verb string, members ...string) string {
+	return Patronictl(c.Spec, verb, members)
 }
