@@ -81,6 +81,7 @@ nav:
           - guides/service-reports.md
           - guides/data-residency.md
           - guides/change-review.md
+          - guides/service-runbooks.md
           - guides/maintenance.md
           - guides/replace-witness.md
           - guides/backup.md

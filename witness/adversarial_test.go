@@ -31,6 +31,7 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
+	"github.com/quorate/quorate/witness/service/signoff"
 	"github.com/quorate/quorate/witness/sim"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -466,6 +467,7 @@ func administrativeLog() []entry.Entry {
 		risklog.Update{Opened: []risklog.Risk{{ID: "a", Services: []string{"shop"}}, {ID: "b"}}},
 		risklog.Update{Closed: []string{"a"}},
 		change.Expire{},
+		signoff.Sign{Service: "shop", Revision: "1", Who: entry.Attribution{By: "anna", Reason: "reviewed"}},
 	} {
 		log = append(log, entry.Entry{
 			Index: uint64(i + 1),

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/service/signoff"
 )
 
 // The Raft log and the event history are shared by all clusters, and the events of an operator's
@@ -111,7 +112,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 		if a := s.Alerts.Alert(c.Alert); a != nil && !a.IsAcknowledged() {
 			return "", false
 		}
-	case change.Approve, change.Reject, change.Review, drill.Start, drill.Skip, drill.AddNote:
+	case change.Approve, change.Reject, change.Review, drill.Start, drill.Skip, drill.AddNote, signoff.Sign:
 		// These commands count against the principal's general quota.
 	default: // The other commands need an admin.
 		return "", false

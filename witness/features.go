@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
+	"github.com/quorate/quorate/witness/service/signoff"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -143,6 +144,10 @@ var features = []feature{
 			},
 		},
 	},
+	{
+		commands:  adaptHandlers((*applier).signOffTx, signoff.Commands),
+		configure: func(a *applier, _ *Config) { a.signOffTx().Configure() },
+	},
 }
 
 // commands maps the name of each command in the Raft log to its handler. It contains the commands
@@ -220,6 +225,11 @@ func (tx *applier) riskTx() risklog.Tx { return risklog.Tx{Tx: &tx.Tx, Risks: &t
 
 func (tx *applier) changeTx() change.Tx {
 	return change.Tx{Tx: &tx.Tx, State: &tx.State.Changes, Access: &tx.State.Directory}
+}
+
+func (tx *applier) signOffTx() signoff.Tx {
+	hasService := func(name string) bool { return tx.State.Config.Service(name) != nil }
+	return signoff.Tx{Tx: &tx.Tx, SignOffs: &tx.State.SignOffs, HasService: hasService}
 }
 
 func (tx *applier) alertTx() alert.Tx {

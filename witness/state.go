@@ -22,6 +22,7 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
+	"github.com/quorate/quorate/witness/service/signoff"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -45,6 +46,7 @@ type State struct {
 	Risks   risklog.State
 
 	Availability availability.State
+	SignOffs     signoff.State
 
 	Config *Config
 

@@ -26,6 +26,7 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
+	"github.com/quorate/quorate/witness/service/signoff"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -100,6 +101,7 @@ type fieldsAfterKV struct {
 	Risks      *risklog.Snapshot     `json:"risks,omitempty"`
 
 	Availability *availability.Snapshot `json:"availability,omitempty"`
+	SignOffs     []*signoff.Record      `json:"sign_offs,omitempty"`
 }
 
 const snapshotFormat = 2
@@ -159,6 +161,7 @@ func (s *State) toSnapshot() *snapshot {
 	snap.Alerts = s.Alerts.Save()
 	snap.Changes = s.Changes.All()
 	snap.Risks = s.Risks.Save()
+	snap.SignOffs = s.SignOffs.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.ExternalRecords = s.Zones.Save()
@@ -226,6 +229,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Alerts.Load(snap.Alerts),
 		s.Changes.Load(snap.Changes),
 		s.Risks.Load(snap.Risks),
+		s.SignOffs.Load(snap.SignOffs),
 	}
 	for _, err := range loadErrors {
 		if err != nil {

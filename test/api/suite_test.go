@@ -125,6 +125,8 @@ var unreachableOperations = []string{
 	"sign-in", "to-provider", "from-provider",
 	// Change review is off, so there is no change.
 	"get-change", "approve-change", "reject-change", "review-change",
+	// Without a business service, there is no runbook.
+	"get-service-runbook", "download-service-runbook", "sign-off-runbook",
 	"get-service", // No business service is configured.
 	"get-run",     // No primary is ever replaced here.
 	"report-sbd",  // No corosync node is connected here. See test/disasters/pacemaker.

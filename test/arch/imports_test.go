@@ -48,6 +48,7 @@ var corePackages = map[string][]string{
 	"witness/service":                     {"witness/cluster"},
 	"witness/service/risklog":             {"witness/entry"},
 	"witness/service/availability":        {"witness/recovery"},
+	"witness/service/signoff":             {"witness/entry"},
 	"witness/alert/baseline":              nil,
 	"witness/alert":                       {"witness/host", "witness/recovery/calendar"},
 	"witness": {
@@ -57,6 +58,7 @@ var corePackages = map[string][]string{
 		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit",
 		"witness/hardware",
 		"witness/recovery/drill", "witness/alert", "witness/service", "witness/service/risklog",
+		"witness/service/signoff",
 	},
 }
 
@@ -130,6 +132,7 @@ var allowedImports = map[string][]string{
 	"witness/service": {"witness/cluster/forecast"},
 
 	"witness/recovery/report": {"witness/topology"},
+	"witness/service/runbook": {"witness/topology", "witness/manifest", "witness/cluster/forecast"},
 
 	"docs/reference/schema": nil,
 

@@ -216,6 +216,14 @@ operations:
   get-runbook:
     responses:
       "200": {description: "The runbook as plain text.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
+  download-service-runbook:
+    responses:
+      "200":
+        description: The runbook as one self-contained file.
+        content: {application/json: null, text/html: {schema: {type: string}}, text/markdown: {schema: {type: string}}}
+        headers: {Content-Type: null}
+  sign-off-runbook:
+    description: Requires the approve permission for all clusters of the service, and the read permission for all clusters of the plans in the runbook. The request fails with the code `conflict` unless it names the current revision.
   get-report: &report
     responses:
       "200":

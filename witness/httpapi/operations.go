@@ -820,6 +820,32 @@ func (a *API) operationTable() map[string][]operation {
 				register:    serveState(a.getWhatIf),
 				summary:     "Predict the impact of lost components on the services and clusters",
 			},
+			{
+				id:          "get-service-runbook",
+				route:       "GET /v1/services/{service}/runbook",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true,
+				register:    serveState(a.getServiceRunbook),
+				summary:     "Get the runbook of a business service, and its changes since the last sign-off",
+			},
+			{
+				id:          "download-service-runbook",
+				route:       "GET /v1/services/{service}/runbook/document",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true,
+				register:    serveRaw(a.downloadServiceRunbook),
+				summary:     "Download the runbook of a business service as HTML or Markdown",
+			},
+			{
+				id:         "sign-off-runbook",
+				route:      "POST /v1/services/{service}/runbook/sign-off",
+				permission: access.PermissionApprove,
+				partial:    true,
+				register:   serveJSON(a.signOffRunbook),
+				summary:    "Sign off the current revision of a business service's runbook",
+			},
 		},
 		"drills": {
 			{

@@ -233,6 +233,13 @@ var calls = map[string]struct {
 		`{"kind":"observation","text":"r"}`,
 		[]string{"admin", "operator"},
 	},
+	"get-service-runbook":      {"/v1/services/shop/runbook", "", everybody},
+	"download-service-runbook": {"/v1/services/shop/runbook/document", "", everybody},
+	"sign-off-runbook": {
+		"/v1/services/shop/runbook/sign-off",
+		`{"revision":"0","reason":"r"}`,
+		[]string{"admin", "approver"},
+	},
 	"list-pools":    {"/v1/pools", "", readers},
 	"override-pool": {"/v1/pools/web", `{"state":"clear","reason":"r"}`, []string{"admin", "operator"}},
 	"trace-name":    {"/v1/trace?name=a.test", "", readers},
@@ -353,6 +360,11 @@ func TestEveryChangeRecordsItsAuthor(t *testing.T) {
 			}
 			fresh.mem.Do(t, recovery.StartCommand{Execution: earlier})
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
+		}
+		if id == "sign-off-runbook" {
+			fresh.expectStatus(http.StatusOK, "PATCH", "/v1/config",
+				"services: [{name: shop, depends_on: [cluster:demo]}]", "Who", "admin")
+			tc.body = fresh.signOffBody("admin")
 		}
 		if id == "acknowledge-alert" {
 			fresh.mem.Do(t, alert.Revision{

@@ -16,8 +16,7 @@ type topologyInput struct {
 }
 
 // getTopology returns the map of sites, hosts and clusters that the caller may read, with the
-// forecasts of the clusters on it. Only a caller who may read everything sees the witnesses. The
-// analysis of the configuration is cached until the configuration changes.
+// forecasts of the clusters on it. Only a caller who may read everything sees the witnesses.
 func (a *API) getTopology(ctx context.Context, s *witness.State, in *topologyInput) (adminapi.TopologyBody, error) {
 	opts := topology.MapOptions{Site: in.Site, CanView: a.newReadFilter(ctx, s)}
 	if opts.CanView("", "") {
@@ -26,16 +25,22 @@ func (a *API) getTopology(ctx context.Context, s *witness.State, in *topologyInp
 	if in.Cluster != "" {
 		opts.Clusters = []string{in.Cluster}
 	}
-	analysis := a.topologyCache.Load()
-	if analysis == nil || analysis.Config != s.Config {
-		analysis = topology.Analyze(s.Config)
-		a.topologyCache.Store(analysis)
-	}
-	m, err := analysis.BuildMap(s, opts)
+	m, err := a.analyzeTopology(s).BuildMap(s, opts)
 	v := a.viewOf(s)
 	var healths []health.Health
 	for _, name := range m.DrawnClusters {
 		healths = append(healths, v.Health(name))
 	}
 	return adminapi.TopologyBody{Map: m, Forecasts: a.forecastScenarios(ctx, v, healths, len(healths))}, err
+}
+
+// analyzeTopology returns the analysis of a state's configuration, which is cached until the
+// configuration changes.
+func (a *API) analyzeTopology(s *witness.State) *topology.Analysis {
+	analysis := a.topologyCache.Load()
+	if analysis == nil || analysis.Config != s.Config {
+		analysis = topology.Analyze(s.Config)
+		a.topologyCache.Store(analysis)
+	}
+	return analysis
 }

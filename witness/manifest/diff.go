@@ -244,6 +244,21 @@ func formatValue(v reflect.Value) string {
 	return fmt.Sprint(v.Interface())
 }
 
+// Settings returns each key that is set in a configuration item, with its value on one line as in a
+// diff. The item must be a pointer to a struct, such as a *cluster.ClusterSpec.
+func Settings(item any) map[string]string {
+	v := reflect.ValueOf(item).Elem()
+	settings := map[string]string{}
+	for _, field := range documentFields(v.Type()) {
+		f := v.FieldByIndex(field.Index)
+		isEmptyList := (f.Kind() == reflect.Slice || f.Kind() == reflect.Map) && f.Len() == 0
+		if !f.IsZero() && !isEmptyList {
+			settings[yamlName(field)] = summarizeValue(f)
+		}
+	}
+	return settings
+}
+
 // summarizeWithoutName is like summarizeValue, but omits the leading name, which the label of the
 // change already shows.
 func summarizeWithoutName(v reflect.Value, name string) string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/service"
+	"github.com/quorate/quorate/witness/service/runbook"
 	"github.com/quorate/quorate/witness/service/status"
 )
 
@@ -17,6 +18,10 @@ var serviceMetrics = map[string]metric{
 	"service_rpo_seconds": newGauge("Recovery point objective of the service. Absent if it has none.", "service"),
 	"service_drill_overdue": newGauge("1 if a cluster of the service has had no drill within the "+
 		"drill interval of the service's tier. Absent if no drill is required.", "service"),
+	"service_runbook_status": newGauge("1 for the current status of the service's runbook: unsigned, current, "+
+		"or changed since its last sign-off.", "service", "status"),
+	"service_runbook_sign_off_timestamp_seconds": newGauge("Time of the last sign-off of the service's runbook, "+
+		"as a Unix timestamp. Absent if the runbook was never signed off.", "service"),
 	"third_party_status": newGauge("1 for the current status of the third party: up, unknown, suspect or down.",
 		"third_party", "status"),
 }
@@ -33,6 +38,7 @@ func NewServiceCollector(view func() witness.View, checker status.Checker) prome
 		evaluator := status.NewEvaluator(v, checker, time.Now())
 		for i := range cfg.Services {
 			putService(put, evaluator.View(&cfg.Services[i]))
+			putRunbook(put, v.State, &cfg.Services[i])
 		}
 		for _, t := range cfg.ThirdParties {
 			put("third_party_status", 1, t.Name, string(evaluator.Assess(service.KindThirdParty.Named(t.Name)).Status))
@@ -51,5 +57,13 @@ func putService(put sink, s status.View) {
 	}
 	if s.Drill.Status != status.DrillNotRequired {
 		put("service_drill_overdue", boolToFloat(s.Drill.Status == status.DrillOverdue), s.Name)
+	}
+}
+
+// putRunbook exports the sign-off of a service's runbook.
+func putRunbook(put sink, s *witness.State, spec *service.Spec) {
+	put("service_runbook_status", 1, spec.Name, runbook.StatusOf(s, spec))
+	if record := s.SignOffs.Latest(spec.Name); record != nil {
+		put("service_runbook_sign_off_timestamp_seconds", float64(record.SignedAt)/1000, spec.Name)
 	}
 }

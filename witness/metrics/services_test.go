@@ -36,6 +36,7 @@ func TestServiceMetrics(t *testing.T) {
 		"quorate_service_rto_seconds checkout = 60\n",
 		"quorate_service_rpo_seconds catalog = 1\n",
 		"quorate_service_rpo_seconds checkout = 0\n",
+		"quorate_service_runbook_status checkout unsigned = 1\n",
 		"quorate_service_drill_overdue checkout = 1\n",
 		"quorate_third_party_status unknown sso = 1\n")
 }

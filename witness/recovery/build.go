@@ -79,7 +79,7 @@ func (v View) BuildExecution(request StartRequest) (*Execution, *entry.Error) {
 		plan.Steps = GenerateSteps(state.config, execution.Clusters())
 	}
 	state.setStepsAndHash(execution, state.initialApprovalSteps(execution), plan.Steps)
-	powersOffHost := slices.ContainsFunc(execution.Steps, func(step *Step) bool { return step.mayPowerOff() })
+	powersOffHost := slices.ContainsFunc(execution.Steps, func(step *Step) bool { return step.MayPowerOff() })
 	if len(execution.Steps) == 0 || execution.Mode == ModeFailover && !powersOffHost {
 		return nil, entry.Errorf(entry.CodeInvalid,
 			"plan %s has no steps for %s mode. Run `witnessctl plan show %[1]s --generated` for example steps",
@@ -142,7 +142,7 @@ func (v View) resolveTargets(execution *Execution, request StartRequest) (PlanSp
 		}
 		execution.Targets = append(execution.Targets, target)
 		// If every step that changes this primary names its own target, no member has to be chosen.
-		if !plan.usesExecutionTarget(name) {
+		if !plan.UsesExecutionTarget(name) {
 			continue
 		}
 		execution.Target(name).To = v.chooseTarget(execution, c, "")
@@ -174,9 +174,9 @@ func (e *Execution) failbackPlan() *PlanSpec {
 	return plan
 }
 
-// usesExecutionTarget reports whether the plan changes the primary of a cluster in a step that has
+// UsesExecutionTarget reports whether the plan changes the primary of a cluster in a step that has
 // no target of its own. Generated steps never have one.
-func (p *PlanSpec) usesExecutionTarget(name string) bool {
+func (p *PlanSpec) UsesExecutionTarget(name string) bool {
 	return len(p.Steps) == 0 || slices.ContainsFunc(p.Steps, func(s StepSpec) bool {
 		return s.Cluster == name && s.To == "" && s.ChangesPrimary()
 	})
@@ -275,7 +275,7 @@ func (b *State) setStepsAndHash(execution *Execution, approvals, steps []StepSpe
 // fenceApprovalWait returns how long the power-off request of a step may have to wait for approval
 // from a second user, or 0. The step's timeout must allow for that time.
 func (b *State) fenceApprovalWait(e *Execution, s *StepSpec) time.Duration {
-	if !s.mayPowerOff() {
+	if !s.MayPowerOff() {
 		return 0
 	}
 	names := []string{s.Cluster}

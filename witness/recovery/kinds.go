@@ -75,8 +75,8 @@ func (s *StepSpec) ChangesPrimary() bool { return s.Kind == StepSwitchover || s.
 // apply to these steps. Once such a step has started, even an aborted execution waits for its end.
 func (s *StepSpec) IsDisruptive() bool { return s.ChangesPrimary() || s.hasAction(StepFence, FenceOff) }
 
-// mayPowerOff reports whether the step is a failover or a power-off.
-func (s *StepSpec) mayPowerOff() bool {
+// MayPowerOff reports whether the step is a failover or a power-off.
+func (s *StepSpec) MayPowerOff() bool {
 	return s.Kind == StepFailover || s.hasAction(StepFence, FenceOff)
 }
 

@@ -208,7 +208,7 @@ func (w *stepGraph) checkPrimaryChangeOrder(step *StepSpec) {
 // checkHostMajority adds an error if more than half of a cluster's hosts may be off after a step
 // has powered one off. Exactly half is allowed, because the witnesses break the tie.
 func (w *stepGraph) checkHostMajority(s *StepSpec) {
-	if !s.mayPowerOff() {
+	if !s.MayPowerOff() {
 		return
 	}
 	names := []string{s.Cluster}

@@ -31,8 +31,8 @@ var readOnlyCommands = []string{
 	"execution", "execution list", "execution show", "explain", "fence", "fence history", "fence status", "fence test",
 	"cluster backups", "hardware", "hardware health", "hardware lifecycle",
 	"help", "init", "join", "plan", "plan list", "plan show", "qnetd", "qnetd status", "report",
-	"service", "service list", "service report", "service show",
 	"change", "change list", "change show",
+	"service", "service list", "service report", "service runbook", "service show",
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
 	"whatif",
 }

@@ -40,6 +40,8 @@ status of its dependencies. A third party without a health check has the status 
 				example:  "  witnessctl service show checkout",
 			},
 			a.serviceReportCommand(),
+			a.serviceRunbookCommand(),
+			a.serviceSignOffCommand(),
 		},
 	}
 }

@@ -1,0 +1,19 @@
+package adminapi
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/service/runbook"
+)
+
+// ServiceRunbookBody contains the runbook of one business service.
+type ServiceRunbookBody struct {
+	api.Meta
+	Runbook *runbook.Document `json:"runbook"`
+}
+
+// SignOffRequest signs off the runbook of a business service.
+type SignOffRequest struct {
+	Revision string `json:"revision" maxLength:"64" doc:"the revision that the caller has reviewed, as shown in the runbook"`
+	By       string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
+	Reason   string `json:"reason,omitempty" doc:"required; shown in the runbook and recorded in the audit log"`
+}

@@ -1,0 +1,266 @@
+package runbook
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
+)
+
+// clusterProcedures adds the procedures for one cluster. It omits each procedure that the cluster's
+// kind or configuration does not support.
+type clusterProcedures struct {
+	*builder
+	spec   *cluster.ClusterSpec
+	traits cluster.Traits
+	// targets holds the members to which the primary role can move. It is empty if data
+	// residency or the lack of a replica leaves no choice.
+	targets []cluster.MemberSpec
+}
+
+func (b *builder) newClusterProcedures(name string) *clusterProcedures {
+	spec := b.config.Cluster(name)
+	p := &clusterProcedures{builder: b, spec: spec, traits: witness.Traits(spec)}
+	if allowed := findAllowedPrimaries(b.State, spec); len(allowed) > 1 {
+		p.targets = allowed
+	}
+	return p
+}
+
+// findAllowedPrimaries returns the members that data residency allows to become the primary.
+func findAllowedPrimaries(s *witness.State, spec *cluster.ClusterSpec) []cluster.MemberSpec {
+	residency := s.Cluster(spec.Name).Residency()
+	isExcluded := func(m cluster.MemberSpec) bool { return !residency.Allows(m.Name) }
+	return slices.DeleteFunc(slices.Clone(spec.Members), isExcluded)
+}
+
+func (p *clusterProcedures) addManualSteps() {
+	if len(p.targets) == 0 {
+		p.addSubsection("Cluster %s: the primary has failed", p.spec.Name)
+		reason := "it has no replica"
+		if len(p.spec.Members) > 1 {
+			reason = "data residency allows no other member to become the primary"
+		}
+		p.addStep("Repair the primary or its host. The cluster cannot fail over, because " + reason + ".")
+	} else {
+		p.addBlockedFailover()
+		p.addLossyPromotion()
+		p.addForcedFailover()
+		p.addSwitchover()
+	}
+	p.addMaintenance()
+}
+
+// addBlockedFailover adds the procedure for a failed host that the witnesses cannot confirm off.
+func (p *clusterProcedures) addBlockedFailover() {
+	if p.spec.Fencing == cluster.FencingNone {
+		return
+	}
+	p.addSubsection("Cluster %s: the failover is blocked", p.spec.Name)
+	p.addText("Use this procedure if a host has failed, and the witnesses cannot confirm that the host is off.")
+	if tests := p.commandsForFenceDevices("fence test"); len(tests) > 0 {
+		p.addStep("Test the fence devices of the failed host. If you can repair a device quickly, "+
+			"the failover continues automatically, and you can skip to the last step.", tests...)
+	}
+	if p.spec.AcceptsEvidence(host.EvidenceOperator) {
+		p.addConfirmOffSteps()
+	} else {
+		p.addStep("Repair the fence device or the failed host. " +
+			"This cluster does not accept a manual confirmation that a host is off.")
+	}
+	p.addVerification()
+}
+
+func (p *clusterProcedures) addConfirmOffSteps() {
+	p.addStep("Power the failed host off through its BMC, its hypervisor or its cloud console, " +
+		"or have someone unplug it. A host that does not respond is not necessarily off.")
+	var commands []Command
+	for _, m := range p.spec.Members {
+		command := newCommand("fence confirm-off", m.Host, "--reason", "verified that it is off")
+		commands = append(commands, command.onlyWhen("If you have verified that "+m.Host+" is off"))
+	}
+	p.addDangerousStep("Confirm that the host is off. This command does not ask for confirmation."+p.approvalNote(),
+		"You have verified that the host has no power, and that it cannot start again. "+
+			"If the host is still running, two primaries accept writes (split-brain) and you lose data.", commands...)
+}
+
+// addLossyPromotion adds the procedure that promotes a replica which lacks some writes.
+func (p *clusterProcedures) addLossyPromotion() {
+	if !p.traits.PatroniAPI && !p.traits.AcceptsLoss {
+		return
+	}
+	p.addSubsection("Cluster %s: no replica can be promoted", p.spec.Name)
+	p.addText("Use this procedure if the primary is down, and every replica is too far behind to be promoted.")
+	p.addStep("Try to bring the old primary back, because that loses no data. Start any replica that is stopped.")
+	if p.spec.Fencing == cluster.FencingNone {
+		p.addStep("If the old primary cannot be recovered in time, power its host off.")
+	} else {
+		p.addStep("If the old primary cannot be recovered in time, make sure that its host is confirmed off. " +
+			"The procedure for a blocked failover shows how.")
+	}
+	text := "Promote the replica that has the most data."
+	commands := p.commandsForTargets("To promote", func(member string) Command {
+		if p.traits.PatroniAPI {
+			return Command{Line: patroni.Patronictl(p.spec, "failover", nil, "--candidate", member)}
+		}
+		return newCommand("switchover", p.spec.Name,
+			"--to", member, "--override", cluster.RuleBehind, "--reason", "the old primary is lost")
+	})
+	if p.traits.PatroniAPI {
+		text += patronictlNote
+	} else {
+		text += " The command does not ask for confirmation." + p.approvalNote()
+	}
+	p.addDangerousStep(text, "The host of the old primary is off. The owner of the service accepts the permanent "+
+		"loss of all writes that the replica has not received.", commands...)
+	p.addVerification()
+}
+
+// addForcedFailover adds the procedure for a primary that is unusable, but that the witnesses
+// consider healthy.
+func (p *clusterProcedures) addForcedFailover() {
+	if !p.canPowerOff() {
+		return
+	}
+	const reason = "the primary is unusable"
+	var commands []Command
+	switch {
+	case p.traits.SinglePrimary:
+		commands = []Command{newCommand("failover", p.spec.Name, "--force", "--reason", reason)}
+	case len(p.spec.Members) == 2:
+		commands = p.commandsForTargets("To move the resources to", func(member string) Command {
+			return newCommand("plan run", p.spec.Name, "--failover", "--to", member, "--reason", reason)
+		})
+	default: // In a larger corosync cluster, the target does not determine which node is powered off.
+		commands = p.commandsForFenceDevices("fence off", "--override", "fence.primary", "--reason", reason)
+	}
+	p.addSubsection("Cluster %s: force a failover", p.spec.Name)
+	p.addText("Use this procedure if clients cannot use the primary, but no automatic failover starts.")
+	p.addDangerousStep("Power off the host of the primary, so that another member takes over."+p.approvalNote(),
+		"A switchover is impossible or has failed, and another member is ready. The power is cut without a shutdown. "+
+			"Writes that no replica has received are lost.", commands...)
+	p.addVerification()
+}
+
+// canPowerOff reports whether the witnesses can power off at least one host of the cluster.
+func (p *clusterProcedures) canPowerOff() bool {
+	hasDevice := func(m cluster.MemberSpec) bool { return len(p.config.Host(m.Host).Fence) > 0 }
+	return witness.AllKinds.Of(p.spec).UsesFenceDevices(p.spec) && slices.ContainsFunc(p.spec.Members, hasDevice)
+}
+
+func (p *clusterProcedures) addSwitchover() {
+	p.addSubsection("Cluster %s: switch over", p.spec.Name)
+	p.addText("Use this procedure to move a working primary. It interrupts writes briefly.")
+	if p.traits.SinglePrimary {
+		p.addStep("Note which member is the primary, because a rollback needs that name.", p.showCommand())
+	} else {
+		p.addText("The switchover requires witness-agent on every node.")
+		p.addStep("Note on which node Pacemaker runs the resources, because a rollback needs that name.")
+	}
+	p.addStep("Switch over. The command shows its steps and asks for confirmation.",
+		p.switchoverCommands("To move the primary to", "planned switchover")...)
+}
+
+// addMaintenance adds the commands that start and end maintenance mode. Pacemaker has its own
+// maintenance mode, which does not involve the witnesses.
+func (p *clusterProcedures) addMaintenance() {
+	pause := newCommand("cluster pause", p.spec.Name, "--reason", "maintenance")
+	resume := newCommand("cluster resume", p.spec.Name, "--reason", "the maintenance is finished")
+	note := " Leave witness-agent running."
+	switch {
+	case p.traits.PatroniAPI:
+		pause.Line = patroni.Patronictl(p.spec, "pause", nil, "--wait")
+		resume.Line = patroni.Patronictl(p.spec, "resume", nil, "--wait")
+		note = patronictlNote
+	case !p.traits.AgentSessions:
+		return
+	}
+	p.addSubsection("Cluster %s: start or end maintenance mode", p.spec.Name)
+	p.addText("Maintenance mode disables automatic failover. If it blocks a failover, run only the last step.")
+	p.addStep("Start maintenance mode before you stop or restart the database."+note, pause)
+	p.addStep("End maintenance mode.", resume)
+}
+
+// addRollback adds the procedure that brings a former primary back, and moves the role back to it.
+func (p *clusterProcedures) addRollback() {
+	p.addSubsection("Cluster %s: return to the former primary", p.spec.Name)
+	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
+	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
+		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically.")
+	}
+	const precondition = "The fault is repaired. If you need writes that never reached the new primary, you have " +
+		"copied the host's disk. The host can discard those writes when it rejoins."
+	text := "If the host is still off, power it on manually."
+	powerOn := p.commandsForFenceDevices("fence on", "--reason", "the host is repaired")
+	if len(powerOn) > 0 {
+		text = "If the host is still off, power it on. Without a working fence device, do that manually."
+	}
+	p.addDangerousStep(text, precondition, powerOn...)
+	p.addStep("Repeat this command until the former primary is ready.", p.showCommand())
+	if len(p.targets) == 0 {
+		return
+	}
+	if p.traits.PatroniAPI {
+		var commands []Command
+		for _, m := range p.spec.Members {
+			line := patroni.Patronictl(p.spec, "reinit", []string{m.Name})
+			commands = append(commands, Command{When: "To reinitialize " + m.Name, Line: line})
+		}
+		p.addDangerousStep("If the member cannot rejoin, copy its data from the primary again."+patronictlNote,
+			"Another member is the primary, and you need none of the data on this member. "+
+				"The command deletes the member's data directory.", commands...)
+	}
+	p.addStep("When the former primary is ready, switch back. This interrupts writes briefly.",
+		p.switchoverCommands("If the former primary is", "failback")...)
+}
+
+// patronictlNote continues the text of a step that uses patronictl.
+const patronictlNote = " Run the command on a running host of the cluster. " +
+	"Replace the path of Patroni's configuration file if yours differs."
+
+// approvalNote continues the text of a step whose request may need approval.
+func (p *clusterProcedures) approvalNote() string {
+	if !p.needsApproval(p.spec.Name) {
+		return ""
+	}
+	return " The request needs approval from a second user. See the section Approve a request."
+}
+
+func (p *clusterProcedures) showCommand() Command { return newCommand("cluster show", p.spec.Name) }
+
+func (p *clusterProcedures) addVerification() {
+	text := "Repeat this command until another member is the primary."
+	if !p.traits.SinglePrimary {
+		text = "Repeat this command until the remaining nodes have the vote. Wait for Pacemaker to start the resources."
+	}
+	p.addStep(text+" Then check that the application works.", p.showCommand())
+}
+
+func (p *clusterProcedures) switchoverCommands(when, reason string) []Command {
+	return p.commandsForTargets(when, func(member string) Command {
+		return newCommand("switchover", p.spec.Name, "--to", member, "--reason", reason)
+	})
+}
+
+// commandsForTargets returns one alternative for each member that can become the primary. The name
+// of the member completes the text in when.
+func (p *clusterProcedures) commandsForTargets(when string, command func(member string) Command) (out []Command) {
+	for _, m := range p.targets {
+		out = append(out, command(m.Name).onlyWhen(fmt.Sprintf("%s %s on host %s", when, m.Name, m.Host)))
+	}
+	return out
+}
+
+// commandsForFenceDevices returns one alternative for each host that has a fence device.
+func (p *clusterProcedures) commandsForFenceDevices(subcommand string, options ...string) (out []Command) {
+	for _, m := range p.spec.Members {
+		if len(p.config.Host(m.Host).Fence) > 0 {
+			when := fmt.Sprintf("For host %s (member %s)", m.Host, m.Name)
+			out = append(out, newCommand(subcommand, m.Host, options...).onlyWhen(when))
+		}
+	}
+	return out
+}
