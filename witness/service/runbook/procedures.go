@@ -71,7 +71,8 @@ func (b *builder) addDiagnosis() {
 		return
 	}
 	b.addStep("Check the witnesses. Without a quorum, no failover is possible and the procedures below fail. "+
-		"In that case, restore the witnesses first, and do not restart Patroni or witness-agent until then.",
+		"In that case, restore the witnesses first, and do not restart Patroni or witness-agent until then. "+
+		"Do not promote a replica manually, because the old primary may still accept writes.",
 		Command{Line: witnessctl("status", nil)})
 	var commands []Command
 	for _, name := range b.clusters {

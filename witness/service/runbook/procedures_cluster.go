@@ -84,7 +84,8 @@ func (p *clusterProcedures) addConfirmOffSteps() {
 	}
 	p.addDangerousStep("Confirm that the host is off. This command does not ask for confirmation."+p.approvalNote(),
 		"You have verified that the host has no power, and that it cannot start again. "+
-			"If the host is still running, two primaries accept writes (split-brain) and you lose data.", commands...)
+			"If the host is still running, two primaries accept writes (split-brain) and you lose data. "+
+			"Even if it is off, the failover loses the writes that no replica has received.", commands...)
 }
 
 // addLossyPromotion adds the procedure that promotes a replica which lacks some writes.
@@ -114,8 +115,10 @@ func (p *clusterProcedures) addLossyPromotion() {
 	} else {
 		text += " The command does not ask for confirmation." + p.approvalNote()
 	}
-	p.addDangerousStep(text, "The host of the old primary is off. The owner of the service accepts the permanent "+
-		"loss of all writes that the replica has not received.", commands...)
+	const precondition = "You have verified that the host of the old primary is off, and that it cannot start " +
+		"again. A host that does not respond may still accept writes, which causes split-brain. " +
+		"The owner of the service accepts the permanent loss of all writes that the replica has not received."
+	p.addDangerousStep(text, precondition, commands...)
 	p.addVerification()
 }
 
@@ -181,7 +184,9 @@ func (p *clusterProcedures) addMaintenance() {
 	p.addSubsection("Cluster %s: start or end maintenance mode", p.spec.Name)
 	p.addText("Maintenance mode disables automatic failover. If it blocks a failover, run only the last step.")
 	p.addStep("Start maintenance mode before you stop or restart the database."+note, pause)
-	p.addStep("End maintenance mode.", resume)
+	p.addDangerousStep("End maintenance mode.",
+		"The maintenance is finished, and nobody has promoted a replica manually. If the primary is still down, "+
+			"a failover starts, which can power off its host and lose the writes that no replica has received.", resume)
 }
 
 // addRollback adds the procedure that brings a former primary back, and moves the role back to it.
@@ -189,10 +194,13 @@ func (p *clusterProcedures) addRollback() {
 	p.addSubsection("Cluster %s: return to the former primary", p.spec.Name)
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
-		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically.")
+		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically. " +
+			"The host can then discard the writes that never reached the new primary. " +
+			"To keep it off, use the subcommand fence off for that host before you start the repair.")
 	}
 	const precondition = "The fault is repaired. If you need writes that never reached the new primary, you have " +
-		"copied the host's disk. The host can discard those writes when it rejoins."
+		"copied the host's disk. The host can discard those writes when it rejoins. " +
+		"The host does not start a writable database when it boots, because that would cause split-brain."
 	text := "If the host is still off, power it on manually."
 	powerOn := p.commandsForFenceDevices("fence on", "--reason", "the host is repaired")
 	if len(powerOn) > 0 {

@@ -123,7 +123,7 @@ func TestBothFormatsAreSelfContained(t *testing.T) {
 }
 
 func TestDangerousCommandsHaveAPrecondition(t *testing.T) {
-	dangerous := regexp.MustCompile(`confirm-off|failover |--override|reinit|fence (on|off|approve)|--rollback`)
+	dangerous := regexp.MustCompile(`confirm-off|failover |--override|reinit|resume|fence (on|off|approve)|--rollback`)
 	count := 0
 	for _, section := range newFixture(t).build("checkout").Sections {
 		for _, step := range section.Steps {
