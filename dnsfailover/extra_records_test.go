@@ -104,7 +104,7 @@ func TestClusterDataErrors(t *testing.T) {
 		"CNAME cannot coexist with other records at primary.pg.example.test.",
 		"pg1: invalid MX record in `dns_records`: value \"mail\" cannot be parsed: bad MX Pref: \"mail\"\n",
 		"_postgresql._tcp.primary.pg.example.test. SRV cannot be set in `dns_records`. " +
-			"The record is generated from the ports",
+			"Quorate generates this SRV record from the members' ports",
 		"pg2: `dns_records` key \"WHAT\"",
 		"pg2: invalid x CNAME record in `dns_records`: value \"b b\"",
 		"coexist with other records at x.primary.pg.example.test.",

@@ -46,8 +46,8 @@ func newMetrics(
 		notifies: prometheus.NewCounterVec(prometheus.CounterOpts(opts("notifies_total",
 			"Number of NOTIFY messages to secondary name servers, by outcome.")), []string{"outcome"}),
 		secondaryLag: prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("secondary_lag_seconds",
-			"How long the secondary DNS server has been out of date, measured at the last NOTIFY. "+
-				"0 if it is up to date.")),
+			"How long a secondary DNS server has had an outdated copy of the zone, or 0 if its copy is current. "+
+				"Measured at the last NOTIFY.")),
 			[]string{"secondary"}),
 		fast: prometheus.NewCounter(prometheus.CounterOpts(opts("fast_path_queries_total",
 			"Number of DNS queries answered with a precomputed response."))),

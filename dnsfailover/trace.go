@@ -19,7 +19,7 @@ type Trace struct {
 	Answer        []string    `json:"answer"`
 	Authority     []string    `json:"authority"`
 	ExtendedError string      `json:"notice,omitempty" doc:"extended DNS error in the response (RFC 8914)"`
-	Steps         []TraceStep `json:"steps" doc:"one step for each name that was looked up, including CNAME targets"`
+	Steps         []TraceStep `json:"steps" doc:"how the answer was found, with one entry for each name that was looked up, including CNAME targets"`
 }
 
 // TraceStep explains one name that was looked up for an answer.
@@ -30,7 +30,7 @@ type TraceStep struct {
 	// The next five fields are set only for the names of clusters and pools.
 	Cluster       string `json:"cluster,omitempty" doc:"database cluster or pool that determines the value of the record"`
 	Role          string `json:"role,omitempty"`
-	Epoch         uint64 `json:"epoch,omitempty" doc:"epoch (promotion counter) of the cluster. For a pool, the Raft log index at which its targets were chosen"`
+	Epoch         uint64 `json:"epoch,omitempty" doc:"version of the record's value. For a cluster, this is its epoch (promotion counter). For a DNS pool, it is the Raft log index at which the addresses were chosen"`
 	Reason        string `json:"why,omitempty" doc:"decision that led to the current value of the record"`
 	DecisionIndex uint64 `json:"entry,omitempty" doc:"Raft log index of the decision"`
 	// Static is the configured set from which the answer was made, or nil if the answer is not

@@ -92,7 +92,7 @@ func NewViewBuilder(zones []ZoneSpec, clusters []ClusterView) *ViewBuilder {
 // the cluster's name is invalid or already in use.
 func (e *ViewBuilder) addToZone(c *cluster, zone *Zone) error {
 	if zone == nil {
-		return fmt.Errorf("cluster %q is not published because zone %q does not exist", c.view.Name, c.view.Zone)
+		return fmt.Errorf("cluster %q is not published in DNS because zone %q does not exist", c.view.Name, c.view.Zone)
 	}
 	err := checkLabel(c.view.Name)
 	if err == nil {
@@ -103,7 +103,7 @@ func (e *ViewBuilder) addToZone(c *cluster, zone *Zone) error {
 	}
 	list := e.published[zone.Name]
 	if _, twice := list.position[c.dnsLabel()]; twice {
-		return fmt.Errorf("cluster %q of zone %s appears twice. Only the first definition is published",
+		return fmt.Errorf("cluster %q of zone %s appears twice. Only the first definition gets DNS records",
 			c.view.Name, zone.Name)
 	}
 	c.zone = zone

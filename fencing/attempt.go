@@ -354,7 +354,7 @@ func withCause(ctx context.Context, err error) error {
 
 // errSuspended ends an operation whose process was suspended until after its deadline.
 var errSuspended = errors.New(
-	"the power command was not sent. The witness process was suspended until after the deadline for the command",
+	"the power command was not sent. The deadline for sending it passed while the witness process was suspended",
 )
 
 // isPastDeadline reports whether the deadline of ctx has passed, even if ctx is not canceled yet. A

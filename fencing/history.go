@@ -70,7 +70,7 @@ func (a *attempt) trySkipLinger(ctx context.Context) {
 		a.evidence.SkippedLinger = true
 		a.evidence.recordStep("skipping the usual wait before the power-off counts as confirmed. "+
 			"The device reports off, and the host is unreachable. "+
-			"The device has also passed a power-off test, and has not restarted since", nil)
+			"The device can be trusted, because it passed a power-off test and has not restarted since that test", nil)
 	}
 }
 

@@ -19,7 +19,7 @@ type Disk struct {
 	ReadOnly bool   `json:"read_only,omitempty" doc:"true if the data directory is read-only"`
 	// WearPercent is reported only by eMMC devices, in steps of 10. The value 100 means end of
 	// life.
-	WearPercent int  `json:"worn,omitempty" doc:"upper estimate of the used life of the disk, in percent, or 0 if not reported"`
+	WearPercent int  `json:"worn,omitempty" doc:"disk wear, as a percentage of the disk's rated life (an upper estimate). 0 if the disk does not report its wear"`
 	SpareLow    bool `json:"spare_low,omitempty" doc:"true if the disk has used most of its spare blocks"`
 
 	WrittenPerDay int64 `json:"per_day,omitempty" doc:"average bytes written per day since the witness started, or 0 if not yet known"`

@@ -183,7 +183,9 @@ func (tx *applier) applyReseal(cmd secret.Reseal) {
 		settings, ok := settingsByScope[item.Device]
 		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"setting %s of device %s is not encrypted with the latest data key", item.Setting, item.Device)
+				"the device secrets were not re-encrypted. "+
+					"The new value for setting %s of device %s is not encrypted with the "+
+					"latest data key", item.Setting, item.Device)
 			return
 		}
 		if _, has := settings[item.Setting]; !has {

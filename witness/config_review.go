@@ -105,7 +105,8 @@ func (s *State) pendingCommand(c *change.Change) (Configure, *entry.Error) {
 	}
 	if !fits {
 		return Configure{}, entry.Errorf(entry.CodeInternal,
-			"change %d cannot be applied, because its stored content is damaged. Reject it and apply it again", c.ID)
+			"change %d cannot be applied, because its stored content is damaged. "+
+				"Reject the change, and run `witnessctl apply` again", c.ID)
 	}
 	return Configure{Config: upload.Config, By: c.By, ConfirmedLosses: upload.ConfirmedLosses}, nil
 }

@@ -153,8 +153,8 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			for j, role := range list.roles {
 				if !(access.Grant{Role: role}).Allows(list.p) {
 					v.Add(fmt.Sprintf("%s.%s[%d]", path, list.name, j),
-						"role %q cannot be listed here. "+
-							"The role does not have this permission, and a tier can only restrict permissions. "+
+						"role %q cannot be listed here, because it lacks the permission for this action. "+
+							"A tier can restrict permissions, but cannot grant them. "+
 							"Use one of %s", role,
 						strings.Join(access.RolesWithPermission(list.p), ", "))
 				}

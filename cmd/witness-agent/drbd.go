@@ -25,15 +25,15 @@ func drbdCommand() *cobra.Command {
 	}
 	fence := &cobra.Command{
 		Use:   "fence-peer",
-		Short: "Decide whether DRBD may write without its peer",
+		Short: "Decide whether this DRBD node may accept writes while its peer is disconnected",
 		Long: `DRBD calls this handler when a Primary loses its peer, and before it promotes a disconnected Secondary.
-On the host that holds the Quorate lease (the right to be Primary), the handler waits until the witnesses have
-recorded that the peer must not take over.
+The handler allows writes only if this host holds the Quorate lease (the right to be Primary). Before it allows
+writes, it waits until the witnesses have recorded that the peer is outdated and must not take over.
 The handler does not power off any host. It logs to syslog.
 
 Exit codes:
   4  DRBD may write, because the witnesses treat the peer as outdated
-  6  refused: another member holds the lease and writes without this peer, so the local data is outdated
+  6  refused: the local data is outdated, because another node holds the lease and is writing without this node
   1  refused, and I/O stays frozen: this host has no lease, the wait timed out, or the usage is invalid
 
 The handler never exits with 5 (peer unreachable), because both nodes could then write.`,
@@ -49,11 +49,9 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 	fence.Flags().StringVar(&name, "lease", "", "name of the lease (default: the name of the DRBD resource)")
 	unfence := &cobra.Command{
 		Use: "unfence-peer", Short: "Report that the DRBD peer has resynced and can take over again",
-		Long: "DRBD calls this handler after a resync. " +
-			"The agent then reports to the witnesses that the peer can take over.\n" +
-			"If DRBD loses its peer again, " +
-			"the fence-peer handler must first ask the witnesses before DRBD may write alone.\n\n" +
-			"Exit codes:\n  0  success\n  1  invalid usage",
+		Long: "DRBD calls this handler after a resync. The agent then reports to the witnesses that the peer can " +
+			"take over.\nIf the peer disconnects again, DRBD may write alone only after the fence-peer handler has " +
+			"asked the witnesses.\n\nExit codes:\n  0  success\n  1  invalid usage",
 		Example: `  handlers { unfence-peer "/usr/sbin/witness-agent drbd unfence-peer"; }`, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return handler().UnfencePeer() },
 	}

@@ -43,8 +43,9 @@ If the lease cannot be renewed, the command receives SIGTERM after 80% of the le
 If the agent is frozen or killed, the kernel kills the command. The agent forwards SIGTERM and SIGINT to the
 command as SIGTERM. It forwards SIGHUP, SIGUSR1 and SIGUSR2 unchanged.
 
-If the lease is lost, the agent exits and its standard output is closed before another member can acquire the
-lease. If the witnesses are unreachable, a background process releases the lease when they are reachable again.
+If this host loses the lease, the agent exits and closes its standard output. Both happen before another host can
+acquire the lease. If the witnesses are unreachable when the agent exits, a background process releases the lease
+later.
 
 Exit codes: the exit code of the command, 128 + N if signal N killed the command, or one of these:
    75  the lease was not acquired, and the command was not run
@@ -131,7 +132,8 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 		"directory in which the agent records its lease, so that it can release the lease after a restart "+
 			"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, otherwise "+
 			"~/.local/state/witness-agent)")
-	flags.BoolVar(&noNamespace, "no-namespace", false, "run the command without its own PID and mount namespaces")
+	flags.BoolVar(&noNamespace, "no-namespace", false, "do not isolate the command in separate Linux PID and mount "+
+		"namespaces")
 	flags.BoolVarP(&verbose, "verbose", "v", false, "log the responses of the witnesses")
 	return c
 }

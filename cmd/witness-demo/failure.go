@@ -38,7 +38,7 @@ func (d *demo) failSite(ctx context.Context) error {
 	defer stopLocal()
 	tried := make(chan int, 1)
 	go func() { tried <- d.clients.runLocal(local, old.member) }()
-	d.printAt(0, "site1 is cut off, with pg1, its BMC and its witness. pg1 keeps running as primary.")
+	d.printAt(0, "site1 loses its network, which isolates pg1, its BMC and one witness. pg1 still runs as primary.")
 
 	run, err := d.awaitFailover(ctx, next.member.name)
 	if err != nil {
@@ -53,15 +53,15 @@ func (d *demo) failSite(ctx context.Context) error {
 		if after.LastRelease != nil {
 			recorded = fmt.Sprintf("another kind of evidence (%s)", after.LastRelease.Evidence)
 		}
-		return fmt.Errorf("the demo FAILED. Synchronous replication should have been the proof that the old primary "+
-			"cannot commit, but the witnesses recorded %s", recorded)
+		return fmt.Errorf("the demo FAILED. The witnesses should have allowed the failover because of synchronous "+
+			"replication. Instead, they recorded %s", recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err
 	}
 	acks := d.clients.ackedCommits()
 	resumed := acks[slices.IndexFunc(acks, func(a ack) bool { return a.member == next.member.name && a.at.After(cut) })]
-	d.printAt(resumed.at.Sub(cut), "DNS returns pg2, and the client writes again.")
+	d.printAt(resumed.at.Sub(cut), "DNS now points to pg2, and the client writes again.")
 
 	retry.Sleep(ctx, time.Second) // The local client keeps trying while pg2 is primary too.
 	stopLocal()
@@ -116,7 +116,8 @@ func (d *demo) printTimeline(run *api.Transition, cut time.Time, evidence api.Ev
 		{"decided", "The other two witnesses agree that pg1 is unreachable, and revoke its lease."},
 		{
 			"released",
-			fmt.Sprintf("The power-off is unconfirmed, but pg1 cannot commit without pg2. Evidence: %s.", evidence),
+			fmt.Sprintf("pg1 cannot be powered off. Failover is safe anyway: pg1 cannot commit without pg2 "+
+				"(%s).", evidence),
 		},
 		{"promoted", "pg2 is promoted."},
 	} {
@@ -147,7 +148,7 @@ func (d *demo) checkCommits(old, next *member, silentSince time.Time, tried int)
 			lost, old.name, stale)
 	}
 	d.printLine("\nNo data loss: %s has all %d acknowledged commits.", next.name, len(rows))
-	d.printLine("No split-brain: %s acknowledged none of the %d commits that its local client tried after the cut.",
+	d.printLine("No split-brain: while it was isolated, %s acknowledged none of the %d commits that a client tried.",
 		old.name, tried)
 	return nil
 }

@@ -42,8 +42,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			d.config.Version, d.config.Address)
 	}
 	if d.config.SysName == "" {
-		ready.AddWarning("the identity of the PDU is not pinned, so a wrong address could switch off outlets of " +
-			"another PDU. Set `sysname` to the PDU's SNMP sysName")
+		ready.AddWarning("the identity of the PDU is not pinned, so Quorate cannot detect a wrong address. " +
+			"Fencing could then switch off outlets of another PDU. Set `sysname` to the PDU's SNMP sysName")
 	}
 	return ready, nil
 }

@@ -70,8 +70,9 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 		v.Add("`off_value` and `on_value` must differ when they use the same OID, but both are %d", custom.off.value)
 	}
 	if known, conflicts := custom.findConflictingModel(); conflicts {
-		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s, but that model uses other values or "+
-			"another status OID than you configured. Use the built-in model instead of `model: custom`", known)
+		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. "+
+			"Your values or your status OID differ from that model, so they are probably wrong. "+
+			"Use the built-in model instead of `model: custom`", known)
 	}
 	return custom
 }

@@ -27,7 +27,7 @@ var eatonModels = []model{
 	// The source is PDU-MIB (2008-03-14), outletOperationalState. A recording of a real device has
 	// the outlets 0 to 19, although the MIB's text counts from 1.
 	{
-		name: "eaton-revelation", title: "Eaton Revelation and Managed ePDU; its table counts outlets from 0",
+		name: "eaton-revelation", title: "Eaton Revelation and Managed ePDU; SNMP numbers the outlets from 0",
 		objectIDs: []string{"534.6.6.6"}, index: outletIndex,
 		off: command{"534.6.6.6.1.2.2.1.3.{outlet}", 0}, on: command{"534.6.6.6.1.2.2.1.3.{outlet}", 1},
 		status: "534.6.6.6.1.2.2.1.3.{outlet}",

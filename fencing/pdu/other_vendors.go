@@ -125,7 +125,7 @@ var otherVendorModels = []model{
 		labelColumn: "28507.6.1.2.2.1.2.{port}",
 	},
 	{ // The source is ICT-PDU-MIB. A recording of a real device has the outputs 0 to 11.
-		name: "ict", title: "ICT distribution panel (direct current); its table counts outputs from 0",
+		name: "ict", title: "ICT distribution panel (direct current); SNMP numbers the outputs from 0",
 		objectIDs: []string{"39145.10"}, index: []indexComponent{{name: "output"}},
 		off: command{"39145.10.8.1.5.{output}", 2}, on: command{"39145.10.8.1.5.{output}", 1},
 		status: "39145.10.8.1.5.{output}", states: statusValues{off: 2, on: 1}, labelColumn: "39145.10.8.1.2.{output}",

@@ -85,8 +85,9 @@ var vertivModels = []model{
 	// The source is ACS-MIB (2010-10-10): acsPowerMgmtOutletsTablePowerControl and
 	// acsPowerMgmtOutletsTableStatus. The entry was compared with a recording of a real device.
 	{
-		name:        "avocent-acs",
-		title:       "Avocent PDU on a console server ACS 6000, ACS 8000; port is the serial one",
+		name: "avocent-acs",
+		title: "Avocent PDU on a console server ACS 6000, ACS 8000; port is the serial port to which the PDU " +
+			"is connected",
 		objectIDs:   []string{"10418.16.1"},
 		index:       avocentIndex,
 		off:         command{"10418.16.2.5.5.1.6.{port}.{pdu}.{outlet}", 3},

@@ -145,7 +145,7 @@ func (w *transport) certAndClockWarnings(now time.Time) []string {
 		}
 	}
 	if ahead := w.clockOffset.Load(); ahead != nil && ahead.Abs() > maxClockOffset {
-		warnings = append(warnings, fmt.Sprintf("the BMC's clock is %v off, "+
+		warnings = append(warnings, fmt.Sprintf("the BMC's clock is wrong by %v, "+
 			"so its log timestamps will not match those of the witnesses. Set the BMC's clock", ahead.Abs()))
 	}
 	return warnings

@@ -192,7 +192,7 @@ func (w *walker) fetchMembers(link string) []jsonObject {
 	var links []string
 	for page := 0; link != ""; page++ {
 		if page == maxPages {
-			w.addError("a list of the BMC has too many pages: " + link)
+			w.addError("the BMC returned too many pages for the list " + link)
 			break
 		}
 		collection := w.fetch(link)

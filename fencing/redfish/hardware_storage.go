@@ -79,7 +79,7 @@ func (w *walker) readController(storage jsonObject, all *storageParts) {
 		return p.Health >= fencing.PartWarning
 	})
 	if !isExplained && parseHealth(rollup) > max(controller.Health, fencing.PartOK) {
-		addProblem(&controller, parseHealth(rollup), "a part of the controller is "+rollup)
+		addProblem(&controller, parseHealth(rollup), "a part of the controller has the health status "+rollup)
 	}
 	all.addController(controller)
 	all.volumes = append(all.volumes, volumes...)

@@ -118,7 +118,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 		}
 		if s.last.cycleDelaySeconds > maxCycleSeconds {
 			ready.AddWarning("%s stays off for %g s during a power cycle. "+
-				"Quorate could consider the host fenced, although the power is about to return. "+
+				"Quorate could mistake such a long power cycle for a power-off, "+
+				"and treat the host as fenced just before it starts again. "+
 				"Set PowerCycleDelaySeconds to at most %d on the PDU",
 				s.name, s.last.cycleDelaySeconds, maxCycleSeconds)
 		}
@@ -133,8 +134,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 			"To pin the certificate, set `cert_sha256` to %s", d.conn.transport.certFingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.AddWarning("the identity of the PDU is not pinned, "+
-			"so a wrong address could switch off outlets of another PDU. Set `serial` to %q", d.serial)
+		ready.AddWarning("the identity of the PDU is not pinned, so Quorate cannot detect a wrong address. "+
+			"Fencing could then switch off outlets of another PDU. Set `serial` to %q", d.serial)
 	}
 	return ready, nil
 }

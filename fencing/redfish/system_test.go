@@ -160,8 +160,8 @@ func TestCertAndClockWarnings(t *testing.T) {
 		"young":      {now.AddDate(0, 3, 0), 2 * time.Minute, ""},
 		"soon":       {now.AddDate(0, 0, 20), 0, "expires on 2026-12-15"},
 		"expired":    {now.AddDate(0, 0, -1), 0, "expired on 2026-11-24"},
-		"clock slow": {now.AddDate(1, 0, 0), -time.Hour, "clock is 1h0m0s off"},
-		"clock fast": {now.AddDate(1, 0, 0), 6 * time.Minute, "clock is 6m0s off"},
+		"clock slow": {now.AddDate(1, 0, 0), -time.Hour, "clock is wrong by 1h0m0s"},
+		"clock fast": {now.AddDate(1, 0, 0), 6 * time.Minute, "clock is wrong by 6m0s"},
 	} {
 		var w transport
 		w.cert.Store(&x509.Certificate{NotAfter: c.notAfter})

@@ -181,7 +181,8 @@ func checkNetioDelay(responses []byte, output int) error {
 	decodeLeniently(findJSONPath(responses, []string{"Outputs", "#ID"}, output, 1), &settings)
 	if delay := time.Duration(settings.Delay) * time.Millisecond; delay > maxPowerCycle {
 		return fmt.Errorf("a \"short off\" (power cycle) of output %d lasts %v. "+
-			"Quorate could consider the host fenced, although the power is about to return. "+
+			"Quorate could mistake such a long power cycle for a power-off, "+
+			"and treat the host as fenced just before it starts again. "+
 			"On the NETIO device, set the delay of the output to at most %v", output, delay, maxPowerCycle)
 	}
 	return nil

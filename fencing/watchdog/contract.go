@@ -131,7 +131,8 @@ func (c Contract) IsSelfFenced(status HostStatus) (bool, time.Duration, error) {
 			"In maintenance mode, the watchdog might not reset the host")
 	case !status.RenewalsRejected:
 		return false, 0, errors.New(
-			"the host may still be running, because the witnesses still accept lease renewals from it",
+			"the host may still be running, because the witnesses still accept lease renewals from it. " +
+				"The watchdog resets the host only after the renewals stop",
 		)
 	case !status.OtherLevelsTried:
 		return false, 0, errors.New("the host may still be running. " +

@@ -68,7 +68,8 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 func (d *Device) Off(context.Context) error {
 	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. "+
 		"The reset is due %v after the host's last lease renewal. "+
-		"Failover without confirmation requires `on_unconfirmed_fencing: lease-expiry`",
+		"To fail over after the lease has expired, without confirmation, "+
+		"set `on_unconfirmed_fencing: lease-expiry` for the cluster",
 		fencing.ErrPermanent, d.config.ResetDelay())
 }
 

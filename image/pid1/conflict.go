@@ -126,8 +126,9 @@ func waitForSwitchPort(
 			return
 		}
 		if !logged {
-			logf("the switch port may still be blocked: the hosts %v did not respond on %s. Waiting up to %s for the "+
-				"switch to forward traffic. This machine then checks that no other machine uses the address %s",
+			logf("the switch port may still be blocked, so the network setup is delayed. "+
+				"The hosts %v did not respond on %s. Waiting up to %s for the switch to forward traffic, "+
+				"and then checking that no other machine uses the address %s",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}

@@ -70,7 +70,7 @@ func runRecoveryRequest(ctx context.Context) {
 		reportProblem("recover", hw.HardwareProblem{
 			Text: recoverName + " was not applied: " + err.Error(),
 			NextStep: "if the other witnesses are permanently lost, " +
-				"put a corrected file on the partition QUORATE (docs/guides/backup.md)",
+				"correct the file and put it on the boot partition QUORATE again (docs/guides/backup.md)",
 		})
 	}
 	const requestFile = bootDir + "/" + recoverName

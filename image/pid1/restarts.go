@@ -105,7 +105,8 @@ func (sup *supervisor) trackHealthyPeriod(file, publishedFile string) {
 	}
 	sup.rebootCount.Store(0)
 	sup.rebootCounted.Store(false)
-	logf("the witness is stable again. The automatic reboot of an unhealthy witness is back to its normal delay, %s",
+	logf("the witness is stable again. If it becomes unhealthy again, "+
+		"this machine reboots after the normal delay of %s",
 		sup.currentUnhealthyTimeout())
 }
 

@@ -187,7 +187,7 @@ func finishRestore() {
 		toRemove = append(toRemove, restoreDir)
 	} else if len(keys) > 0 {
 		logf("the backup is not restored because this machine is already a witness. " +
-			"Deleting the backup key from the `restore` directory")
+			"Deleting the backup key from the `restore` directory, so that the key does not remain on the disk")
 	}
 	if len(toRemove) > 0 {
 		zeroErr := withWritableMount(bootDir, func() error { return zeroFiles(keys) })

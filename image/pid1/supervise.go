@@ -140,7 +140,8 @@ func runWitnessd(ctx context.Context, heartbeats <-chan struct{}) error {
 
 // errUnkillable reports a process that survives SIGKILL, as one does while it waits for an
 // unresponsive disk.
-var errUnkillable = errors.New("the process cannot be killed, probably because the disk hangs. The machine must reboot")
+var errUnkillable = errors.New("the process cannot be killed, probably because the disk is not responding. " +
+	"The machine must reboot")
 
 // waitOrKill waits for a process that has been signaled to exit, and kills it after stopTimeout. It
 // returns errUnkillable if the process still exists after another stopTimeout.

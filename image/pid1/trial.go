@@ -88,10 +88,11 @@ func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDow
 	for retry.Sleep(ctx, time.Second) {
 		if sup.versionProven.Load() {
 			if err := sup.loader.confirmVersion(); err != nil {
-				logf("the new version is healthy but cannot be made the default: %v", err)
+				logf("the next reboot may undo the upgrade. The new version is healthy but cannot be made the "+
+					"default boot entry: %v", err)
 				return
 			}
-			logf("the new version is healthy and is now the default")
+			logf("the new version is healthy and is now the default boot entry")
 			logIfError("cannot record the successful upgrade for the event log",
 				recordRunningVersion(sup.loader, update.NormalizeVersion(version), false))
 			sup.versionConfirmed.Store(true)

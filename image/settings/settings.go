@@ -264,7 +264,8 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 		isUnicast := ip.IsGlobalUnicast() || ip.IsLinkLocalUnicast()
 		switch {
 		case prefix.IsSingleIP() && ip.Is4():
-			add("address", "%s leaves no room for other hosts. Use the prefix length of your network, such as %s/24",
+			add("address", "%s is a subnet with only one address, so no other host would be reachable. "+
+				"Use the prefix length of your network, such as %s/24",
 				prefix, ip)
 		case hasReservedAddresses && prefix == prefix.Masked():
 			add("address", "%s is a network address. Use the address of this machine in that network", prefix)

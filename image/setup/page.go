@@ -209,8 +209,10 @@ func (o *setupRequest) parseSettings(currentAddress netip.Addr) (*settings.Setti
 		case changesInterface && o.Bootstrap:
 			errs = append(errs, settings.ValidationError{
 				Setting: "address",
-				Text: "enter a static address. The certificate of the first witness contains its address, " +
-					"and DHCP may assign a different address on another interface or VLAN",
+				Text: "enter a static address. The address must be known now, " +
+					"because it goes into the certificate of the first witness. " +
+					"With the interface, bond or VLAN that you selected, " +
+					"DHCP may assign a different address than the current one",
 			})
 		case !changesInterface && (!currentAddress.IsValid() || currentAddress.IsLinkLocalUnicast()):
 			errs = append(errs, settings.ValidationError{

@@ -4,9 +4,9 @@ import "cmp"
 
 // Usage describes how much of one quota is in use.
 type Usage struct {
-	Resource string `json:"what" doc:"the resource that the quota limits (memory and keys are measured in bytes)"`
+	Resource string `json:"what" doc:"the resource that the quota limits; for memory and keys, the fields used and limit are in bytes"`
 	Port     string `json:"port"`
-	Owner    string `json:"owner,omitempty" doc:"the client that has used the largest share of its own quota, or empty for a quota that all clients share"`
+	Owner    string `json:"owner,omitempty" doc:"for a per-client quota, the client that is closest to its limit; empty for a quota that all clients share"`
 	Used     int64  `json:"used"`
 	Limit    int64  `json:"limit"`
 }

@@ -161,7 +161,7 @@ func (r *dhcpRack) checkOnSiteChanges() {
 	r.restartMachine(3, "ntp: 10.0.2.99\n", "-qmp", "tcp:"+qmp+",server=on,wait=off", "-netdev",
 		"hubport,id=spare,hubid=0", "-device", "virtio-net-pci,netdev=spare,romfile=,mac="+machineMAC(9).String())
 	r.waitForScreen(3, "earlier, at ")
-	r.pollCtlOutput("events", "written directly to its disk\\. Change: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
+	r.pollCtlOutput("events", "placed directly on its disk\\. Change: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
 	// The power cut must not have undone the address change.
 	r.pollCtlOutput("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`)
 	r.pollCtlOutput("doctor", `w3: cannot synchronize the clock with the time servers \(10.0.2.99\)`)

@@ -157,7 +157,7 @@ func TestApplyDoesNotDisruptRunningCluster(t *testing.T) {
 			"clusters: [{name: neu, kind: patroni, scope: demo, members: [{name: pg1, host: db1}]}]",
 			[]string{"apply", "-f", "-"},
 			1,
-			`same hosts or keys as the existing cluster "demo"`,
+			`same hosts or etcd keys as the existing cluster "demo"`,
 		},
 		{
 			"a removed host",

@@ -78,12 +78,12 @@ type Token struct {
 // Grant is a role together with the scope in which it applies. An empty scope field does not
 // restrict the role.
 type Grant struct {
-	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
+	Role    string `json:"role" doc:"the name of the role: viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters that are entirely at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
 	As      string `json:"as,omitempty" doc:"limits the fencer role to fencing requests that are made on behalf of this host"`
-	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME to this member of the cluster"`
+	Member  string `json:"member,omitempty" doc:"only for the role cluster:NAME: the one member of that cluster that the client is allowed to act as"`
 }
 
 // String formats the grant in the syntax that `witnessctl access grant` accepts.

@@ -288,8 +288,7 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 		return Decision{}
 	case requesterHost == "":
 		return newDenial("access.vote", "%s cannot power %s off or on, because the request has no valid requester. "+
-			"The requester is the cluster member on whose behalf the request is made, "+
-			"and must be named in the request. "+
+			"Set `requester` in the request to the cluster member that asks for the fencing. "+
 			"That member must be the primary, or a corosync node that has the quorum device's vote",
 			caller.Name, target.Host)
 	}

@@ -11,7 +11,7 @@ import (
 // the web UI may offer.
 type SessionBody struct {
 	api.Meta
-	AccessControlDisabled bool      `json:"access_control_disabled" doc:"access control is disabled, so any client has all permissions"`
+	AccessControlDisabled bool      `json:"access_control_disabled" doc:"true if access control is disabled, so that any client has all permissions"`
 	Name                  string    `json:"name" doc:"the name of the user or service account; empty if the browser is not signed in"`
 	Kind                  string    `json:"kind,omitempty"`
 	AuthMethod            string    `json:"auth_method,omitempty"`

@@ -29,8 +29,8 @@ type ClusterOverview struct {
 	Cluster    ClusterView         `json:"cluster"`
 	Lease      *api.PrimaryLease   `json:"lease,omitempty" doc:"the primary's lease; absent if there is no primary, and for corosync clusters"`
 	Forecast   forecast.Forecast   `json:"forecast"`
-	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the members' hosts that the caller may see, ordered by fencing level"`
-	DNSNames   []api.DNSNameView   `json:"names" doc:"the current DNS responses of this witness for the cluster's roles"`
+	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the cluster's hosts, ordered by fencing level; includes only hosts that the caller may view"`
+	DNSNames   []api.DNSNameView   `json:"names" doc:"the cluster's DNS names, such as the name of the primary, with the answer that this witness currently gives for each"`
 }
 
 // RequestStatusBody describes a request for a power action or a switchover, and its progress.
@@ -38,8 +38,8 @@ type RequestStatusBody struct {
 	api.Meta
 	api.RequestOutcome
 	Request       *api.Request `json:"request"`
-	Action        *api.Action  `json:"action,omitempty" doc:"the action that carries out the request, with the power readings from the fence devices"`
-	PowerOff      *api.Action  `json:"off,omitempty" doc:"the completed power-off step of a reboot, with its power readings; present once the power-on step has started"`
+	Action        *api.Action  `json:"action,omitempty" doc:"the power action that was started for this request, including the power states that the fence devices reported"`
+	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot: the completed power-off, including the power states that the fence devices reported; absent until the power-on has started"`
 	Explain       string       `json:"explain,omitempty" doc:"a command that shows why the request was refused or failed"`
 	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`
 	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
@@ -72,14 +72,14 @@ type ClusterView struct {
 	Kind         string            `json:"kind"`
 	Health       health.Health     `json:"health" doc:"the health status of the cluster"`
 	Text         string            `json:"text" doc:"the same as health.reason"`
-	Epoch        uint64            `json:"epoch" doc:"increases with every promotion; use it as a fencing token"`
+	Epoch        uint64            `json:"epoch" doc:"the promotion counter of the cluster; it increases with every promotion, so clients can use it as a fencing token to reject an old primary"`
 	Primary      string            `json:"primary,omitempty" doc:"the member that is the primary"`
 	PrimaryHost  string            `json:"primary_host,omitempty"`
 	PrimaryFor   float64           `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, measured with the timestamps in the Raft log"`
 	LastPrimary  string            `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
 	Zone         string            `json:"zone,omitempty"`
 	Members      []api.MemberView  `json:"members"`
-	PendingFence *api.PendingFence `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
+	PendingFence *api.PendingFence `json:"pending_fence,omitempty" doc:"the old primary that still has to be fenced; present only if the primary has lost its lease and is not fenced yet"`
 	LastRelease  *api.Release      `json:"release,omitempty" doc:"how the previous primary gave up or lost its role"`
 	Transition   *api.Transition   `json:"run,omitempty" doc:"the failover or switchover in progress"`
 	// PreparedChange is present while the cluster's DNS names have a low TTL because a switchover
@@ -88,7 +88,7 @@ type ClusterView struct {
 	// Mode is, for a lease cluster, the replication mode that the last primary reported. It is
 	// absent if asynchronous.
 	Mode        api.ReplicationMode   `json:"mode,omitempty" enum:"sync,alone"`
-	Maintenance *api.Maintenance      `json:"maintenance,omitempty" doc:"present while the cluster is in maintenance mode; only for clusters that use witness-agent or the lease API"`
+	Maintenance *api.Maintenance      `json:"maintenance,omitempty" doc:"details of the cluster's maintenance mode, which pauses automatic failover; present only in that mode, and only for clusters that use witness-agent or the lease API"`
 	Failsafe    *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"whether the primary would keep running if all witnesses failed; only for clusters that use witness-agent or the lease API"`
 	Policy      cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
 }

@@ -10,7 +10,7 @@ import (
 // ConfigBody contains the current configuration and its version.
 type ConfigBody struct {
 	api.Meta
-	Version uint64         `json:"version" doc:"the Raft log index at which the configuration was applied; 0 if none was ever applied"`
+	Version uint64         `json:"version" doc:"the version of the configuration, which is the Raft log index at which it was applied; 0 if no configuration was ever applied"`
 	Config  witness.Config `json:"config" doc:"the current configuration, with its secrets masked"`
 }
 
@@ -44,7 +44,7 @@ type ConfigCheckResponse struct {
 	Valid   bool              `json:"valid"`
 	Errors  api.ConfigErrors  `json:"errors"`
 	Changes []manifest.Change `json:"changes" doc:"the differences from the current configuration"`
-	Losses  []host.Loss       `json:"losses" doc:"what running services would lose through this change, such as fencing or DNS names; to apply the change, confirm each item by its name"`
+	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change would cause to running services, such as the loss of fencing or of a DNS name; to apply the change, name each affected service in the parameter confirm"`
 
 	// Warnings lists, for a valid configuration, single points of failure for fencing, and DNS
 	// records whose target does not exist.

@@ -17,7 +17,7 @@ type ZonesBody struct {
 type ExternalRecord struct {
 	zone.ExternalSpec
 	Values []string `json:"values" doc:"the addresses that the record should have"`
-	Done   bool     `json:"done" doc:"the addresses were written to the DNS provider and read back"`
+	Done   bool     `json:"done" doc:"true if the addresses were written to the DNS provider and verified"`
 	Index  uint64   `json:"index" doc:"the Raft log index at which the witnesses chose these addresses for the record"`
 	Reason string   `json:"reason,omitempty" doc:"why the last attempt failed"`
 }

@@ -35,7 +35,7 @@ type HostView struct {
 	// Evidence says why Pacemaker may treat the host as fenced now. It is absent if there is no
 	// such evidence, or if the host may have rejoined its cluster since.
 	Evidence    host.Evidence    `json:"evidence,omitempty"`
-	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
+	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of the host's watchdog self-fencing (SBD); only for nodes of corosync clusters"`
 }
 
 // FencesBody lists the hosts and the most recent power actions.

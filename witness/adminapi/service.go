@@ -19,5 +19,5 @@ type ServiceBody struct {
 	Service      status.View         `json:"service"`
 	Spec         service.Spec        `json:"spec" doc:"the configuration of the service"`
 	Dependencies []status.Dependency `json:"dependencies" doc:"all direct and indirect dependencies, in the order in which they must start"`
-	Dependents   []string            `json:"dependents" doc:"the services that depend on this service, directly or indirectly, and that the caller may view"`
+	Dependents   []string            `json:"dependents" doc:"the services that depend on this service, directly or indirectly; includes only services that the caller may view"`
 }

@@ -11,7 +11,7 @@ import (
 // StatusBody summarizes the status of the witness cluster.
 type StatusBody struct {
 	api.Meta
-	Health        health.Health  `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
+	Health        health.Health  `json:"health" doc:"the overall health status, which is the worst status among the witness cluster and all database clusters"`
 	WitnessHealth health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
 	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status"`
 	// Forecasts lists the three failure scenarios of the ten least protected clusters that are
@@ -34,7 +34,7 @@ type StatusBody struct {
 	// and DNS names, and up to 100 others.
 	Conditions     []api.Condition   `json:"conditions"`
 	Quotas         []connlimit.Usage `json:"quotas,omitempty" doc:"the quota usage of this witness"`
-	PendingActions []*api.Action     `json:"pending" doc:"the actions that have not finished yet"`
+	PendingActions []*api.Action     `json:"pending" doc:"the actions that have not finished yet, such as a power-off in progress"`
 
 	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
 }
@@ -44,15 +44,15 @@ type StatusBody struct {
 type TopologyBody struct {
 	api.Meta
 	topology.Map
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster on the map: whether failover would work in each of the three failure scenarios"`
+	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster in this topology: whether failover would work if the primary's host fails, if that host and its BMC fail, or if its site fails"`
 }
 
 // Overview contains the data for the start page of the web UI, limited to what the caller may see.
 type Overview struct {
 	api.Meta
-	Health        health.Health  `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
+	Health        health.Health  `json:"health" doc:"the overall health status, which is the worst status among the witness cluster and all database clusters"`
 	WitnessHealth health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
-	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status, regardless of the filters q and status"`
+	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status; the query parameters q and status do not affect these counts"`
 	Leader        string         `json:"leader,omitempty"`
 	Witnesses     []WitnessInfo  `json:"witnesses"`
 	// RoundTrips holds the measured round-trip time between each pair of reachable witnesses. It
@@ -67,8 +67,8 @@ type Overview struct {
 	Running          []api.Activity        `json:"running" doc:"up to 20 plans, drills, failovers and switchovers that are in progress"`
 	RunningTotal     int                   `json:"running_total"`
 
-	Total    int              `json:"total" doc:"the number of services that match the filters q and status"`
-	Services []ServiceSummary `json:"services" doc:"ordered by health status, worst first, and then by name"`
+	Total    int              `json:"total" doc:"the number of services that match the query parameters q and status"`
+	Services []ServiceSummary `json:"services" doc:"the matching services, ordered by health status (worst first) and then by name"`
 }
 
 // ServiceSummary summarizes a cluster for one row of the overview.
@@ -79,7 +79,7 @@ type ServiceSummary struct {
 	Primary   string                  `json:"primary,omitempty"`
 	Status    health.Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
 	Reason    string                  `json:"reason" doc:"the reason for the health status, in one sentence"`
-	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic in each failure scenario"`
+	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic if the primary's host fails, if that host and its BMC fail, or if its site fails"`
 	RTO       float64                 `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
 	RPO       *float64                `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
 	// LastDrill is the last drill that ran; a drill that passed without measuring anything does not

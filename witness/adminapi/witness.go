@@ -33,7 +33,7 @@ type WitnessesBody struct {
 	api.Meta
 	Leader    string                       `json:"leader,omitempty"`
 	Witnesses []WitnessInfo                `json:"witnesses"`
-	Verdict   *membership.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
+	Verdict   *membership.ChangeEvaluation `json:"verdict,omitempty" doc:"for a request that changes the set of witnesses: the steps of the change and its effect on the quorum"`
 
 	// PendingWitnesses lists witnesses that may join but have not joined yet. It requires
 	// unrestricted read permission.
@@ -54,6 +54,6 @@ type PlacementCheckBody struct {
 // DriftBody lists the differences between the witnesses.
 type DriftBody struct {
 	api.Meta
-	Findings []drift.Difference    `json:"findings" doc:"the differences between the witnesses, severe ones first"`
-	Reports  []drift.WitnessReport `json:"reports" doc:"the report of each witness about itself"`
+	Findings []drift.Difference    `json:"findings" doc:"the differences that were found by comparing the witnesses' reports, severe ones first"`
+	Reports  []drift.WitnessReport `json:"reports" doc:"the data that was compared, as each witness reported it about itself"`
 }

@@ -156,8 +156,8 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
 			"Do not delete the file yet, or this member could be promoted while the primary is still running. "+
-			"First wait for the sum of two durations: the lease TTL of cluster %s, "+
-			"and the value of stops_service_within that the primary's agent logs at startup. "+
+			"First wait for the lease TTL of cluster %s to pass. "+
+			"After that, also wait for the time that the primary's agent logs at startup as stops_service_within. "+
 			"Then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
@@ -187,7 +187,8 @@ func (h *leaseHandler) savePromises() error {
 	if err != nil {
 		err = fmt.Errorf("the agent cannot write %s: %w", h.failsafe.path, rootCause(err))
 	}
-	h.warnOnce("promise", "failsafe mode, which keeps the primary writable without the witnesses, is unavailable", err)
+	h.warnOnce("promise", "failsafe mode is unavailable, so the primary will step down if it cannot reach the "+
+		"witnesses", err)
 	return err
 }
 

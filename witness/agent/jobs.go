@@ -27,11 +27,12 @@ var jobMessages = map[core.JobKind]struct{ done, failed string }{
 	core.JobDemote: {"demoted the service", "cannot demote or stop the service"},
 	core.JobDisarm: {failed: "cannot disarm self-fencing"},
 	core.JobSetAlone: {
-		"the primary no longer waits for a replica before it acknowledges writes",
+		"turned off synchronous replication, so the primary no longer waits for a replica before it acknowledges " +
+			"writes",
 		"cannot turn off synchronous replication",
 	},
 	core.JobClearAlone: {
-		"the primary now waits for a replica before it acknowledges writes",
+		"turned on synchronous replication, so the primary now waits for a replica before it acknowledges writes",
 		"cannot turn on synchronous replication",
 	},
 }

@@ -125,8 +125,8 @@ func lockStateDir(ctx context.Context, dir string, log *slog.Logger) (*os.File, 
 			break
 		}
 		if tries == 20 {
-			log.Warn("waiting for the lock on the state directory. Either another witness-agent is running, "+
-				"or the previous one left a helper process (for self-fencing) that has not exited yet",
+			log.Warn("waiting for the lock on the state directory. Either another witness-agent is running, or the "+
+				"self-fencing process of the previous agent has not exited yet",
 				"directory", dir)
 		}
 		time.Sleep(50 * time.Millisecond)

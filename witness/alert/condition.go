@@ -114,11 +114,11 @@ type Condition struct {
 	Cluster string `json:"cluster,omitempty"`
 	Host    string `json:"host,omitempty"`
 	Witness string `json:"witness,omitempty"`
-	DNS     string `json:"dns,omitempty" doc:"affected DNS name, such as that of a pool or an external record"`
+	DNS     string `json:"dns,omitempty" doc:"DNS name that the problem affects, such as the name of a DNS pool or of a record at an external DNS provider"`
 	Site    string `json:"site,omitempty"`
 	Tier    string `json:"tier,omitempty" doc:"tier of the affected cluster"`
 
-	Affects      []string `json:"affects,omitempty" doc:"clusters affected by a wider problem, such as a site failure"`
+	Affects      []string `json:"affects,omitempty" doc:"clusters that the problem affects; set for problems that are not limited to one cluster, such as a site failure"`
 	AffectsTiers []string `json:"affects_tiers,omitempty" doc:"tiers of the affected clusters"`
 
 	Severe    bool         `json:"severe,omitempty" doc:"true if a service is down, or would be down after the next failure"`

@@ -214,7 +214,7 @@ var witnessKinds = []Kind{
 		ID:        MembershipChangePending,
 		Severity:  Info,
 		Title:     "adding or removing a witness has not finished",
-		IfIgnored: "the witness is neither fully added nor fully removed",
+		IfIgnored: "the witness stays only partly added or partly removed",
 		Impact: "The witness cluster may tolerate fewer failures than you intended. A new witness counts " +
 			"toward the quorum only after it has been promoted to a voter.",
 		LikelyCauses: "A new witness has not been promoted to a voter yet, or the removal of a witness was " +
@@ -283,8 +283,8 @@ var witnessKinds = []Kind{
 		Impact:      "The witness may fail. The witness cluster would then tolerate fewer failures.",
 		LikelyCauses: "The witness has detected a problem with its power supply, temperature, disk or watchdog. On a " +
 			"Quorate appliance, network and clock problems also raise this alert.",
-		Clears: "when the witness no longer detects the problem. After a disk has stopped responding, " +
-			"the condition clears only when you restart the witness",
+		Clears: "when the witness no longer detects the problem. If the problem was a disk that stopped responding, " +
+			"you must also restart the witness",
 		Steps: "Run `witnessctl status`, and follow the steps shown for the problem. See also " +
 			"docs/guides/appliance.md.",
 	},
@@ -294,8 +294,8 @@ var witnessKinds = []Kind{
 		Escalates: true,
 		Title:     "a background job on a witness has crashed",
 		IfIgnored: "the witness keeps running and restarts the job, but the job may crash again",
-		Impact: "The crashed job may not do its work. Automatic failover may be unavailable if the crashed job is " +
-			"responsible for failover decisions or fencing.",
+		Impact: "The feature that the crashed job provides may not work. " +
+			"If the job handles failover decisions or fencing, automatic failover may be unavailable.",
 		LikelyCauses: "A bug in Quorate caused a panic in a background job or a request. " +
 			"The alert names the Go function " +
 			"that crashed.",
@@ -338,8 +338,8 @@ var witnessKinds = []Kind{
 		Title:       "a witness has no recent backup",
 		IfIgnored: "the witness keeps trying to write a backup, and only older backups are available until it " +
 			"succeeds",
-		Impact: "A restore from this witness's old backup would lose all later changes to Quorate's " +
-			"configuration and state.",
+		Impact: "If you had to restore from this witness's last backup, you would lose all changes to Quorate's " +
+			"configuration and state since that backup.",
 		LikelyCauses: "The backup directory is full, or the user that runs witnessd does not own it.",
 		Clears:       "after the next successful backup",
 		Steps: "Find the error in the log of the witness (`journalctl -u witnessd`).\n" +
@@ -376,9 +376,8 @@ var witnessKinds = []Kind{
 		Title:     "the clocks of the witnesses differ",
 		IfIgnored: "certificate checks, signatures and timestamps may be wrong, but failover is not affected",
 		Impact:    "Certificate checks, signatures and timestamps may be wrong. Failover decisions are not affected.",
-		LikelyCauses: "A witness has no reachable NTP server, " +
-			"so its clock differs from another witness's clock by more " +
-			"than one second.",
+		LikelyCauses: "A witness cannot reach an NTP server. This alert is raised when the clocks of two witnesses " +
+			"differ by more than one second.",
 		Clears: "within a minute after the clocks agree",
 		Steps:  "Configure a reachable NTP server on the affected witness.",
 	},
@@ -386,7 +385,7 @@ var witnessKinds = []Kind{
 		ID:        Drift,
 		Severity:  Info,
 		Title:     "the witnesses differ in software version or network setup",
-		IfIgnored: "clients may see different behavior from different witnesses",
+		IfIgnored: "clients may see different behavior, depending on which witness they connect to",
 		Impact:    "A client may see different behavior, depending on which witness it connects to.",
 		LikelyCauses: "The witnesses differ in software version, open ports or firewall rules. " +
 			"This alert is also raised if " +

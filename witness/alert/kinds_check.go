@@ -38,8 +38,7 @@ var checkKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: 4 * time.Second,
 		Title:       "a health check fails on some witnesses",
-		IfIgnored: "some clients may be unable to reach the service, if they share a network with a witness on " +
-			"which the check fails",
+		IfIgnored:   "clients in the same networks as the affected witnesses may be unable to reach the service",
 		Impact: "Some witnesses cannot reach the service, so clients in their networks may also be affected. The " +
 			"check passes on at least one witness, so the service itself is running.",
 		LikelyCauses: "There is a routing, firewall or DNS problem between some witnesses and the service.",
@@ -53,8 +52,8 @@ var checkKinds = []Kind{
 		Title:     "the TLS certificate of a monitored service expires soon",
 		IfIgnored: "clients reject the service after the certificate expires",
 		Impact: "Clients will reject the service when a certificate in its chain expires. " +
-			"The `warn_days` setting of the TLS health check determines how many days before the expiry this alert " +
-			"is raised.",
+			"This alert is raised when the certificate expires within the number of days in the health check's " +
+			"`warn_days` setting.",
 		LikelyCauses: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
 		Clears:       "when the check sees a newer certificate",
 		Steps: "Renew the certificate that the alert names.\n" +
@@ -100,8 +99,8 @@ var checkKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "replication lag is too high",
-		IfIgnored: "a failover either cannot use the lagging replica, or loses more data than the recovery point " +
-			"objective (RPO) allows",
+		IfIgnored: "a failover may be unable to promote the lagging replica, or may lose more data than the recovery " +
+			"point objective (RPO) allows",
 		Impact: "The lagging replica may not be eligible for promotion in a failover. If it is promoted, the " +
 			"cluster may lose more data than the recovery point objective (RPO) allows.",
 		LikelyCauses: "Replication is broken, a WAL segment is missing, the replica's disk or network is slow, or a " +

@@ -7,7 +7,7 @@ var DoctorKinds = []Kind{
 		ID:        "witness-reachability",
 		Severity:  Warning,
 		Title:     "a witness is unreachable from this client",
-		IfIgnored: "witnessctl uses the other witnesses",
+		IfIgnored: "witnessctl keeps working, and sends its commands to the other witnesses",
 		Impact: "witnessctl cannot reach one of the witnesses in its `--server` list from this machine. " +
 			"Commands are sent to the other witnesses instead.",
 		LikelyCauses: "The witness is stopped, the network blocks the connection, or the address is wrong.",
@@ -21,7 +21,7 @@ var DoctorKinds = []Kind{
 		IfIgnored:    "the witness keeps running, but does not vote on failovers or any other decision",
 		Impact:       "The witness is running, but it does not count toward the quorum.",
 		LikelyCauses: "The witness was removed, or has not been added yet.",
-		Clears:       "when the witness is added or stopped",
+		Clears:       "when you add the witness to the witness cluster, or stop the witness",
 		Steps: "If the witness was removed on purpose, stop it. If it should be part of the witness cluster, add it " +
 			"with `witnessctl witness add`.",
 	},

@@ -19,7 +19,7 @@ var hardwareKinds = []Kind{
 		Impact: "The host is running, but it may stop if another power supply or power feed fails. " +
 			"Its BMC would then lose power too, and could not confirm that the host is off.",
 		LikelyCauses: "A power supply has failed or was removed, its cable is unplugged, or its power feed is down.",
-		Clears:       "at the first complete reading of the BMC after the repair",
+		Clears:       "after the repair, when a witness next reads all hardware data from the BMC",
 		Steps: "Run `witnessctl hardware health HOST` to see which power supply is affected.\n" +
 			"Check the cable and the power feed, and replace the power supply if it has failed.\n" +
 			"If the host runs a primary and the repair takes long, switch over to another host.",
@@ -32,7 +32,7 @@ var hardwareKinds = []Kind{
 		IfIgnored:    "the failure of another drive may destroy the data on the host",
 		Impact:       "The host may lose its data if another drive fails. Its storage may also be slower than usual.",
 		LikelyCauses: "A drive or a controller has failed, a drive predicts its failure, or a rebuild is running.",
-		Clears:       "at the first complete reading of the BMC after the repair and the rebuild",
+		Clears:       "after the repair and the rebuild, when a witness next reads all hardware data from the BMC",
 		Steps: "Run `witnessctl hardware health HOST` to see which parts are affected.\n" +
 			"If the host runs a primary, consider a switchover to another host.\n" +
 			"Replace the affected part, and wait until the volume has been rebuilt.",

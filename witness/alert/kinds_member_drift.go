@@ -23,7 +23,8 @@ var memberDriftKinds = []Kind{
 			"version, the corosync configuration, a firewall rule or a file differs between the members.",
 		LikelyCauses: "A change or an upgrade was applied to only some members, or a member has not been " +
 			"restarted since a change.",
-		Clears: "when all members have reported, and every remaining difference is declared as expected",
+		Clears: "when all members have reported their configuration, and any remaining differences are listed in " +
+			"`drift.expected`",
 		Steps: "Run `witnessctl cluster drift CLUSTER` to see the value on each member.\n" +
 			"Correct the member that has the wrong value.\n" +
 			"If the difference is intended, add it to `drift.expected` in the cluster's configuration. " +
@@ -33,12 +34,12 @@ var memberDriftKinds = []Kind{
 		ID:          MemberDriftUnknown,
 		Severity:    Warning,
 		NotifyAfter: 10 * time.Minute,
-		Title:       "the members of a cluster cannot be compared",
+		Title:       "the configurations of a cluster's members cannot be compared",
 		IfIgnored:   "configuration differences between the members are not detected",
 		Impact:      "Configuration differences between the members may go unnoticed until a failover.",
 		LikelyCauses: "The agent on a member is not running, cannot reach every witness, or cannot query the " +
 			"database. The agents may also have different `drift` sections or different key files.",
-		Clears: "when every member has reported every source",
+		Clears: "when the agent on every member has reported all of the configuration that is compared",
 		Steps: "Run `witnessctl cluster drift CLUSTER` to see what was not compared.\n" +
 			"Run `journalctl -u witness-agent` on the affected host to see the agent's error.\n" +
 			"Check that `agent.yaml` lists every witness, and that all members have the same key file.",

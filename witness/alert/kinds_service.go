@@ -77,14 +77,14 @@ var serviceKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a cluster can no longer use one of its failover safeguards",
 		IfIgnored:   "after a site failure, the cluster may stay down until an operator intervenes",
-		Impact: "A failover may be blocked if the primary fails and Quorate cannot power it off. Until now, " +
-			"synchronous replication or a watchdog would have stopped such a primary from committing writes. " +
-			"That safeguard no longer works.",
+		Impact: "A failover may be blocked if the primary fails and Quorate cannot power it off. " +
+			"In that case, Quorate relies on synchronous replication or a watchdog to stop the old primary's writes. " +
+			"One of these safeguards no longer works.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
 		Clears: "when synchronous replication or the watchdog works again. " +
-			"The condition also clears when you remove the broken safeguard from the cluster's `accepted_evidence` " +
-			"setting. This setting lists the safeguards that a failover may rely on",
+			"It also clears when you remove the broken safeguard from `accepted_evidence`, the cluster's list of " +
+			"safeguards that a failover may rely on",
 		Steps: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
 			"If you turned off synchronous replication or the watchdog on purpose, remove it from the cluster's " +
 			"`accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
@@ -98,9 +98,8 @@ var serviceKinds = []Kind{
 		IfIgnored:   "if the primary's site fails, an operator must intervene, and acknowledged commits may be lost",
 		Impact: "Committed transactions can be lost if the primary's site fails, " +
 			"because they may not have reached another site yet.",
-		LikelyCauses: "No standby at another site is synchronous. " +
-			"If all members of the cluster are at one site, the severity of this alert " +
-			"is `info` instead of `warning`.",
+		LikelyCauses: "The standbys at other sites are all asynchronous, or the cluster has members at only one " +
+			"site. In the second case, the severity of this alert is `info` instead of `warning`.",
 		Clears: "when a standby at another site is synchronous",
 		Steps: "If you use Patroni, make it choose a synchronous standby at another site. To do so, set the `nosync` " +
 			"tag on every standby at the primary's site. Alternatively, set `synchronous_node_count` higher than " +
@@ -140,7 +139,7 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "the primary of a cluster may have failed",
-		IfIgnored:   "the cluster fails over unless the primary renews its lease with the witnesses in time",
+		IfIgnored:   "the cluster fails over, unless the primary recovers and renews its lease in time",
 		Impact:      "Clients may be unable to use the primary. No failover has started yet.",
 		LikelyCauses: "The primary is unreachable, reports that its database is not running, " +
 			"or is late in renewing its lease. The lease is a time-limited right to be the primary.",
@@ -190,9 +189,9 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "the etcd keys of a cluster are close to their quota",
 		IfIgnored:   "etcd writes that exceed the quota are rejected",
-		Impact: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that " +
-			"exceed the quota. Each of Patroni's keys has its own size quota. All other keys under the cluster's " +
-			"etcd prefix share one separate quota.",
+		Impact: "The cluster has used at least 75% of an etcd storage quota. " +
+			"The witnesses reject writes that exceed the quota. There is one quota for each of Patroni's keys, and " +
+			"one for all other keys under the cluster's etcd prefix together.",
 		LikelyCauses: "One of Patroni's keys, such as `history`, has grown large. Alternatively, a client other than " +
 			"Patroni writes under the cluster's prefix.",
 		Clears: "when usage falls below 75%",
@@ -210,7 +209,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a host cannot be fenced",
-		IfIgnored:   "if this host fails while it runs a primary, an operator must intervene to complete the failover",
+		IfIgnored: "if a primary runs on this host and the host fails, an operator must intervene to complete the " +
+			"failover",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
 		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +
@@ -226,7 +226,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a fence device appears to control the wrong host",
-		IfIgnored:   "Quorate does not consider the host fenced, even when this device reports that the power is off",
+		IfIgnored: "a failover may be blocked, because Quorate does not trust this device when it reports that the " +
+			"host is off",
 		Impact: "The fence device may power off the wrong machine. Quorate does not trust the power state " +
 			"that the device reports, so a failover may be blocked.",
 		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. " +
@@ -272,9 +273,9 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover takes longer than with a tested fence device",
-		Impact: "Quorate has not verified that the fence device controls the right host. As a precaution, " +
-			"a failover does not rely on the power-off alone. Quorate also waits until the old primary's lease " +
-			"(its time-limited right to be primary) has expired. This wait slows the failover.",
+		Impact: "A failover takes longer, because Quorate has not verified that the fence device controls the right " +
+			"host. After the power-off, Quorate also waits until the old primary's lease (its time-limited right to " +
+			"be primary) has expired.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +
@@ -329,7 +330,7 @@ var serviceKinds = []Kind{
 		Weight:      WeightNotable,
 		NotifyAfter: 3 * time.Second,
 		Title:       "a recovery plan did not complete all of its steps",
-		IfIgnored:   "the remaining work is not retried automatically",
+		IfIgnored:   "the failed and remaining steps are not run again automatically",
 		Impact: "The clusters that the plan acts on may not be in the intended state. " +
 			"The last run of the plan stopped early, or completed with a failed step.",
 		LikelyCauses: "A step failed, timed out or was blocked by one of Quorate's safety rules.",
@@ -362,8 +363,8 @@ var serviceKinds = []Kind{
 		Title:       "a drill is overdue",
 		IfIgnored:   "Quorate records the drill as missed",
 		Impact:      "A drill (a test of a recovery procedure) has not run on schedule.",
-		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, " +
-			"the drill is not really overdue, and the clock of the witness that raised this alert is ahead.",
+		LikelyCauses: "The witnesses have no quorum and cannot start the drill. " +
+			"Alternatively, the clock of a witness is ahead, so the drill only appears to be overdue.",
 		Clears: "when the drill has run or has been recorded as missed",
 		Steps:  "Run `witnessctl doctor` to check that the witnesses have a quorum and that their clocks agree.",
 	},
@@ -376,8 +377,8 @@ var serviceKinds = []Kind{
 		Weight:      WeightOutage,
 		NotifyAfter: 3 * time.Second,
 		Title:       "all targets of a DNS pool are down",
-		IfIgnored: "clients get the pool's fallback DNS response (the `when_empty` setting), " +
-			"which by default contains no address",
+		IfIgnored: "clients get no address for the pool's DNS name, unless the pool's `when_empty` setting " +
+			"configures a fallback",
 		Impact: "Clients cannot find a healthy address for the pool's DNS name. " +
 			"The witnesses return the fallback response that is configured in the pool's `when_empty` setting.",
 		LikelyCauses: "All servers in the pool (its targets) have failed, or the health check is misconfigured.",
@@ -474,7 +475,7 @@ var serviceKinds = []Kind{
 		ID:           AlertDrill,
 		Severity:     Critical,
 		Title:        "test alert from a drill, nothing is wrong",
-		IfIgnored:    "the alert is escalated to the next alert receiver in the escalation order",
+		IfIgnored:    "the test alert is escalated to the next alert receiver, like a real alert",
 		Impact:       "No service is affected.",
 		LikelyCauses: "A drill is testing whether alerts reach the on-call operator.",
 		Clears:       "when the alert is acknowledged, or the drill times out",
@@ -488,8 +489,7 @@ var serviceKinds = []Kind{
 		IfIgnored:    "the problems that caused the unacknowledged alerts may recur",
 		Impact:       "Real problems may have been overlooked, or noisy alerts may be hiding important alerts.",
 		LikelyCauses: "The alerts did not reach an operator, or they did not require any action.",
-		Clears: "on the fifth day of the month (UTC), even if you do nothing. This alert is a monthly " +
-			"reminder that is active only during the first four days of a month",
+		Clears:       "automatically on the fifth day of the month (UTC). This alert is only a monthly reminder",
 		Steps: "Run `witnessctl alert review` to list the unacknowledged alerts.\n" +
 			"Fix the causes of these alerts, or lower their severity with `alerts.severities`.",
 	},

@@ -104,19 +104,19 @@ type CheckStatus struct {
 	Name    string        `json:"name"`
 	Driver  string        `json:"driver"`
 	Cluster string        `json:"cluster,omitempty"`
-	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"overall result; 'failing' means that the check fails on most witnesses, and 'path' means that it fails on some witnesses but passes on at least one"`
+	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"overall result of the check. 'failing': the check fails on most witnesses. 'path': it fails on some witnesses but passes on others, which suggests a network problem"`
 	Results []CheckResult `json:"results" doc:"recent results from the reachable witnesses"`
 }
 
 // LagHistory is the recent replication lag of the standbys of one cluster. It is kept in the memory
 // of one witness, and never stored in the Raft log.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"interval between data points in seconds; it grows from 2 to 32 during the first hour of recording"`
+	Step   int64       `json:"step" doc:"interval between the data points of the lag history, in seconds; it starts at 2 and grows to 32 as the first hour of history is recorded"`
 	Series []LagSeries `json:"series"`
 }
 
 // LagSeries is the lag history of one member.
 type LagSeries struct {
 	Member string     `json:"member"`
-	Points [][2]int64 `json:"points" doc:"[time, lag] pairs, oldest first, with the start of each interval in Unix milliseconds and the highest lag in that interval (accurate to 1%); there are no points for times when the member was not a running replica"`
+	Points [][2]int64 `json:"points" doc:"the member's lag history as [time, lag] pairs, oldest first. The time is the start of an interval, in Unix milliseconds. The lag is the highest in that interval, accurate to 1%. Intervals in which the member was not a running replica are omitted"`
 }

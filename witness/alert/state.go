@@ -18,17 +18,17 @@ import (
 // A stored Alert is never modified, only replaced. Wall times are Unix milliseconds on the clock of
 // the Raft leader.
 type Alert struct {
-	ID      uint64 `json:"id" doc:"Raft log index of the entry that raised the alert"`
-	Version uint64 `json:"version" doc:"Raft log index of the last update or acknowledgment"`
+	ID      uint64 `json:"id" doc:"ID of the alert, which is the Raft log index at which the alert was raised"`
+	Version uint64 `json:"version" doc:"version of the alert, which increases with each update or acknowledgment (a Raft log index)"`
 	Assessment
 
 	RaisedAt       int64      `json:"raised" doc:"Unix milliseconds"`
 	ResolvedAt     int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
-	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification, on the witnesses' internal clock, which is not wall-clock time"`
+	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification; the value is a reading of the witnesses' internal clock, not a date"`
 	// PhaseStartedAt is the time at which the alert was last raised, worsened, escalated or
 	// resolved, on the monotonic clock of the Raft log.
 	PhaseStartedAt   entry.Time `json:"begun"`
-	AwaitingAckSince entry.Time `json:"waits" doc:"time at which the alert started to wait for acknowledgment, on the witnesses' internal clock, which is not wall-clock time"`
+	AwaitingAckSince entry.Time `json:"waits" doc:"time since which the alert has been waiting for acknowledgment; the value is a reading of the witnesses' internal clock, not a date"`
 
 	Notification     int    `json:"notification" doc:"sequence number of the latest notification"`
 	NotificationType string `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
@@ -43,10 +43,10 @@ type Alert struct {
 type Assessment struct {
 	RootCause  string      `json:"root" doc:"identifier of the problem that is the root cause of the alert, such as site-down/north"`
 	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"highest severity that the alert has reached"`
-	Rank       int         `json:"rank" doc:"number that rates the urgency of the alert's worst recent problem; a new notification is sent when the number increases"`
+	Rank       int         `json:"rank" doc:"urgency of the alert as a number, where higher is more urgent; a new notification is sent when the number increases"`
 	Since      int64       `json:"since" doc:"time at which the problem was first detected, in Unix milliseconds"`
-	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps recurring; the alert stays open in between"`
-	Conditions []Condition `json:"conditions" doc:"up to ten problems that are grouped in this alert, as of its last update, most severe first"`
+	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps appearing and disappearing; the alert stays open until that stops"`
+	Conditions []Condition `json:"conditions" doc:"problems that this alert contained at its last update; at most ten are listed, most severe first"`
 	Subjects   []string    `json:"subjects,omitempty" doc:"identifiers of all problems that have been grouped in this alert; empty after the alert is resolved"`
 	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	Tiers      []string    `json:"tiers,omitempty"`
@@ -60,7 +60,7 @@ type Stage struct {
 	Cluster      string `json:"cluster,omitempty"`
 	Site         string `json:"site,omitempty"`
 	Tier         string `json:"tier,omitempty"`
-	Notification int    `json:"notification" doc:"sequence number of the notification that announced this change in the alert's severity or escalation"`
+	Notification int    `json:"notification" doc:"sequence number of the notification that was sent for this entry of the alert's history"`
 	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
 }
 
@@ -79,14 +79,14 @@ const (
 type Ack struct {
 	Who          entry.Attribution `json:"who"`
 	Wall         int64             `json:"wall" doc:"Unix milliseconds"`
-	Notification int               `json:"notification" doc:"sequence number of the latest notification at the time of the acknowledgment"`
+	Notification int               `json:"notification" doc:"sequence number of the last notification before the alert was acknowledged"`
 }
 
 // Delivery is the progress of one receiver through the notifications of an alert. A notification is
 // pending while LastDelivered < LastDue. Only the latest notification is sent.
 type Delivery struct {
 	Receiver         string `json:"receiver"`
-	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification that this receiver should get"`
+	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification for this receiver; delivery is pending while last_delivered is lower"`
 	LastDelivered    int    `json:"last_delivered,omitempty" doc:"sequence number of the latest notification that the receiver has accepted"`
 	FirstDelivered   int    `json:"first_delivered,omitempty" doc:"sequence number of the first notification that the receiver accepted"`
 	FirstDeliveredAt int64  `json:"first_delivered_at,omitempty" doc:"time of the first delivery, in Unix milliseconds"`

@@ -5,12 +5,12 @@ import "time"
 // Grant gives a role to a principal (a user or a service account), optionally limited to a cluster,
 // a site or a tier.
 type Grant struct {
-	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
+	Role    string `json:"role" doc:"the name of the role: viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters whose members are all at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"limits the role to fencing requests that name this host as the requester"`
-	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME to requests in the name of this cluster member"`
+	As      string `json:"as,omitempty" doc:"a host name; the fencer role then allows only fencing requests that are made on behalf of this host"`
+	Member  string `json:"member,omitempty" doc:"a member name; the role cluster:NAME then allows a client to act only as this member of the cluster"`
 }
 
 // Caller is the identity under which the witness authenticated a request.
@@ -26,7 +26,7 @@ type Caller struct {
 	// BreakGlassUser is the unverified name that the user of a break-glass (emergency) session
 	// gave.
 	BreakGlassUser        string    `json:"on_behalf_of,omitempty"`
-	AccessControlDisabled bool      `json:"access_control_disabled,omitempty" doc:"access control is disabled"`
+	AccessControlDisabled bool      `json:"access_control_disabled,omitempty" doc:"true if access control is disabled"`
 	ExpiresAt             time.Time `json:"until,omitzero" doc:"when the credential expires"`
 }
 
@@ -53,7 +53,7 @@ type Certificate struct {
 
 // PendingWitness is a witness that may join the witness cluster but has not joined yet.
 type PendingWitness struct {
-	Name string `json:"name,omitempty" doc:"the invited witness; absent if any witness may use the invitation"`
+	Name string `json:"name,omitempty" doc:"the name of the invited witness; absent if any witness may use the invitation"`
 	// Credential is the kind of credential that allows the witness to join.
 	Credential string `json:"credential" enum:"invitation,certificate"`
 	By         string `json:"by,omitempty" doc:"the user who issued the invitation or certificate"`
@@ -67,7 +67,7 @@ type FormerAddress struct {
 	Witness     string    `json:"witness"`
 	Peer        string    `json:"old_address" doc:"the witness's previous host:port"`
 	CurrentPeer string    `json:"new_address,omitempty" doc:"the witness's current host:port; absent if the witness was removed"`
-	Reverted    bool      `json:"reverted,omitempty" doc:"the witness returned to its earlier address within an hour"`
+	Reverted    bool      `json:"reverted,omitempty" doc:"true if the address change was undone: the witness returned to its earlier address within an hour"`
 	ChangedAt   time.Time `json:"changed,omitzero"`
 }
 

@@ -6,7 +6,7 @@ import "time"
 // access control is enforced.
 type AccessBody struct {
 	Meta
-	Now time.Time `json:"now" doc:"the time of the last Raft log entry"`
+	Now time.Time `json:"now" doc:"the current time according to the witnesses, taken from their latest Raft log entry"`
 	// AccessControlDisabled is true if no principal is configured, so any client on an unencrypted
 	// port has all permissions.
 	AccessControlDisabled bool            `json:"access_control_disabled"`
@@ -22,14 +22,14 @@ type AccessBody struct {
 type PrincipalView struct {
 	Name         string      `json:"name"`
 	Kind         string      `json:"kind" enum:"user,service-account"`
-	Owner        string      `json:"owner,omitempty" doc:"for a service account: the user who is responsible for it"`
+	Owner        string      `json:"owner,omitempty" doc:"the user who is responsible for the account, if it is a service account"`
 	Roles        []Grant     `json:"roles"`
 	Tokens       []TokenView `json:"tokens"`
-	Certificates []string    `json:"certificates,omitempty" doc:"additional certificate common names (CN) that identify this user or service account; they apply to certificates from your own CA"`
+	Certificates []string    `json:"certificates,omitempty" doc:"additional common names (CN) that identify this user or service account in client certificates from your own CA"`
 	Logins       []string    `json:"logins,omitempty" doc:"the single sign-on accounts of this user, each as a verified email address or as sub:SUBJECT (the OIDC subject)"`
 	// Disabled is true if the principal is blocked from using the API.
 	Disabled bool      `json:"disabled,omitempty"`
-	Version  uint64    `json:"version" doc:"changes with every update; to update this user or service account, send the value in the field base"`
+	Version  uint64    `json:"version" doc:"the version of this user or service account, which changes with every update. When you send an update, put this value in the request's 'base' field"`
 	Created  time.Time `json:"created"`
 	LastUsed time.Time `json:"last_used,omitzero" doc:"the time of the last login, rounded down to the hour"`
 	// Reviewed is the time of the last access review, and Reviewer is the user who did it.
@@ -40,8 +40,8 @@ type PrincipalView struct {
 // TokenView describes a token without its secret, which only the token's owner has.
 type TokenView struct {
 	ID      string    `json:"id"`
-	Roles   []Grant   `json:"roles,omitempty" doc:"restricts the token to some of the roles of its user or service account"`
-	Expires time.Time `json:"expires,omitzero" doc:"absent if the token never expires"`
+	Roles   []Grant   `json:"roles,omitempty" doc:"the roles to which the token is limited; the token never has more permissions than its user or service account"`
+	Expires time.Time `json:"expires,omitzero" doc:"when the token expires; absent if it never expires"`
 	// By is the user who created the token.
 	By      string    `json:"by"`
 	Created time.Time `json:"created"`
@@ -59,7 +59,7 @@ type PrincipalRequest struct {
 	Certificates []string `json:"certificates,omitempty" maxItems:"20"`
 	Logins       []string `json:"logins,omitempty" maxItems:"20"`
 	Disabled     bool     `json:"disabled,omitempty"`
-	BaseVersion  uint64   `json:"base,omitempty" doc:"the version of the user or service account that you last read; 0 to create a new one"`
+	BaseVersion  uint64   `json:"base,omitempty" doc:"the 'version' value from when you last read the user or service account. Use 0 to create a new user or service account"`
 	// By and Reason are the author of the change and the reason for it, for the audit log.
 	By     string `json:"by,omitempty" maxLength:"200"`
 	Reason string `json:"reason,omitempty" maxLength:"200"`
@@ -67,7 +67,7 @@ type PrincipalRequest struct {
 
 // TokenRequest creates a token for a principal.
 type TokenRequest struct {
-	Roles       []Grant `json:"roles,omitempty" maxItems:"100" doc:"restricts the token to some of the roles of its user or service account"`
+	Roles       []Grant `json:"roles,omitempty" maxItems:"100" doc:"the roles to which the token is limited; the token never has more permissions than its user or service account"`
 	TTL         string  `json:"ttl,omitempty" doc:"how long the token is valid, such as 720h; by default it never expires"`
 	Description string  `json:"description,omitempty" maxLength:"200" doc:"what the token is for"`
 	// By is the author of the request, for the audit log.
@@ -115,7 +115,7 @@ type BreakGlassCodesBody struct {
 type BreakGlassRequest struct {
 	Code   string `json:"code" maxLength:"200"`
 	By     string `json:"by" minLength:"1" maxLength:"200" doc:"the name of the operator who uses the break-glass code"`
-	Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"recorded in the audit log"`
+	Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"the reason for the request, which is recorded in the audit log"`
 }
 
 // BreakGlassSession is the emergency session that a valid [BreakGlassRequest] opens.
@@ -123,7 +123,7 @@ type BreakGlassSession struct {
 	Token string `json:"token" doc:"the token to send with later requests, in the header Authorization: Bearer TOKEN"`
 	// Expires is when the session ends.
 	Expires  time.Time `json:"expires"`
-	ReadOnly bool      `json:"read_only_session" doc:"this witness has no quorum, so the token allows only reads, and only on this witness"`
+	ReadOnly bool      `json:"read_only_session" doc:"true if the token is read-only and valid only on this witness, which happens when the witness has no quorum"`
 }
 
 // CallerBody contains the identity of the client that sent the request.
@@ -143,7 +143,7 @@ type AuthMethods struct {
 	Token       bool   `json:"token"`
 	BreakGlass  bool   `json:"break_glass"`
 	Certificate bool   `json:"certificate"`
-	Provider    string `json:"provider,omitempty" doc:"the host name of the identity provider; a browser signs in there through /v1/session/provider"`
+	Provider    string `json:"provider,omitempty" doc:"the host name of the identity provider for single sign-on. To sign in, a browser opens /v1/session/provider"`
 }
 
 // SignInRequest starts a browser session. It contains either a token, or a break-glass code with
@@ -151,6 +151,6 @@ type AuthMethods struct {
 type SignInRequest struct {
 	Token  string `json:"token,omitempty" maxLength:"16384"`
 	Code   string `json:"code,omitempty" maxLength:"200"`
-	By     string `json:"by,omitempty" maxLength:"200" doc:"with a break-glass code: the name of the operator who uses it"`
-	Reason string `json:"reason,omitempty" maxLength:"200" doc:"with a break-glass code: the reason, which is recorded in the audit log"`
+	By     string `json:"by,omitempty" maxLength:"200" doc:"your name, if you sign in with a break-glass code"`
+	Reason string `json:"reason,omitempty" maxLength:"200" doc:"your reason for signing in with a break-glass code, which is recorded in the audit log"`
 }

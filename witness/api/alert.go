@@ -9,13 +9,13 @@ import (
 // Alert groups the conditions (detected problems) that have the same root cause. The witnesses
 // notify receivers of alerts, and not of single conditions.
 type Alert struct {
-	ID         uint64      `json:"id" doc:"the Raft log index at which the alert was raised"`
-	Version    uint64      `json:"version" doc:"the Raft log index of the alert's last update or acknowledgment"`
+	ID         uint64      `json:"id" doc:"the ID of the alert, which is the Raft log index at which the alert was raised"`
+	Version    uint64      `json:"version" doc:"the version of the alert, which increases with each update or acknowledgment (a Raft log index)"`
 	RootCause  string      `json:"root" doc:"identifies the problem that is the root cause of the alert, such as site-down/north"`
 	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
-	Rank       int         `json:"rank" doc:"a number that rates the urgency of the alert's worst recent problem; a new notification is sent when the number increases"`
-	Flapping   bool        `json:"flapping,omitempty" doc:"the problem keeps appearing and disappearing, and the alert stays open meanwhile"`
-	Conditions []Condition `json:"conditions" doc:"up to ten problems that are grouped in this alert, as of its last update, most severe first"`
+	Rank       int         `json:"rank" doc:"the urgency of the alert as a number, where higher is more urgent; a new notification is sent when the number increases"`
+	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps appearing and disappearing; the alert stays open until that stops"`
+	Conditions []Condition `json:"conditions" doc:"the problems that this alert contained at its last update; at most ten are listed, most severe first"`
 	Subjects   []string    `json:"subjects,omitempty" doc:"the identifiers of all problems that have been grouped in this alert; absent once the alert is resolved"`
 	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	// Tiers lists the tiers of the affected clusters.
@@ -31,7 +31,7 @@ type Alert struct {
 	Notification int `json:"notification"`
 	// NotificationType is the type of the latest notification.
 	NotificationType string       `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved"`
-	Stages           []AlertStage `json:"stages" doc:"the history of the alert, with one entry for each time that it was raised, worsened or was escalated"`
+	Stages           []AlertStage `json:"stages" doc:"the history of the alert, with one entry for each time that it was raised, became worse or was escalated"`
 	// Ack is nil if the alert was never acknowledged. See [Alert.IsAcknowledged].
 	Ack *AlertAck `json:"acknowledged,omitempty"`
 	// Deliveries has the notification progress of each receiver.
@@ -46,12 +46,12 @@ type Condition struct {
 	Cluster      string   `json:"cluster,omitempty"`
 	Host         string   `json:"host,omitempty"`
 	Witness      string   `json:"witness,omitempty"`
-	DNS          string   `json:"dns,omitempty" doc:"the affected DNS name of a pool or an external record"`
+	DNS          string   `json:"dns,omitempty" doc:"the DNS name that the problem affects, such as the name of a DNS pool or of a record at an external DNS provider"`
 	Site         string   `json:"site,omitempty"`
 	Tier         string   `json:"tier,omitempty" doc:"the tier of the cluster"`
-	Affects      []string `json:"affects,omitempty" doc:"the affected clusters, if the problem is wider than one cluster, such as a site failure"`
+	Affects      []string `json:"affects,omitempty" doc:"the clusters that the problem affects; set for problems that are not limited to one cluster, such as a site failure"`
 	AffectsTiers []string `json:"affects_tiers,omitempty" doc:"the tiers of the affected clusters"`
-	Severe       bool     `json:"severe,omitempty" doc:"a service is down, or would be down after the next failure"`
+	Severe       bool     `json:"severe,omitempty" doc:"true if a service is down, or would be down after the next failure"`
 	// Text describes the problem for operators.
 	Text      string   `json:"text"`
 	IfIgnored string   `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
@@ -75,21 +75,21 @@ type AlertStage struct {
 	Cluster      string    `json:"cluster,omitempty"`
 	Site         string    `json:"site,omitempty"`
 	Tier         string    `json:"tier,omitempty"`
-	Notification int       `json:"notification" doc:"the sequence number of the notification that announced this change in the alert's severity or escalation"`
+	Notification int       `json:"notification" doc:"the sequence number of the notification that was sent for this entry of the alert's history"`
 	Time         time.Time `json:"time"`
 }
 
 // AlertAck records that an operator has acknowledged an alert, which stops its escalation.
 type AlertAck struct {
 	Who          Attribution `json:"who"`
-	Notification int         `json:"notification" doc:"the sequence number of the latest notification when the alert was acknowledged"`
+	Notification int         `json:"notification" doc:"the sequence number of the last notification before the alert was acknowledged"`
 	Time         time.Time   `json:"time"`
 }
 
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
 	Receiver         string    `json:"receiver"`
-	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification that this receiver should get"`
+	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification for this receiver; delivery is pending while last_delivered is lower"`
 	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the sequence number of the latest notification that this receiver has accepted"`
 	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the sequence number of the first notification that this receiver has accepted"`
 	Via              string    `json:"via,omitempty" doc:"the witness that sent the latest delivered notification"`
@@ -107,7 +107,7 @@ type CheckStatus struct {
 	// Verdict is the overall result. failing: the check fails from most witnesses. path: it fails
 	// from some witnesses and passes from another.
 	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown"`
-	Results []CheckResult `json:"results" doc:"the recent results of the reachable witnesses"`
+	Results []CheckResult `json:"results" doc:"the latest result of the check from each reachable witness"`
 }
 
 // CheckResult is one witness's latest result of a health check.
@@ -118,23 +118,23 @@ type CheckResult struct {
 	Text         string    `json:"text" doc:"a description of the result"`
 	Age          float64   `json:"age" doc:"seconds since the attempt started"`
 	Duration     float64   `json:"duration" doc:"seconds that the attempt took"`
-	FailingFor   float64   `json:"failing_for,omitempty" doc:"seconds since the first of the consecutive failures"`
-	Expiring     bool      `json:"expiring,omitempty" doc:"the server's certificate expires within warn_days"`
-	Refused      bool      `json:"refused,omitempty" doc:"the service rejected the credentials, or is not set up for this check"`
+	FailingFor   float64   `json:"failing_for,omitempty" doc:"how long the check has been failing continuously, in seconds"`
+	Expiring     bool      `json:"expiring,omitempty" doc:"true if the server's certificate expires within the check's warn_days setting"`
+	Refused      bool      `json:"refused,omitempty" doc:"true if the check failed because the service rejected the credentials, or lacks the table or privileges that the check needs"`
 	Expires      time.Time `json:"expires,omitzero" doc:"when the server's certificate expires"`
 	LastBackupAt time.Time `json:"backed_up,omitzero" doc:"when the last backup was made"`
 }
 
 // LagHistory is the recent replication lag of the replicas of a cluster.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"seconds between two data points; the interval grows from 2 to 32 seconds during the first hour of recording"`
+	Step   int64       `json:"step" doc:"the interval between the data points of the lag history, in seconds; it starts at 2 and grows to 32 as the first hour of history is recorded"`
 	Series []LagSeries `json:"series"`
 }
 
 // LagSeries is the recent replication lag of one replica.
 type LagSeries struct {
 	Member string     `json:"member"`
-	Points []LagPoint `json:"points" doc:"oldest first"`
+	Points []LagPoint `json:"points" doc:"the lag measurements, oldest first"`
 }
 
 // LagPoint is one sample of replication lag. [LagBody.Unit] gives the unit of Lag.

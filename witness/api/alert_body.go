@@ -5,7 +5,7 @@ type AlertsBody struct {
 	Meta
 	Pagination
 	Alerts    []*Alert `json:"alerts"`
-	Receivers int      `json:"receivers" doc:"the number of configured receivers; without a receiver, no alert is raised"`
+	Receivers int      `json:"receivers" doc:"the number of configured alert receivers (destinations for notifications); if it is 0, no alerts are raised"`
 }
 
 // AlertBody is a response that contains one alert.
@@ -16,7 +16,7 @@ type AlertBody struct {
 
 // AcknowledgeRequest acknowledges an alert, which stops its escalation.
 type AcknowledgeRequest struct {
-	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
+	By     string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 	Reason string `json:"reason,omitempty" doc:"a comment for the audit log"`
 }
 
@@ -38,7 +38,7 @@ type BackupReportResponse struct {
 // ConditionsBody lists the current problems that the caller may see.
 type ConditionsBody struct {
 	Meta
-	Conditions []Condition `json:"conditions" doc:"severe problems first, recommendations last"`
+	Conditions []Condition `json:"conditions" doc:"the current problems, with severe problems first and recommendations last"`
 }
 
 // ReceiverTestBody contains the results of sending a test message from each witness to an alert
@@ -52,7 +52,7 @@ type ReceiverTestBody struct {
 // ReceiverTestResult is the result of the test message that one witness sent.
 type ReceiverTestResult struct {
 	Witness  string `json:"witness"`
-	Accepted bool   `json:"accepted" doc:"the receiver accepted the message; this does not show that a person has received it"`
+	Accepted bool   `json:"accepted" doc:"true if the receiver accepted the test message; this does not prove that an operator has seen the message"`
 	// Error explains why the message was not delivered.
 	Error string `json:"error,omitempty"`
 }

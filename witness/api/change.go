@@ -5,10 +5,10 @@ import "time"
 // ConfigChange is a change of the configuration that was subject to change review.
 type ConfigChange struct {
 	ID        uint64    `json:"id"`
-	Status    string    `json:"status" doc:"a pending change waits for approval; an unreviewed change was applied in an emergency"`
-	Emergency bool      `json:"emergency,omitempty" doc:"true if the change skipped the requirements, and so needs or has had a review"`
+	Status    string    `json:"status" doc:"the status of the change; 'pending' means that it waits for approval, and 'unreviewed' that it was applied in an emergency and waits for a review"`
+	Emergency bool      `json:"emergency,omitempty" doc:"true for an emergency change, which skips the ticket, approval and freezes; a second user reviews it afterwards"`
 	By        string    `json:"by" doc:"the author"`
-	Principal string    `json:"principal,omitempty" doc:"the authenticated principal of the author"`
+	Principal string    `json:"principal,omitempty" doc:"the account with which the author authenticated"`
 	Reason    string    `json:"reason,omitempty"`
 	Ticket    string    `json:"ticket,omitempty"`
 	Submitted time.Time `json:"submitted,omitzero"`
@@ -16,8 +16,8 @@ type ConfigChange struct {
 
 	BaseVersion  uint64 `json:"base_version" doc:"the configuration version that the change modifies"`
 	Version      uint64 `json:"version,omitempty" doc:"the configuration version that the change created; absent if it was not applied"`
-	Differences  int    `json:"differences" doc:"the number of differences from the base version; unknown and 0 for a restore"`
-	RestoredFrom string `json:"restored_from,omitempty" doc:"the source, if the change is a restore of the witnesses"`
+	Differences  int    `json:"differences" doc:"the number of differences from the base version; 0 for a restore of the witnesses, whose differences are unknown"`
+	RestoredFrom string `json:"restored_from,omitempty" doc:"what the witnesses were restored from; present only if the change is a restore"`
 
 	Decision *ChangeDecision `json:"decision,omitempty" doc:"the approval, rejection or review; absent if there was none"`
 }

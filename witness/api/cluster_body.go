@@ -10,7 +10,7 @@ type Explanation struct {
 	Summary      string    `json:"summary" doc:"the result in one sentence"`
 	DecisiveRule string    `json:"deciding_rule" doc:"the ID of the rule that determined the result"`
 	Findings     []Finding `json:"findings" doc:"all rules that were evaluated"`
-	Decision     *Decision `json:"plan,omitempty" doc:"what the witnesses decide to do in the cluster's current state"`
+	Decision     *Decision `json:"plan,omitempty" doc:"the witnesses' decision for the cluster in its current state, with the reason and any planned actions"`
 	Ineligible   []string  `json:"ineligible,omitempty" doc:"the members that cannot be promoted, each with the reason"`
 	NextSteps    []Remedy  `json:"next_steps,omitempty" doc:"what an operator has to do; absent if no action is needed"`
 }
@@ -20,7 +20,7 @@ type ClusterHistory struct {
 	Meta
 	Cluster     string          `json:"cluster"`
 	Transitions []*Transition   `json:"runs" doc:"failovers and switchovers, newest last"`
-	Removed     *ClusterRemoval `json:"removed,omitempty" doc:"present if the cluster was removed from the configuration"`
+	Removed     *ClusterRemoval `json:"removed,omitempty" doc:"who removed the cluster from the configuration, and when; absent if the cluster is still configured"`
 }
 
 // ClusterRemoval records who removed a cluster from the configuration, and when. The history of a
@@ -28,18 +28,18 @@ type ClusterHistory struct {
 type ClusterRemoval struct {
 	By    string    `json:"by,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
-	Epoch uint64    `json:"epoch" doc:"the last value of the cluster's promotion counter (epoch); if the cluster is configured again, counting continues from this value"`
+	Epoch uint64    `json:"epoch" doc:"the cluster's epoch (a counter of primary changes) when the cluster was removed. If you add the cluster again, the counter continues from this value"`
 }
 
 // QnetdInfo describes this witness's qnetd port, on which it acts as the quorum device of corosync
 // clusters.
 type QnetdInfo struct {
-	Address string `json:"address" doc:"the address on which this witness listens; empty if its qnetd port is disabled"`
+	Address string `json:"address" doc:"the address on which this witness accepts quorum device (qnetd) connections; empty if that port is disabled"`
 	TLS     string `json:"tls" enum:"off,on,required"`
 	// CertRequired is true if clients must present a TLS certificate.
 	CertRequired   bool    `json:"client_certificate_required"`
-	Clients        int     `json:"clients" doc:"the number of clients connected to this witness"`
-	ContactTimeout float64 `json:"contact_limit" doc:"this witness disconnects its corosync-qdevice clients after this many seconds without contact with the Raft leader"`
+	Clients        int     `json:"clients" doc:"the number of corosync-qdevice clients connected to this witness"`
+	ContactTimeout float64 `json:"contact_limit" doc:"a timeout in seconds. If this witness cannot reach the Raft leader for this long, it disconnects its corosync-qdevice clients"`
 }
 
 // QnetdBody is the status of the quorum device. It includes the information that
@@ -47,7 +47,7 @@ type QnetdInfo struct {
 type QnetdBody struct {
 	Meta
 	Info           QnetdInfo      `json:"info"`
-	Clients        int            `json:"clients" doc:"the number of clients connected to all witnesses"`
+	Clients        int            `json:"clients" doc:"the total number of corosync-qdevice clients connected to the witnesses"`
 	ActiveClusters int            `json:"active_clusters" doc:"the number of clusters that have a connected client"`
 	MaxSize        int            `json:"max_size" doc:"the maximum size of a sent or received message, in bytes"`
 	Clusters       []QnetdCluster `json:"clusters"`
@@ -59,17 +59,17 @@ type QnetdCluster struct {
 	Name    string `json:"name" doc:"the cluster_name in corosync.conf"`
 	// Algorithm is the voting algorithm, which corosync.conf sets in quorum.device.net.algorithm.
 	Algorithm           string `json:"algorithm"`
-	KeepActivePartition bool   `json:"keep_active_partition" doc:"all clients have enabled keep_active_partition_tie_breaker"`
+	KeepActivePartition bool   `json:"keep_active_partition" doc:"true if all clients have enabled keep_active_partition_tie_breaker"`
 	// TieBreaker selects among equal partitions. corosync.conf sets it in
 	// quorum.device.net.tie_breaker.
 	TieBreaker string `json:"tie_breaker"`
 	// Phase is the progress of the current voting round.
 	Phase      string `json:"phase" enum:"idle,waiting,nack,ack"`
-	RoundIndex uint64 `json:"run,omitempty" doc:"the Raft log index at which the current voting round started"`
+	RoundIndex uint64 `json:"run,omitempty" doc:"the ID of the current voting round, in which the quorum device decides which partition gets its vote. The ID is the Raft log index at which the round started"`
 	// Epoch is a counter that increases whenever a partition acquires the vote.
 	Epoch        uint64      `json:"epoch"`
 	Partition    string      `json:"partition,omitempty" doc:"the nodes of the partition that has the quorum device's vote"`
-	NoVoteReason string      `json:"not_voting,omitempty" doc:"why the quorum device does not give its full vote"`
+	NoVoteReason string      `json:"not_voting,omitempty" doc:"the reason why some or all nodes do not get the quorum device's vote"`
 	Text         string      `json:"text" doc:"the decision in one sentence"`
 	Nodes        []QnetdNode `json:"nodes"`
 }
@@ -103,13 +103,13 @@ type QnetdNode struct {
 	TLS bool `json:"tls"`
 	// CertificateVerified is true if the witness has verified the node's client certificate.
 	CertificateVerified bool    `json:"certificate_verified"`
-	Vote                string  `json:"vote" doc:"the last vote of any kind that was sent to the node"`
-	LastVote            string  `json:"last_vote" doc:"the last ACK or NACK that was sent to the node"`
+	Vote                string  `json:"vote" doc:"the last vote reply that the quorum device sent to the node, including replies other than ACK and NACK"`
+	LastVote            string  `json:"last_vote" doc:"the last decision that the quorum device sent to the node: ACK (the node has the vote) or NACK (it does not)"`
 	Witness             string  `json:"witness" doc:"the witness to which the node is connected"`
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
-	NodeTimeout         float64 `json:"node_timeout" doc:"the witness disconnects the node after this many seconds without a message from it"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"the node counts as disconnected after this many seconds without contact between its witness and the Raft leader"`
+	NodeTimeout         float64 `json:"node_timeout" doc:"a timeout in seconds. If the node sends no message for this long, the witness disconnects the node"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the node's witness cannot reach the Raft leader for this long, the node counts as disconnected"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.
@@ -125,8 +125,8 @@ type BatchRequest struct {
 
 // MaintenanceRequest starts or ends the maintenance mode of a lease cluster.
 type MaintenanceRequest struct {
-	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
+	By     string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason string `json:"reason" minLength:"1" doc:"the reason for the request, which is recorded in the audit log"`
 }
 
 // MaintenanceResponse confirms a [MaintenanceRequest]. The agents learn of the change with their
@@ -148,7 +148,7 @@ type RequestView struct {
 type RequestsBody struct {
 	Meta
 	Pagination
-	Requests []RequestView `json:"requests" doc:"newest first; the default limit is 100"`
+	Requests []RequestView `json:"requests" doc:"the requests, newest first; the default limit is 100"`
 }
 
 // PrimaryLease describes the lease that the primary must renew to keep its role.
@@ -181,29 +181,29 @@ type DNSNameView struct {
 	Name string `json:"name"`
 	// Type is the DNS record type, such as A.
 	Type string `json:"type"`
-	TTL  int    `json:"ttl" doc:"in seconds; 0 if there are no values"`
+	TTL  int    `json:"ttl" doc:"the TTL of the DNS records, in seconds; 0 if there are no records"`
 	// Values has the data of the returned records.
 	Values []string `json:"values"`
-	Text   string   `json:"text,omitempty" doc:"why the DNS response differs from the normal response"`
+	Text   string   `json:"text,omitempty" doc:"the error code or explanation that came with the DNS response; absent for a normal response"`
 }
 
 // LagBody is the recent replication lag of a cluster's replicas, as this witness has observed it.
 type LagBody struct {
 	Meta
-	Unit string `json:"unit" doc:"the unit of the lag: bytes of WAL for PostgreSQL, or else the unit in which the members report their replication progress"`
+	Unit string `json:"unit" doc:"the unit of the lag values. For PostgreSQL, it is bytes of WAL. For other services, it is the unit in which the members report their replication progress"`
 	LagHistory
 }
 
 // SwitchoverRequest asks the primary of a cluster to hand its role gracefully to a replica.
 type SwitchoverRequest struct {
 	To     string `json:"to,omitempty" maxLength:"63" doc:"the member to promote; by default, the replica with the least lag"`
-	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason string `json:"reason" doc:"recorded in the audit log"`
+	By     string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
 	// IdempotencyKey is an idempotency key like the Idempotency-Key header, but shared by all
 	// clients of the cluster and stored only for the latest 500 requests.
 	IdempotencyKey string   `json:"key,omitempty" maxLength:"500"`
 	Override       []string `json:"override,omitempty" doc:"the IDs of the rules to override"`
-	Wait           string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 60s; the maximum is 5m"`
+	Wait           string   `json:"wait,omitempty" doc:"how long to wait for the result before responding, such as 60s; the maximum is 5m"`
 	// Timeout cancels the request if it has not started within this time; the default is 30s and
 	// the maximum is 24h.
 	Timeout string `json:"timeout,omitempty"`
@@ -214,15 +214,15 @@ type ApprovalRequest struct {
 	// By is the user who approves or denies, who must not be the author of the request; an
 	// authenticated principal is recorded under its own name.
 	By     string `json:"by,omitempty"`
-	Reason string `json:"reason" doc:"recorded in the audit log"`
-	Wait   string `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
+	Reason string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
+	Wait   string `json:"wait,omitempty" doc:"how long to wait for the result before responding, such as 90s; the maximum is 5m"`
 }
 
 // TransitionList lists the latest failovers and switchovers of all clusters that the caller may
 // see.
 type TransitionList struct {
 	Meta
-	Transitions []TransitionSummary `json:"runs" doc:"newest first"`
+	Transitions []TransitionSummary `json:"runs" doc:"the failovers and switchovers, newest first"`
 }
 
 // TransitionSummary is the short form of a [Transition], which is one failover or switchover.
@@ -236,8 +236,8 @@ type TransitionSummary struct {
 	From          string  `json:"from,omitempty"`
 	To            string  `json:"to,omitempty"`
 	Outcome       string  `json:"outcome" doc:"running, blocked, completed or failed"`
-	Seconds       float64 `json:"seconds" doc:"the total duration, from the first recorded phase to the last"`
-	OutageSeconds float64 `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness observed the outage"`
+	Seconds       float64 `json:"seconds" doc:"the duration of the failover or switchover in seconds, from its first recorded phase to its last"`
+	OutageSeconds float64 `json:"outage_seconds,omitempty" doc:"how long clients could not write, in seconds; absent if no witness observed the outage"`
 }
 
 // These are the values of [MemberView.Role].
@@ -253,16 +253,16 @@ type MemberView struct {
 	Host     string   `json:"host,omitempty"`
 	Role     string   `json:"role" enum:"primary,replica,absent"`
 	State    string   `json:"state,omitempty" doc:"the state that Patroni reports"`
-	Lag      *int64   `json:"lag,omitempty" doc:"the minimum replication lag in bytes of WAL, based on the members' reports; absent if unknown"`
-	Position Position `json:"position,omitempty" doc:"the replication progress that the member last reported, in the same unit as lag; only for clusters that use witness-agent or the lease API"`
+	Lag      *int64   `json:"lag,omitempty" doc:"the member's replication lag in bytes of WAL; absent if unknown. The value comes from the members' periodic reports, so the real lag may be higher"`
+	Position Position `json:"position,omitempty" doc:"the replication position that the member last reported; set only for clusters that use witness-agent or the lease API"`
 	// Timeline is the PostgreSQL timeline that Patroni reports.
 	Timeline         int64  `json:"timeline,omitempty"`
 	Version          string `json:"version,omitempty" doc:"the Patroni version"`
-	Fenced           bool   `json:"fenced,omitempty" doc:"the member's host is confirmed off"`
-	Ready            bool   `json:"ready" doc:"the member is a working primary, or a replica that can be promoted"`
+	Fenced           bool   `json:"fenced,omitempty" doc:"true if the member's host is confirmed off"`
+	Ready            bool   `json:"ready" doc:"true if the member is a working primary, or a replica that can be promoted"`
 	IneligibleReason string `json:"ineligible_reason,omitempty" doc:"why the member cannot be promoted"`
-	Promoted         bool   `json:"promoted,omitempty" doc:"the member is the primary, and reports that its promotion is complete"`
+	Promoted         bool   `json:"promoted,omitempty" doc:"true if the member is the primary and has reported that its promotion is complete"`
 
 	Warnings    []string `json:"warnings,omitempty" doc:"risky settings and other problems that do not block a failover; only for clusters that use witness-agent or the lease API"`
-	Maintenance bool     `json:"maintenance,omitempty" doc:"the member's agent has confirmed maintenance mode"`
+	Maintenance bool     `json:"maintenance,omitempty" doc:"true if the member's agent has confirmed maintenance mode"`
 }

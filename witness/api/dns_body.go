@@ -9,13 +9,13 @@ type PoolBody struct {
 	Record string `json:"record" doc:"the name of the pool's record in the zone"`
 	// Served equals Pool.Chosen. If no target is chosen, the pool's when_empty setting determines
 	// it.
-	Served []string `json:"answered" doc:"the targets in current DNS responses, including unhealthy ones that are returned because no target is healthy"`
+	Served []string `json:"answered" doc:"the targets (servers) that DNS currently returns. If no target is healthy, the list can contain unhealthy targets"`
 }
 
 // PoolsBody lists the DNS pools.
 type PoolsBody struct {
 	Meta
-	Now                  time.Time  `json:"now" doc:"the current time on the clock that the fields since and expires use; this clock stops while the witnesses have no Raft leader"`
+	Now                  time.Time  `json:"now" doc:"the current time on the witnesses' shared clock. Compare the fields since and expires with this time, because the clock stops while the witnesses have no Raft leader"`
 	Pools                []PoolBody `json:"pools"`
 	UnreachableWitnesses []string   `json:"unreachable_witnesses,omitempty" doc:"the witnesses that are unreachable; their health check results are ignored"`
 }
@@ -28,8 +28,8 @@ type PoolOverrideRequest struct {
 	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear"`
 	Target   string `json:"target,omitempty" maxLength:"63" doc:"the pool target (server) to override. Omit it if state is prepare, hold or release. With the state clear, omit it to remove all overrides"`
 	Duration string `json:"for,omitempty" doc:"how long the override lasts, such as 30m; by default, until it is cleared"`
-	By       string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason   string `json:"reason" doc:"recorded in the audit log"`
+	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason   string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
 	Force    bool   `json:"force,omitempty" doc:"apply the override even if it leaves fewer healthy targets than the pool's min_up setting requires"`
 	DryRun   bool   `json:"dry_run,omitempty" doc:"show the resulting DNS response without changing anything"`
 }
@@ -55,8 +55,8 @@ type DNSPreparation struct {
 type DNSPrepareRequest struct {
 	State    string `json:"state" enum:"prepare,clear" doc:"use prepare to lower the TTL of the cluster's DNS names before a planned change, and clear to restore the normal TTL"`
 	Duration string `json:"for,omitempty" doc:"how long the TTL stays low, such as 30m; by default, until it is cleared"`
-	By       string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason   string `json:"reason" doc:"recorded in the audit log"`
+	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason   string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
 }
 
 // DNSTrace shows how this witness responds to a DNS query, and why.
@@ -69,8 +69,8 @@ type DNSTrace struct {
 	Answer        []string       `json:"answer"`
 	Authority     []string       `json:"authority"`
 	ExtendedError string         `json:"notice,omitempty" doc:"the extended DNS error in the response (RFC 8914)"`
-	DNSIndex      uint64         `json:"view" doc:"the Raft log index of the last change to a DNS response"`
-	Steps         []DNSTraceStep `json:"steps" doc:"one step for each name that was looked up"`
+	DNSIndex      uint64         `json:"view" doc:"the version of the DNS data that was used, given as the Raft log index of its last change"`
+	Steps         []DNSTraceStep `json:"steps" doc:"the lookups that produced the response, one for each DNS name"`
 }
 
 // DNSTraceStep is the lookup of one name in a [DNSTrace].
@@ -91,7 +91,7 @@ type DNSPropagation struct {
 	Time      time.Time       `json:"time"`
 	TTL       uint32          `json:"ttl" doc:"seconds for which resolvers may cache the previous response"`
 	Resolvers []ResolverFetch `json:"resolvers"`
-	Omitted   int             `json:"more,omitempty" doc:"the number of further resolvers that are not listed"`
+	Omitted   int             `json:"more,omitempty" doc:"the number of additional resolvers that have fetched the new response, but are left out of the list"`
 }
 
 // ResolverFetch records a resolver's first query after a change of a DNS response.
@@ -138,5 +138,5 @@ type ZoneKeyRequest struct {
 	// signed.
 	Disable string `json:"disable,omitempty" enum:"start,ds-withdrawn,cancel"`
 	DSTTL   string `json:"ds_ttl,omitempty" doc:"how long resolvers may cache the old DS record; default 24h"`
-	By      string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
+	By      string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 }

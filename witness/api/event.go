@@ -17,7 +17,7 @@ type EventsBody struct {
 // Event is one record in the audit log of the witnesses. The fields Cluster to Action identify what
 // the event is about, and are zero if they do not apply.
 type Event struct {
-	Seq   uint64    `json:"seq" doc:"increases by one with each event, and is the same on every witness"`
+	Seq   uint64    `json:"seq" doc:"the sequence number of the event. It increases by one with each event, and is the same on every witness"`
 	Index uint64    `json:"index" doc:"the Raft log entry that caused the event"`
 	Time  time.Time `json:"time"`
 	// Kind is the category of the event.
@@ -40,7 +40,7 @@ type Event struct {
 	Attribution *Attribution   `json:"who,omitempty"`
 	Code        string         `json:"code" doc:"identifies the message, whatever its wording"`
 	Fields      map[string]any `json:"fields,omitempty" doc:"the values in the message"`
-	Text        string         `json:"text" doc:"a sentence for operators; its wording can change in any release"`
+	Text        string         `json:"text" doc:"a description of the event for operators; its wording can change in any release"`
 	Hash        string         `json:"hash,omitempty" doc:"the hash of the event in the audit log"`
 }
 

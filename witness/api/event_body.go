@@ -6,13 +6,13 @@ import "time"
 type AuditBody struct {
 	Meta
 	LastSeq     uint64            `json:"last" doc:"the sequence number of the newest event"`
-	HeadHash    string            `json:"head" doc:"the hash of the newest event, which also covers all earlier events; it is the same on all witnesses"`
+	HeadHash    string            `json:"head" doc:"the hash of the newest audit event. The hashes are chained, so it also depends on all earlier events. It is the same on all witnesses"`
 	FirstSeq    uint64            `json:"first" doc:"the sequence number of the oldest event in this witness's archive"`
 	ArchivedSeq uint64            `json:"archived" doc:"the sequence number of the newest event in this witness's archive"`
 	Signers     []AuditCheckpoint `json:"signers" doc:"the newest event that each witness has signed"`
 	Warnings    []string          `json:"warnings"`
 
-	Collectors []*CollectorStatus `json:"collectors" doc:"the newest event that each collector has accepted"`
+	Collectors []*CollectorStatus `json:"collectors" doc:"the delivery status of each audit collector (syslog server), including the newest event that it has accepted"`
 }
 
 // AuditCheckpoint describes a witness's newest signature over the audit log.

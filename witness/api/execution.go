@@ -45,7 +45,7 @@ type Execution struct {
 	NextStep      string `json:"next_step,omitempty" doc:"what an operator should do next"`
 	Verdict       string `json:"verdict,omitempty" doc:"the result of the drill, such as passed; present after the drill has ended"`
 	VerdictReason string `json:"verdict_reason,omitempty" doc:"why the drill did not pass"`
-	Finalizing    bool   `json:"finalizing,omitempty" doc:"true if none of the remaining steps affects clients"`
+	Finalizing    bool   `json:"finalizing,omitempty" doc:"true if the run is in its final phase, in which no remaining step affects database clients"`
 	// Paused is the current pause, or nil. State remains running during a pause.
 	Paused *Pause `json:"paused,omitempty"`
 	// Pauses lists the pauses that have ended.
@@ -85,7 +85,7 @@ type ExecutionStep struct {
 	// Kind is the type of the step, such as check, approve, switchover or hook.
 	Kind        string `json:"kind"`
 	Description string `json:"description"`
-	Disruptive  bool   `json:"disruptive,omitempty" doc:"the step changes a primary or powers a host off"`
+	Disruptive  bool   `json:"disruptive,omitempty" doc:"true if the step changes a primary or powers a host off"`
 	// Needs lists the IDs of the steps that must end first.
 	Needs []string `json:"needs,omitempty"`
 	// When lists the execution modes in which the step runs. If it is empty, the step runs in all

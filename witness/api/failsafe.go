@@ -8,9 +8,9 @@ type FailsafeReport struct {
 	// the member does not use failsafe mode.
 	Port uint16 `json:"port,omitempty"`
 
-	Generation uint64 `json:"generation,omitempty" doc:"sent by the primary: the value of generation in the last response that it received from the witnesses"`
-	Reached    bool   `json:"reached,omitempty" doc:"sent by the primary: true if every standby has recently responded to the primary's direct (failsafe) requests"`
-	Error      string `json:"error,omitempty" maxLength:"500" doc:"sent by the primary: which standby does not respond"`
+	Generation uint64 `json:"generation,omitempty" doc:"the version of the failsafe instructions that the primary is using. The primary copies it from the field generation in the witnesses' last response"`
+	Reached    bool   `json:"reached,omitempty" doc:"true if the primary has recently reached every standby directly, which failsafe mode requires. Only the primary sends this field"`
+	Error      string `json:"error,omitempty" maxLength:"500" doc:"a message that says which standby does not respond to the primary. Only the primary sends this field"`
 	// Active is true if the primary's lease renewal is overdue, and it keeps running because the
 	// standbys have promised not to take over.
 	Active bool `json:"active,omitempty"`
@@ -26,7 +26,7 @@ type FailsafeReport struct {
 // FailsafeResponse tells a member how to take part in failsafe mode. Each response replaces the
 // previous one.
 type FailsafeResponse struct {
-	Generation uint64 `json:"generation" doc:"a version number that changes when a primary is promoted or the members of the cluster change"`
+	Generation uint64 `json:"generation" doc:"the version of these failsafe instructions. It changes when a primary is promoted or the members of the cluster change"`
 	// Peers is sent to the primary, which may keep running without the witnesses only while all of
 	// these standbys promise not to take over.
 	Peers []FailsafePeer `json:"peers,omitempty"`
@@ -46,6 +46,6 @@ type FailsafePeer struct {
 	Member string `json:"member"`
 	// Addresses lists the addresses of the standby's host.
 	Addresses []string `json:"addresses"`
-	Port      uint16   `json:"port" doc:"a UDP port"`
+	Port      uint16   `json:"port" doc:"the UDP port on which the standby's agent accepts failsafe requests"`
 	Key       string   `json:"key" doc:"the secret that the primary shares with this standby"`
 }

@@ -10,7 +10,7 @@ type FenceRequest struct {
 	// By is the author of the request; an authenticated principal is recorded under its own name,
 	// and a service account can name the user for whom it acts.
 	By     string `json:"by,omitempty"`
-	Reason string `json:"reason" doc:"recorded in the audit log"`
+	Reason string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
 	// Requester is the host, address or member on whose behalf a service account sends the request;
 	// the request is refused if that node is not in the partition that has the vote.
 	Requester string `json:"requester,omitempty" maxLength:"200"`
@@ -18,11 +18,11 @@ type FenceRequest struct {
 	// clients of the cluster and stored only for the latest 500 requests.
 	IdempotencyKey string   `json:"key,omitempty" maxLength:"500"`
 	Override       []string `json:"override,omitempty" maxItems:"20" doc:"the IDs of the rules to override"`
-	Wait           string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
+	Wait           string   `json:"wait,omitempty" doc:"how long to wait for the result, such as 90s; the maximum is 5m"`
 	// Timeout cancels the request if it has not started within this time; the default is 30s and
 	// the maximum is 24h.
 	Timeout string `json:"timeout,omitempty"`
-	DryRun  bool   `json:"dry_run,omitempty" doc:"show the result of each rule without changing anything"`
+	DryRun  bool   `json:"dry_run,omitempty" doc:"show which safety rules would allow or refuse the request, without changing anything"`
 
 	// Failover applies to op off. The witness refuses the request unless the host runs this
 	// primary, runs no other primary, and a replica can be promoted.

@@ -15,7 +15,7 @@ const (
 type HardwareHealthBody struct {
 	Meta
 	Pagination
-	Interval Duration       `json:"interval" doc:"time between two readings of a host; 0 if monitoring is off"`
+	Interval Duration       `json:"interval" doc:"how often the BMC of each host is read; 0 if monitoring is off"`
 	Hosts    []HostHardware `json:"hosts"`
 }
 
@@ -77,8 +77,8 @@ type ContractStatus struct {
 	Covers    []string `json:"covers,omitempty" doc:"covered components, such as host:db1"`
 
 	Ends     string `json:"ends" format:"date" doc:"last day on which the contract is valid, in UTC"`
-	DaysLeft int    `json:"days_left" doc:"0 on the last valid day, and negative after that day"`
-	Status   string `json:"status" enum:"active,expiring,expired" doc:"expiring means that warn_before has begun"`
+	DaysLeft int    `json:"days_left" doc:"number of days until the contract ends; 0 on its last valid day, and negative after that day"`
+	Status   string `json:"status" enum:"active,expiring,expired" doc:"status of the contract; 'expiring' means that it ends within its warn_before time"`
 
 	Cost     float64 `json:"cost,omitempty" doc:"cost of the renewal; absent if unknown"`
 	Currency string  `json:"currency,omitempty"`
@@ -88,7 +88,7 @@ type ContractStatus struct {
 type ContractsDue struct {
 	Count       int            `json:"count"`
 	Costs       []ContractCost `json:"costs" doc:"total cost in each currency"`
-	WithoutCost int            `json:"without_cost" doc:"number of due contracts whose cost is unknown"`
+	WithoutCost int            `json:"without_cost" doc:"number of contracts that are due for renewal and have no configured cost"`
 }
 
 // ContractCost is an amount of money.

@@ -44,7 +44,7 @@ type ReleaseRequest struct {
 // MemberReport is the status that a member sends with each lease call. The witnesses use it to
 // decide which member may become the primary.
 type MemberReport struct {
-	Ready   bool   `json:"ready,omitempty" doc:"the member is a healthy primary, or a replica that can be promoted"`
+	Ready   bool   `json:"ready,omitempty" doc:"true if the member is a healthy primary, or a replica that can be promoted"`
 	Primary bool   `json:"primary,omitempty" doc:"true if the service accepts writes. DNS points clients to a new primary only after that primary has reported true"`
 	Reason  string `json:"reason,omitempty" maxLength:"500" doc:"why the member is not ready"`
 
@@ -64,7 +64,7 @@ type MemberReport struct {
 	// them is refused, but a failover is allowed.
 	Unreachable []string `json:"unreachable,omitempty" maxItems:"8"`
 
-	Maintenance bool `json:"maintenance,omitempty" doc:"the member knows that the cluster is in maintenance mode"`
+	Maintenance bool `json:"maintenance,omitempty" doc:"true if the member has learned from the witnesses that the cluster is in maintenance mode"`
 
 	// MayBePrimary is true if the member has no lease, and its service accepts writes or has not
 	// been checked. No other member gets the first lease meanwhile.
@@ -73,8 +73,8 @@ type MemberReport struct {
 	// Position is the data that the member has received, whether applied or not, as a number for
 	// each replication history. Omit it for a service without data.
 	Position Position `json:"position,omitempty" maxProperties:"32"`
-	Follows  uint64   `json:"follows,omitempty" doc:"identifies the primary from which this member replicates, by that primary's epoch (promotion counter). Omit it if the member's data has diverged"`
-	After    uint64   `json:"after,omitempty" doc:"shows that position was read after the old primary had stopped. The value is the epoch (promotion counter) of that old primary"`
+	Follows  uint64   `json:"follows,omitempty" doc:"the epoch of the primary from which this member replicates. Each promotion starts a new epoch. Omit this field if the member's data has diverged"`
+	After    uint64   `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send it to confirm that the replication position in this report was read after the old primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -94,7 +94,7 @@ type MemberReport struct {
 	// includes the current positions of its replicas.
 	HasAllWrites bool `json:"has_all_writes,omitempty"`
 
-	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"used by witness-agent. A client that omits it does not take part in failsafe mode"`
+	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"the member's status in failsafe mode, in which the primary keeps running without the witnesses. witness-agent sends this field. A client that omits it does not take part in failsafe mode"`
 
 	// Mode is the primary's replication mode. sync: every acknowledged write is also on another
 	// member. alone: the primary no longer waits for replicas, and no other member may be promoted.
@@ -160,7 +160,7 @@ type LeaseResponse struct {
 	Lease      string `json:"lease"`
 	Epoch      uint64 `json:"epoch" doc:"the cluster's promotion counter (epoch); it keeps its last value while no member holds the lease"`
 	HoldsLease bool   `json:"holds" doc:"true if the caller holds the lease. The lease is valid for ttl seconds, counted from just before the caller sent the request"`
-	TTL        int64  `json:"ttl" doc:"seconds for which the caller's session with the witnesses is valid; 0 if the session has ended"`
+	TTL        int64  `json:"ttl" doc:"seconds until the caller's session with the witnesses expires, unless the caller renews it; 0 if the session has ended"`
 	// Action is what the client must do. serve: run as the primary. release: stop accepting writes,
 	// then release the lease. follow: replicate from the lease holder. acquire: the lease is free,
 	// so try to acquire it. wait: change nothing.
@@ -180,12 +180,12 @@ type LeaseResponse struct {
 	// Base is the lease holder's position when it acquired the lease. Writes of a former primary
 	// beyond this position are lost.
 	Base Position        `json:"base,omitempty"`
-	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the replication mode that the witnesses have recorded"`
+	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode, as recorded by the witnesses. With sync, every acknowledged write is also on another member. With alone, the primary does not wait for replicas"`
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 
-	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller's promotion took too long, so it must let the former primary acquire the lease. Sent only if action is release"`
-	Maintenance bool `json:"maintenance,omitempty" doc:"the cluster is in maintenance mode: do not start or repair the service"`
+	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller must give the lease back to the former primary, because the caller's promotion took too long. Present only if the field action has the value release"`
+	Maintenance bool `json:"maintenance,omitempty" doc:"true if the cluster is in maintenance mode. The caller must then not start or repair the service"`
 }
 
 // LeaseAction is what a member has to do next.

@@ -38,7 +38,7 @@ type Measurement struct {
 	// without interruption.
 	RecoveryTime Duration        `json:"recovery_time"`
 	Phases       []MeasuredPhase `json:"phases,omitempty"`
-	Caveat       string          `json:"caveat,omitempty" doc:"why the recovery time is only a lower bound"`
+	Caveat       string          `json:"caveat,omitempty" doc:"why the real recovery time may be longer than the measured time"`
 	// Loss is nil if the client did not write.
 	Loss *DataLoss `json:"loss,omitempty"`
 }
@@ -46,7 +46,7 @@ type Measurement struct {
 // MeasuredPhase is one point in a measured outage.
 type MeasuredPhase struct {
 	Name string   `json:"name"`
-	At   Duration `json:"at" doc:"the time from the last acknowledged write before the outage until this phase"`
+	At   Duration `json:"at" doc:"the time from the start of the outage (the last acknowledged write) until this phase"`
 }
 
 // DataLoss is the data that a failover lost, as measured by a test client that writes numbered
@@ -81,12 +81,12 @@ type PlanForecast struct {
 	Cluster string `json:"cluster"`
 	// TargetLag is the replication lag of the member that would be promoted.
 	TargetLag *StandbyLag `json:"expected,omitempty"`
-	Outages   []Duration  `json:"outages,omitempty" doc:"the last three comparable outages, newest first"`
+	Outages   []Duration  `json:"outages,omitempty" doc:"how long the cluster was down in up to three earlier failovers or switchovers of the same kind, newest first"`
 }
 
 // DrillResult is the result of one drill, which is a scheduled or manual test of recovery.
 type DrillResult struct {
-	ID uint64 `json:"id" doc:"the ID of this run of the drill (its execution ID); if the drill did not run, the Raft log index of this result"`
+	ID uint64 `json:"id" doc:"the ID of this drill result. It is the ID of the run (execution ID), or a Raft log index if the drill did not run"`
 	// Drill is the name of the drill in the configuration.
 	Drill string `json:"drill"`
 	// Kind is the type of the drill, such as dry-run, switchover or fence-test.
@@ -96,10 +96,10 @@ type DrillResult struct {
 	Outcome  string   `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
 	// Reason explains Outcome.
 	Reason  string `json:"reason,omitempty"`
-	Repeats int    `json:"repeats,omitempty" doc:"the number of earlier dry runs in the same month with the same result; they are only counted here, and not stored separately"`
+	Repeats int    `json:"repeats,omitempty" doc:"how many earlier dry runs had the same result in the same month. Those dry runs are not listed separately"`
 	// Text describes the result for operators.
 	Text        string    `json:"text"`
-	Ran         bool      `json:"ran" doc:"false if the drill was missed, refused or skipped"`
+	Ran         bool      `json:"ran" doc:"true if the drill ran; false if it was missed, refused or skipped"`
 	ScheduledAt time.Time `json:"planned,omitzero" doc:"the time for which the drill was scheduled; absent if an operator started the drill"`
 	// Time is when the drill started or was abandoned.
 	Time          time.Time `json:"time"`
@@ -120,8 +120,8 @@ type DrillResult struct {
 
 // DrillTrend summarizes the results of a drill.
 type DrillTrend struct {
-	Outcomes map[string]int `json:"verdicts" doc:"the number of drills with each verdict"`
-	Metric   string         `json:"metric" doc:"the name of the measurement that the fields count, median, worst and sparkline summarize"`
+	Outcomes map[string]int `json:"verdicts" doc:"the number of drills for each result, such as passed or failed"`
+	Metric   string         `json:"metric" doc:"the name of the measurement that is summarized here. The fields count, median, worst and sparkline refer to it"`
 	Count    int            `json:"count" doc:"the number of drills that have this measurement"`
 	// Median and Worst are the median and the largest value of Metric.
 	Median Duration `json:"median"`

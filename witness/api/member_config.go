@@ -36,23 +36,23 @@ const HashedValuePrefix = "hmac:"
 // in the Raft log.
 type MemberConfigReport struct {
 	Host     string          `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
-	Digest   string          `json:"digest" minLength:"1" maxLength:"64" doc:"a value that changes whenever the sources change"`
-	KeyID    string          `json:"key_id,omitempty" maxLength:"64" doc:"identifies the key of the hashed values; hashes with different keys are not compared"`
-	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"may be omitted if the witness already has the sources with this digest"`
-	Postgres *PostgresReport `json:"postgres,omitempty" doc:"absent unless the agent has queried PostgreSQL successfully"`
+	Digest   string          `json:"digest" minLength:"1" maxLength:"64" doc:"a fingerprint of the member's configuration; it changes whenever the content of the field sources changes"`
+	KeyID    string          `json:"key_id,omitempty" maxLength:"64" doc:"the ID of the key with which the agent hashes configuration values. Hashed values are compared only between members that use the same key"`
+	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The list may be omitted if the witness has already received it with the same digest"`
+	Postgres *PostgresReport `json:"postgres,omitempty" doc:"the logical replication slots of the member's PostgreSQL server; absent if the agent has not queried PostgreSQL successfully"`
 }
 
 // ConfigSource is one part of a member's configuration, such as the settings of its database.
 type ConfigSource struct {
-	Name  string       `json:"name" minLength:"1" maxLength:"600" doc:"postgresql, mariadb, redis, corosync, nftables or file:NAME"`
-	Error string       `json:"error,omitempty" doc:"why the agent could not read the source"`
+	Name  string       `json:"name" minLength:"1" maxLength:"600" doc:"the name of the configuration source: postgresql, mariadb, redis, corosync, nftables or file:NAME"`
+	Error string       `json:"error,omitempty" doc:"why the agent could not read this part of the member's configuration"`
 	Items []ConfigItem `json:"items,omitempty" maxItems:"2000"`
 }
 
 // ConfigItem is one setting, one nftables object or one property of a file.
 type ConfigItem struct {
 	Name  string `json:"name" maxLength:"600"`
-	Value string `json:"value" maxLength:"8192" doc:"the value, or hmac: followed by a keyed hash of the value"`
+	Value string `json:"value" maxLength:"8192" doc:"the value of the configuration item. If the agent hashes the value, the field contains the prefix 'hmac:' and the hash instead"`
 }
 
 // PostgresReport describes the logical replication slots of one PostgreSQL server.
@@ -77,7 +77,7 @@ type ReportedSlot struct {
 // MemberConfigResponse is the response to a [MemberConfigReport].
 type MemberConfigResponse struct {
 	Meta
-	NeedsSources bool `json:"needs_sources" doc:"true if the report was ignored, and must be sent again with its sources"`
+	NeedsSources bool `json:"needs_sources" doc:"true if the witness ignored the report because it needs the full configuration. Send the report again, and include the field sources"`
 }
 
 // These are the values of [ClusterDrift.Status].
@@ -91,25 +91,25 @@ const (
 // ClusterDrift is the result of comparing the configuration of a cluster's members.
 type ClusterDrift struct {
 	Cluster     string             `json:"cluster"`
-	Status      string             `json:"status" enum:"disabled,unknown,drifted,in-sync" doc:"'unknown' means that no unexpected difference was found, but that something was not compared"`
+	Status      string             `json:"status" enum:"disabled,unknown,drifted,in-sync" doc:"the result of comparing the members' configurations. 'unknown' means that the comparison is incomplete, and has found no drift so far"`
 	Members     []string           `json:"members"`
-	Sources     []string           `json:"sources" doc:"the sources that were read on at least two members"`
-	Differences []MemberDifference `json:"differences" doc:"the differences that are not declared as expected"`
-	Expected    []MemberDifference `json:"expected" doc:"the differences that are declared as expected"`
-	Unknown     []string           `json:"unknown" doc:"one message for each member or source that was not compared"`
+	Sources     []string           `json:"sources" doc:"the configuration sources (such as postgresql or a file) that were compared between at least two members"`
+	Differences []MemberDifference `json:"differences" doc:"the unexpected differences between the members' configurations (drift)"`
+	Expected    []MemberDifference `json:"expected" doc:"the differences between members that the cluster's configuration lists as expected"`
+	Unknown     []string           `json:"unknown" doc:"the gaps in the comparison, with one message for each member or configuration source that was not compared"`
 }
 
 // MemberDifference is one item whose value differs between members.
 type MemberDifference struct {
-	Item   string        `json:"item" doc:"the source and the name of the item, such as postgresql:work_mem"`
-	Values []MemberValue `json:"values" doc:"the value on each member on which the source was read"`
+	Item   string        `json:"item" doc:"the setting that differs, in the form SOURCE:NAME, such as postgresql:work_mem"`
+	Values []MemberValue `json:"values" doc:"the value of the setting on each member that was compared"`
 	Reason string        `json:"reason,omitempty" doc:"why the difference is expected"`
 }
 
 // MemberValue is the value of an item on one member.
 type MemberValue struct {
 	Member string   `json:"member"`
-	Lines  []string `json:"lines" doc:"the value, or hmac: followed by a keyed hash; an nftables object has several lines, and an item that does not exist on this member has none"`
+	Lines  []string `json:"lines" doc:"the value of the setting on this member, as a list of lines. The list is empty if the member does not have the setting. A hashed value starts with 'hmac:'"`
 }
 
 // ClusterDriftBody is the drift between the members of one cluster.
@@ -135,7 +135,7 @@ const (
 type LogicalSlots struct {
 	Cluster string        `json:"cluster"`
 	Primary string        `json:"primary,omitempty"`
-	Unknown string        `json:"unknown,omitempty" doc:"why the slots are unknown; an empty list of slots then has no meaning"`
+	Unknown string        `json:"unknown,omitempty" doc:"why the primary's replication slots could not be determined. If this field is present, slots may exist even if the list is empty"`
 	Slots   []LogicalSlot `json:"slots"`
 }
 
@@ -145,7 +145,7 @@ type LogicalSlot struct {
 	Database string `json:"database"`
 	Plugin   string `json:"plugin"`
 	Active   bool   `json:"active" doc:"true if a consumer is connected"`
-	Survives string `json:"survives" enum:"yes,no,unknown" doc:"whether every replica that can be promoted has a usable copy of the slot"`
+	Survives string `json:"survives" enum:"yes,no,unknown" doc:"whether the slot would survive a failover. It survives if every promotable replica has a usable copy"`
 	Reason   string `json:"reason"`
 	Remedy   string `json:"remedy,omitempty" doc:"the next step for a slot that would not survive a failover"`
 }

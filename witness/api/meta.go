@@ -3,9 +3,9 @@ package api
 // Meta identifies the witness that sent a response, and the age of its data.
 type Meta struct {
 	Node     string  `json:"node" doc:"the witness that sent this response"`
-	Index    uint64  `json:"index" doc:"the Raft log index of the state in this response"`
+	Index    uint64  `json:"index" doc:"the version of the data in this response, given as a Raft log index"`
 	Age      float64 `json:"age" doc:"seconds since this witness last had contact with a quorum"`
-	ReadOnly bool    `json:"read_only" doc:"this witness has no quorum, so it refuses writes and its data may be outdated"`
+	ReadOnly bool    `json:"read_only" doc:"true if this witness has no quorum, so it refuses writes and its data may be outdated"`
 }
 
 // Metadata returns m. It gives access to the Meta that any response type embeds.

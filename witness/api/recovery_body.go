@@ -24,8 +24,8 @@ type StartExecutionRequest struct {
 	// Mode is planned or failover. A failover powers off the primaries that are not at the target,
 	// and loses any writes that have not reached a replica.
 	Mode     string   `json:"mode,omitempty" enum:"planned,failover"`
-	By       string   `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason   string   `json:"reason,omitempty" doc:"recorded in the audit log; required except for a dry run"`
+	By       string   `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason   string   `json:"reason,omitempty" doc:"the reason for the request, which is recorded in the audit log; required except for a dry run"`
 	Override []string `json:"override,omitempty" maxItems:"19" doc:"the IDs of the rules to override"`
 	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps, and check the preconditions and endpoints, without changing anything"`
 	// Hash is the hash from a dry run; the execution is refused if the plan, the primaries or the
@@ -43,7 +43,7 @@ type DrillView struct {
 	From          time.Time `json:"from,omitzero" doc:"the earliest start of the next scheduled run; absent if none is scheduled"`
 	Until         time.Time `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
 	BlockedReason string    `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
-	Running       uint64    `json:"running,omitempty" doc:"the ID of the drill's execution while it runs"`
+	Running       uint64    `json:"running,omitempty" doc:"the ID of the drill's current run (its execution ID); absent if the drill is not running"`
 	// LastResult is nil if the drill has no result yet, or if the caller may not read that result.
 	LastResult *DrillResult `json:"last,omitempty"`
 }
@@ -67,8 +67,8 @@ type DrillHistoryBody struct {
 
 // DrillRequest gives the author and the reason of an operation on a drill, such as starting it.
 type DrillRequest struct {
-	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason string `json:"reason" doc:"recorded in the audit log"`
+	By     string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
 }
 
 // DrillSkipRequest skips one scheduled run of a drill.
@@ -90,7 +90,7 @@ type ExecutionBody struct {
 	// and contains the results of its initial checks.
 	Execution  *Execution        `json:"execution"`
 	Waiting    map[string]string `json:"waiting,omitempty" doc:"what each waiting step is waiting for, by step ID"`
-	CanApprove []string          `json:"can_approve,omitempty" doc:"the approval steps that the caller can approve now; present only in the response to a read"`
+	CanApprove []string          `json:"can_approve,omitempty" doc:"the approval steps that the caller can approve now; present only in the response to a GET request"`
 	// Queued is true for an abort without a Raft leader. This witness resumes client traffic on its
 	// own, and commits the abort when there is a leader again.
 	Queued    bool           `json:"queued,omitempty"`
@@ -121,14 +121,14 @@ type AbortRequest struct {
 	// Rollback also moves the clusters back, and powers on the hosts that fence steps have powered
 	// off; this requires the same permissions as starting the execution.
 	Rollback bool   `json:"rollback,omitempty"`
-	By       string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason   string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
+	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason   string `json:"reason" minLength:"1" doc:"the reason for the request, which is recorded in the audit log"`
 }
 
 // PauseRequest pauses or resumes an execution.
 type PauseRequest struct {
-	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
+	By     string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason string `json:"reason" minLength:"1" doc:"the reason for the request, which is recorded in the audit log"`
 }
 
 // ReportNoteRequest adds a note to a report, for information that only an operator can supply.
@@ -139,19 +139,19 @@ type ReportNoteRequest struct {
 	Text   string `json:"text" maxLength:"500"`
 	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"the owner of an action item"`
 	Due    string `json:"due,omitempty" maxLength:"10" doc:"the due date of an action item, such as 2027-03-31"`
-	By     string `json:"by,omitempty" doc:"who makes the request; if the caller is authenticated, the caller's account name is recorded instead"`
-	Reason string `json:"reason,omitempty" doc:"recorded in the audit log"`
+	By     string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
+	Reason string `json:"reason,omitempty" doc:"the reason for the request, which is recorded in the audit log"`
 }
 
 // TasksBody lists the running steps that one agent has to perform.
 type TasksBody struct {
 	Meta
-	Tasks []Task `json:"tasks" doc:"the recovery plan steps that this agent must run. Before you start or stop a task, read this list with consistent=true. Never run two tasks with the same key"`
+	Tasks []Task `json:"tasks" doc:"the recovery plan steps that this agent must run. Before you start or stop a task, request this list with consistent=true, so that it is up to date. Run each task only once, and use its key field to recognize it"`
 }
 
 // TaskOutcomeResponse is the response to a [TaskOutcome]. Only the first outcome of a step is
 // recorded.
 type TaskOutcomeResponse struct {
 	Meta
-	Accepted bool `json:"accepted" doc:"false if the step had already ended"`
+	Accepted bool `json:"accepted" doc:"true if the reported outcome was recorded; false if it was ignored because the step had already ended"`
 }

@@ -36,8 +36,8 @@ type Request struct {
 	Rule   string `json:"rule,omitempty" doc:"the rule that refused the request"`
 	// Message explains the status for operators.
 	Message        string     `json:"message,omitempty"`
-	Action         string     `json:"action,omitempty" doc:"the power action that the request waits for"`
-	PowerOffAction string     `json:"off,omitempty" doc:"the action that powered the host off during a reboot"`
+	Action         string     `json:"action,omitempty" doc:"the ID of the power action (such as a power-off) that the request is waiting for"`
+	PowerOffAction string     `json:"off,omitempty" doc:"for a reboot request: the ID of the action that powered the host off"`
 	Approvals      []Approval `json:"approvals,omitempty"`
 	// Execution is the ID of the recovery plan execution that submitted the request, or 0.
 	Execution uint64 `json:"execution,omitempty"`
@@ -90,7 +90,7 @@ type Action struct {
 	PlannedAt time.Time `json:"planned"`
 	// EndedAt is zero while the action is pending.
 	EndedAt    time.Time `json:"ended,omitzero"`
-	Cancelable bool      `json:"revocable,omitempty" doc:"true if no command has been sent to a fence device yet"`
+	Cancelable bool      `json:"revocable,omitempty" doc:"true if the action can still be canceled, because no command has been sent to a fence device yet"`
 	// DeferIf names a condition under which a power-off ends without a command to the device:
 	// host-answers, device-answers, or "" for none.
 	DeferIf string `json:"defer_if,omitempty"`
@@ -106,7 +106,7 @@ type Preview struct {
 	DecisiveRule string `json:"deciding_rule"`
 	// Findings lists the rules in the order of evaluation.
 	Findings []Finding `json:"findings"`
-	Decision *Decision `json:"plan,omitempty" doc:"what the witnesses would decide to do; absent if the request would have to wait"`
+	Decision *Decision `json:"plan,omitempty" doc:"the actions that the witnesses would take; absent if they would have to wait before deciding"`
 }
 
 // Decision describes the actions that the Raft leader has chosen for a cluster or a request. A
@@ -127,7 +127,7 @@ type Decision struct {
 	// Refuse is true if Rule refuses the request.
 	Refuse        bool   `json:"refuse,omitempty"`
 	AwaitApproval bool   `json:"needs_approval,omitempty" doc:"the request needs an approval"`
-	JoinAction    string `json:"joins_action,omitempty" doc:"a pending action that already does what the request asks for"`
+	JoinAction    string `json:"joins_action,omitempty" doc:"the ID of an identical action that is already pending. The request waits for that action instead of starting a new one"`
 }
 
 // PlannedAction is one action of a decision.

@@ -27,7 +27,7 @@ type LastDrill struct {
 // OpenAlert is the summary of an unresolved [Alert].
 type OpenAlert struct {
 	ID             uint64 `json:"id"`
-	Text           string `json:"text" doc:"the most severe condition of the alert"`
+	Text           string `json:"text" doc:"a description of the most severe problem that the alert covers"`
 	Severity       string `json:"severity" enum:"info,warning,critical"`
 	AcknowledgedBy string `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert has worsened since"`
 }
@@ -37,7 +37,7 @@ type PendingApproval struct {
 	// Execution and Request are the IDs of the waiting execution and request. The one that does not
 	// apply is 0.
 	Execution uint64 `json:"execution,omitempty"`
-	Step      string `json:"step,omitempty" doc:"the ID of the approval step in the execution"`
+	Step      string `json:"step,omitempty" doc:"the ID of the approval step in the running recovery plan"`
 	Request   uint64 `json:"request,omitempty"`
 	Text      string `json:"text" doc:"what needs approval, and the reason that its author gave"`
 	By        string `json:"by" doc:"the user who made the request, and who therefore cannot approve it"`
@@ -53,7 +53,7 @@ type Activity struct {
 	Execution  uint64 `json:"execution,omitempty"`
 	Cluster    string `json:"cluster,omitempty"`
 	Transition uint64 `json:"run,omitempty" doc:"the ID of the failover or switchover in the cluster's history"`
-	Paused     bool   `json:"paused,omitempty" doc:"the execution is waiting for an operator to resume or abort it"`
+	Paused     bool   `json:"paused,omitempty" doc:"true if the recovery plan is paused until an operator resumes or aborts it"`
 	// Text describes the activity for operators.
 	Text string `json:"text"`
 }

@@ -33,7 +33,7 @@ const (
 
 // Task is a running step of a recovery plan that an agent has to perform.
 type Task struct {
-	Key string `json:"key" doc:"identifies this run of the step. Never run two tasks with the same key"`
+	Key string `json:"key" doc:"the unique ID of this task. An agent must run the task only once, even if it receives the same key again"`
 	// Execution is the ID of the execution that contains the step.
 	Execution uint64 `json:"execution"`
 	// Plan is the name of the recovery plan.
@@ -47,17 +47,17 @@ type Task struct {
 	Target      TaskMember `json:"target,omitzero" doc:"the member to which the resources move"`
 	// Members lists the members of the cluster.
 	Members []TaskMember `json:"members,omitempty"`
-	Fault   *TaskFault   `json:"fault,omitempty" doc:"for a network step: the fault to check, start or end"`
+	Fault   *TaskFault   `json:"fault,omitempty" doc:"the network fault (a partition or a delay) that a drill simulates; present only for a network step"`
 }
 
 // TaskFault describes the network fault of a partition or delay drill on one host. The fault
 // affects the traffic between that host and its peers, and between that host and the witnesses.
 type TaskFault struct {
-	Action       string     `json:"action" enum:"check,begin,end" doc:"what the agent does with the fault"`
+	Action       string     `json:"action" enum:"check,begin,end" doc:"whether the agent must check, begin or end the simulated network fault"`
 	Seconds      float64    `json:"seconds" doc:"how long the fault lasts"`
-	DelaySeconds float64    `json:"delay_seconds,omitempty" doc:"the added delay of each packet; absent for a partition"`
-	Peers        []TaskPeer `json:"peers,omitempty" doc:"the hosts on the other side of the fault"`
-	CleanUp      bool       `json:"clean_up,omitempty" doc:"the drill has ended early, so only remove the fault"`
+	DelaySeconds float64    `json:"delay_seconds,omitempty" doc:"the delay in seconds that the drill adds to each network packet; absent if the drill simulates a partition"`
+	Peers        []TaskPeer `json:"peers,omitempty" doc:"the hosts whose traffic with this host is blocked or delayed during the drill"`
+	CleanUp      bool       `json:"clean_up,omitempty" doc:"true if the drill has ended early, so the agent must only remove the simulated network fault"`
 }
 
 // These are the values of [TaskFault.Action].
@@ -88,7 +88,7 @@ type TaskStep struct {
 	ID string `json:"id"`
 	// Kind is the type of the step, such as [StepHook] or [StepCheck].
 	Kind    string `json:"kind"`
-	Command string `json:"command,omitempty" doc:"for a step of the kind hook: the name of a command in the agent's configuration"`
+	Command string `json:"command,omitempty" doc:"the name of the command that a hook step runs. The command is defined in the agent's configuration"`
 }
 
 // TaskMember is the location of a cluster member.

@@ -5,8 +5,8 @@ import "time"
 // ReplicationTraffic is the replication volume between sites that one witness has measured since
 // it started.
 type ReplicationTraffic struct {
-	Links      []SiteTraffic       `json:"links" doc:"the total for each pair of sites"`
-	Unmeasured []UnmeasuredTraffic `json:"unmeasured" doc:"the replication whose volume is unknown, and is missing from the totals"`
+	Links      []SiteTraffic       `json:"links" doc:"the total replication volume for each pair of sites"`
+	Unmeasured []UnmeasuredTraffic `json:"unmeasured" doc:"the replication traffic that could not be measured. It is not included in the totals"`
 }
 
 // SiteTraffic is the replication volume from one site to another.
@@ -26,10 +26,10 @@ type ClusterTraffic struct {
 
 // TrafficVolume is an amount of replicated data and its cost.
 type TrafficVolume struct {
-	Bytes       int64     `json:"bytes" doc:"the WAL that the replicas have received, without protocol overhead"`
+	Bytes       int64     `json:"bytes" doc:"the bytes of WAL that the replicas have received, without protocol overhead"`
 	Since       time.Time `json:"since" doc:"the start of the measurement"`
 	Cost        *float64  `json:"cost,omitempty" doc:"the cost of these bytes at the current egress price; absent without a price"`
-	MonthlyCost *float64  `json:"monthly_cost,omitempty" doc:"the projected cost of 30 days at the average rate; absent without a price, and in the first hour of the measurement"`
+	MonthlyCost *float64  `json:"monthly_cost,omitempty" doc:"the projected cost for 30 days at the average traffic rate. It is absent if no egress price is configured, or if less than one hour has been measured"`
 }
 
 // UnmeasuredTraffic names a cluster whose replication volume between sites is not fully known.

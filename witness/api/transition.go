@@ -16,7 +16,7 @@ type PendingFence struct {
 	// Attempts counts the power-offs that ended without confirmation.
 	Attempts  int    `json:"attempts"`
 	BlockedBy string `json:"blocked_by,omitempty" doc:"the rule that blocks the failover"`
-	LastError string `json:"last_error,omitempty" doc:"why the last attempt was not confirmed"`
+	LastError string `json:"last_error,omitempty" doc:"the error of the last fencing attempt, which did not confirm that the host is off"`
 }
 
 // Release describes how the last epoch ended. An epoch is the period in which one member is the

@@ -9,9 +9,9 @@ type BackupStatus struct {
 	Dir        string `json:"dir,omitempty" doc:"the backup directory on this witness"`
 	// Copies is the number of backup files in Dir.
 	Copies  int       `json:"copies"`
-	Last    time.Time `json:"last,omitzero" doc:"the last time at which the newest backup still matched the witness's data"`
+	Last    time.Time `json:"last,omitzero" doc:"when the newest backup was last known to be up to date"`
 	LastAge float64   `json:"last_age,omitempty" doc:"seconds since that time"`
-	Overdue bool      `json:"late" doc:"the newest backup is older than the configuration allows"`
+	Overdue bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
 	Error   string    `json:"error,omitempty" doc:"why the last attempt failed"`
 }
 
@@ -59,7 +59,7 @@ type ConfirmSettingsRequest struct {
 type MembershipRequest struct {
 	// By is the author of the request, for the audit log.
 	By       string   `json:"by,omitempty" maxLength:"200"`
-	Reason   string   `json:"reason,omitempty" maxLength:"200" doc:"recorded in the audit log"`
+	Reason   string   `json:"reason,omitempty" maxLength:"200" doc:"the reason for the request, which is recorded in the audit log"`
 	Override []string `json:"override,omitempty" maxItems:"10" doc:"the IDs of the rules to override; rules that protect the quorum cannot be overridden"`
 	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps without changing anything"`
 }
@@ -86,7 +86,7 @@ type WitnessAddressRequest struct {
 // InviteRequest creates an invitation, with which a new witness can join the witness cluster.
 type InviteRequest struct {
 	Name    string  `json:"name,omitempty" maxLength:"63" doc:"the name of the new witness; if omitted, any witness can use the invitation"`
-	Address string  `json:"address,omitempty" maxLength:"255" doc:"the address of the new witness; the address of an existing witness is refused"`
+	Address string  `json:"address,omitempty" maxLength:"255" doc:"the address of the new witness, which must differ from the addresses of the existing witnesses"`
 	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which the invitation is valid; the default is one hour"`
 	// By is the author of the request, for the audit log.
 	By string `json:"by,omitempty" maxLength:"200"`
@@ -125,7 +125,7 @@ type CertResponse struct {
 // CertsBody lists the certificates that the witnesses have issued or use.
 type CertsBody struct {
 	Meta
-	HasCA            bool              `json:"has_ca" doc:"the witnesses have their own certificate authority, and can issue certificates"`
+	HasCA            bool              `json:"has_ca" doc:"true if the witnesses have their own certificate authority, and can issue certificates"`
 	Certificates     []*Certificate    `json:"certificates"`
 	OwnerStatus      map[string]string `json:"owner_status" doc:"the status of each certificate's owner, by serial number, such as disabled or removed"`
 	PendingWitnesses []PendingWitness  `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet"`

@@ -98,7 +98,8 @@ func (s *Trail) AllCollectorProgress() []*ForwardProgress {
 func (s *Trail) CollectorWarnings() (out []string) {
 	for _, progress := range s.collectorProgress.All() {
 		if progress.Stage != ForwardOK {
-			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. "+
+			out = append(out, fmt.Sprintf("audit collector %s is behind. "+
+				"It has received the events up to number %d of %d. "+
 				"Cause: %s", progress.Collector, progress.Seq, s.LastEventSeq(), progress.Reason))
 		}
 	}
@@ -134,8 +135,8 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 		return
 	case progress.Seq < old.Seq || progress.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"a confirmation that event %d reached audit collector %s was ignored. "+
-				"The event number must be between %d (already confirmed) and %d (the newest event)",
+			"the delivery of event %d to audit collector %s was not recorded, because the event number is out of "+
+				"range. Events up to %d are already recorded as delivered, and the newest event is %d",
 			progress.Seq, progress.Collector, old.Seq, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:

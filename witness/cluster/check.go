@@ -62,8 +62,8 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"the request could not be merged with the identical power action %s, "+
-					"because that action has already ended",
+				"the request was meant to share the result of an identical power action (%s), but that action has "+
+					"already ended",
 				decision.JoinAction)
 		}
 	}
@@ -156,7 +156,7 @@ func checkPowerOn(s *Registry, decision *Decision, planned *PlannedAction) *entr
 			return err
 		}
 	} else if !isRequested(s, decision, planned) {
-		return entry.Unsafef("the power-on was not started, because it does not match the request")
+		return entry.Unsafef("the power-on was not started, because the request asks for a different action or host")
 	}
 	if planned.RevokeLease {
 		return entry.Unsafef("internal error: the witnesses discarded a power-on that would also have revoked the " +
@@ -230,7 +230,8 @@ func checkPowerOff(s *Registry, c *Cluster, decision *Decision, planned *Planned
 	}
 	if decision.Request != 0 {
 		if planned.RevokeLease || !isRequested(s, decision, planned) {
-			return entry.Unsafef("the power-off was not started, because it does not match request %d",
+			return entry.Unsafef("the power-off was not started, because request %d asks for a different "+
+				"action or host",
 				decision.Request)
 		}
 		// The Raft leader has evaluated the other rules, which the request may override.

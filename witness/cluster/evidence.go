@@ -78,7 +78,7 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 				"and add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Kind, c.Name)
 			*e = EvidenceStatus{
 				Kind: e.Kind,
-				Reason: fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped. "+
+				Reason: fmt.Sprintf("%s does not accept `%s` as evidence that a failed member has stopped. "+
 					"That safeguard is not listed in the cluster's `accepted_evidence` setting", c.Name, e.Kind),
 				NextSteps: []api.Remedy{{Text: fix}},
 			}

@@ -147,7 +147,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	case former.MayWrite(v.Now):
 		return item, subject + " is being fenced. It may still accept writes and has not stepped down"
 	case c.MemberNamed(former.Member) != nil:
-		return nil, subject + " has not stepped down yet, but is connected to the witnesses again"
+		return nil, subject + " has not stepped down yet. " +
+			"It is not being fenced, because it is connected to the witnesses again"
 	case former.WatchdogArmed:
 		return nil, subject + " is expected to be stopped by its watchdog. " +
 			"It will be fenced only if it is found to accept writes"

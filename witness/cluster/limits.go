@@ -81,8 +81,7 @@ func checkFenceSpread(s *Registry, c *Cluster, now entry.Time, host string) (boo
 		Rule:    "fence.blast-radius",
 		Verdict: health.VerdictOf(ok),
 		Inputs:  fmt.Sprintf("hosts=%d members=%d window=%s", hostsPoweredOff, memberCount, window),
-		Text: fmt.Sprintf("if %s were powered off too, "+
-			"%d of the %d hosts of %s would have been powered off within %s. The limit is %d",
+		Text: fmt.Sprintf("including %s, %d of the %d hosts of %s would be powered off within %s. The limit is %d",
 			host, hostsPoweredOff, memberCount, c.Name, window, max(memberCount/2, 2)),
 	}
 }
@@ -159,6 +158,6 @@ func FormatBlastRadius(ok bool, c *Cluster, host string, off int) string {
 	if ok {
 		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s powered on", host, total-off-1, total, c.Name)
 	}
-	return fmt.Sprintf("fencing %s would leave only %d of %d hosts of %s powered on, and at least half must stay on",
+	return fmt.Sprintf("fencing %s would leave only %d of %d hosts of %s powered on. At least half must stay on",
 		host, total-off-1, total, c.Name)
 }

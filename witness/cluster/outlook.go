@@ -273,8 +273,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 			"No witness has reached that API on " + strings.Join(unreached, ", ")
 		assessment.NextSteps = []api.Remedy{
 			{
-				Text: "let the witnesses send GET /patroni to every member without a client certificate, " +
-					"or set up a watchdog",
+				Text: "on every member, allow the witnesses to call GET /patroni without a client certificate. " +
+					"Alternatively, set up a watchdog",
 			},
 		}
 		return assessment
@@ -307,7 +307,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case !canPowerOff && hasDevice && failure.Scenario == ScenarioHost:
 		assessment.Cause = health.CauseFenceUnavailable
 		assessment.Reason = fmt.Sprintf("no witness can fence %s at the moment. "+
-			"Failover is still automatic without fencing", failure.Host)
+			"Failover is still automatic, because the cluster can also fail over without fencing", failure.Host)
 		assessment.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + failure.Host}}
 	}
 	return assessment

@@ -235,7 +235,7 @@ func (v View) decidePowerOn(name string) *Decision {
 // refuses the power-on unless the host is fenced and the power-on is safe and due.
 func checkAutoPowerOn(s *Registry, planned *PlannedAction) *entry.Error {
 	if !s.Host(planned.Host).Fenced {
-		return entry.Unsafef("the host is not powered on automatically, because it is not fenced")
+		return entry.Unsafef("the automatic power-on was skipped, because the host is not fenced")
 	}
 	if blocker := s.checkPowerOnDue(planned.Host, s.Now); blocker != nil {
 		return entry.Unsafef("%s", blocker.toFinding(planned.Host).Text)

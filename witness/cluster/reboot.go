@@ -44,7 +44,7 @@ func (q *RequestEvaluator) evaluateReboot() {
 	}
 	q.Decide("reboot.off",
 		fmt.Sprintf("%[2]s is being powered off for a reboot that %[1]s requested%[3]s",
-			q.Request.By, name, message.Comment(q.Request.Reason)),
+			q.Request.By, name, message.CommentSentence(q.Request.Reason)),
 		PlannedAction{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 

@@ -83,8 +83,8 @@ func (tx Tx) checkAnnounced(cmd Txn, leases []int64) *entry.Error {
 			return &entry.Error{
 				Code: entry.CodeLeaderKeyProtected,
 				Rule: "release.late",
-				Msg: "the leader key was not deleted, " +
-					"because the primary reclaimed it before the deletion took effect",
+				Msg: "the leader key was not deleted, because the primary took the key again before the " +
+					"deletion took effect",
 			}
 		}
 		if !marked {

@@ -53,7 +53,8 @@ func (q *RequestEvaluator) evaluateConfirmOff() {
 		return
 	}
 	q.Decide("confirm.operator",
-		fmt.Sprintf("%s confirmed that %s is off%s", q.Request.By, q.Request.Host, message.Comment(q.Request.Reason)),
+		fmt.Sprintf("%s confirmed that %s is off%s",
+			q.Request.By, q.Request.Host, message.CommentSentence(q.Request.Reason)),
 		PlannedAction{Kind: q.Request.Kind, Host: q.Request.Host})
 }
 
@@ -87,7 +88,7 @@ type RequestEvaluator struct {
 func (q *RequestEvaluator) Require(ok bool, f health.Finding) bool {
 	if !ok && q.Request.Overrides(f.Rule) {
 		f.Verdict = health.Overridden
-		f.Text += ". Overridden by " + q.Request.By + message.Comment(q.Request.Reason)
+		f.Text += ". Overridden by " + q.Request.By + message.CommentSentence(q.Request.Reason)
 		if !slices.Contains(q.overriddenRules, f.Rule) {
 			q.overriddenRules = append(q.overriddenRules, f.Rule)
 		}
@@ -164,7 +165,7 @@ func (q *RequestEvaluator) evaluateFenceOff() {
 		return
 	}
 	q.Decide("fence.request",
-		fmt.Sprintf("%s requested a power-off of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
+		fmt.Sprintf("%s requested a power-off of %s%s", q.Request.By, name, message.CommentSentence(q.Request.Reason)),
 		PlannedAction{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 
@@ -235,7 +236,7 @@ func (q *RequestEvaluator) evaluateFenceOn() {
 		return
 	}
 	q.Decide("unfence.request",
-		fmt.Sprintf("%s requested a power-on of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
+		fmt.Sprintf("%s requested a power-on of %s%s", q.Request.By, name, message.CommentSentence(q.Request.Reason)),
 		PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(q.View.Hosts(), name, "")})
 }
 

@@ -87,7 +87,7 @@ func parsePatroniAPIURL(member *kv.KeyValue) string {
 // NextSteps returns the step that adds the cluster to the configuration.
 func (u UnconfiguredCluster) NextSteps() []api.Remedy {
 	return []api.Remedy{{
-		Text:    "add the cluster to the configuration, using the REST API of any of its members:",
+		Text:    "add the cluster to the configuration. Pass the URL of Patroni's REST API on any of its members:",
 		Command: "witnessctl cluster adopt " + textutil.OrDefault(u.APIURL, "http://HOST:8008"),
 	}}
 }

@@ -167,7 +167,8 @@ func diagnoseOneWayConnection(impairment *health.Impairment, peer *peerInfo, add
 	if at != "" && at != addr {
 		impairment.Cause, impairment.Peer = health.ImpairedAddressMismatch, at
 		impairment.Reason = fmt.Sprintf(
-			"is not receiving the Raft log, because it is at %s and the other witnesses connect to %s", at, addr,
+			"is not receiving the Raft log, because its address is %s, but the other witnesses connect to %s",
+			at, addr,
 		)
 		return
 	}

@@ -141,8 +141,9 @@ func (r *rollback) formatEvent(name string) string {
 	if r.GenerationOnly {
 		was = "may have been"
 	}
-	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d (%s). "+
-		"It compared its Raft log with the other witnesses before it voted again", name, was, r.FoundIndex, r.Evidence)
+	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d. "+
+		"It compared its Raft log with the other witnesses before it voted again. How this was detected: %s",
+		name, was, r.FoundIndex, r.Evidence)
 	if r.FirstLostIndex > 0 {
 		return text +
 			fmt.Sprintf(". Committed entries %d to %d and the decisions in them are lost",

@@ -256,7 +256,7 @@ func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) 
 		if !crashedVersions[statuses[name].Version] {
 			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
 				"%[1]s runs a Quorate version that has not crashed at this entry. "+
-				"Try that version on the witnesses that crash",
+				"Instead of skipping the entry, install that version on the witnesses that crash",
 				name)
 		}
 	}
@@ -363,7 +363,8 @@ func (n *Node) agreeToSkip(at position) error {
 		return err
 	}
 	n.stores.log.setSkippedEntries(record.Skipped)
-	n.opts.Log.Warn("all witnesses have agreed to skip a Raft log entry", "index", at.Index, "term", at.Term)
+	n.opts.Log.Warn("all witnesses have agreed to skip a Raft log entry, so it will not be applied",
+		"index", at.Index, "term", at.Term)
 	return CancelSkip(n.opts.DataDir)
 }
 

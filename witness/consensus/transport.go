@@ -28,7 +28,7 @@ const handshakeTimeout = 5 * time.Second
 var (
 	// These two errors end a connection without being reported as a rejection, because the peer has
 	// done nothing wrong.
-	errProbed          = errors.New("the connection was only a check by another witness that this witness is running")
+	errProbed          = errors.New("another witness connected only to check that this witness is running")
 	errRollbackPending = errors.New(
 		"this witness was rolled back to an earlier state. " +
 			"It cannot vote until it has compared its Raft log with the other witnesses",

@@ -69,7 +69,8 @@ receivers:
 		result = getJSON[api.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].LastResult
 		return result != nil
 	})
-	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob acknowledged the test alert (reason: awake)",
+	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED",
+		"bob acknowledged the test alert. Reason given: awake",
 		"receiver anna accepted", "receiver bob accepted")
 }
 

@@ -30,7 +30,7 @@ var WitnessChecks = []Check[*WitnessResponses]{
 	},
 	{
 		ID:          "stale-witness-address",
-		Description: "this client does not use a former address of a witness",
+		Description: "this client has no outdated witness address",
 		Run:         checkFormerAddresses,
 	},
 	{

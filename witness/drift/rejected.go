@@ -36,7 +36,7 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 			diff.NextSteps = []api.Remedy{
 				{
 					Text: "copy corosync.conf from one of the cluster's nodes. " +
-						"Use the copy to update the cluster's configuration and certificate:",
+						"Then use that file to update the cluster's configuration and certificate in Quorate:",
 					Command: "witnessctl cluster adopt --corosync corosync.conf",
 				},
 			}

@@ -12,7 +12,7 @@ import (
 // the person whom the caller named, which is not verified. Neither field replaces the other.
 type Attribution struct {
 	Principal   string `json:"principal,omitempty" doc:"the authenticated user or service account"`
-	By          string `json:"by,omitempty" doc:"the name that the caller gave; it is not verified"`
+	By          string `json:"by,omitempty" doc:"the name of the operator, as stated by the caller; it is not verified"`
 	Reason      string `json:"reason,omitempty"`
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`

@@ -78,7 +78,7 @@ func (tx *Tx) Author() string {
 	return ""
 }
 
-// ReasonSuffix returns the end of a sentence that gives the reason and the ticket of the current
+// ReasonSuffix returns a suffix for a sentence, with the reason and the ticket of the current
 // entry. A reason in the command itself takes precedence.
 func (tx *Tx) ReasonSuffix(reason string) message.Message {
 	attribution := cmp.Or(tx.Attribution, &Attribution{})

@@ -116,13 +116,13 @@ type CauseInfo struct {
 var Causes = []CauseInfo{
 	{
 		CauseReady, Protected,
-		"failover is automatic and safe if the primary's host fails, even together with its BMC or its whole site. " +
+		"failover is automatic and safe if the primary's host fails, even if its BMC or its whole site fails too. " +
 			"For the witness cluster, this status means that one more witness can fail without a loss of quorum",
 		"",
 	},
 	{
 		CauseEvidenceLost, Partial,
-		"a failover can no longer rely on synchronous replication or on a watchdog to prevent split-brain",
+		"a protection against split-brain (synchronous replication or a watchdog) is no longer available for failovers",
 		"restore synchronous replication or the watchdog. " +
 			"If you no longer use that protection, remove it from `accepted_evidence`",
 	},
@@ -155,7 +155,7 @@ var Causes = []CauseInfo{
 	{
 		CauseReplicaAPIUnreachable, Partial,
 		"no witness has reached Patroni's REST API on the standbys. " +
-			"With quorum-based synchronous replication, a failover needs that API",
+			"A failover needs that API, because the cluster uses quorum-based synchronous replication",
 		"open Patroni's REST port to the witnesses",
 	},
 	{
@@ -182,8 +182,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseUnfenced, Unfenced,
-		"fencing is disabled (`fencing: none`, or `off` for corosync), " +
-			"so failover relies on lease expiry or on Pacemaker alone",
+		"fencing is disabled, so failover relies only on lease expiry (`fencing: none`) " +
+			"or, in a corosync cluster, only on Pacemaker (`fencing: off`)",
 		"",
 	},
 	{
@@ -241,7 +241,7 @@ var Causes = []CauseInfo{
 	{
 		CauseVoteNotTransferable, Unprotected,
 		"a failed corosync node would keep the quorum device's vote until an operator fences the node. " +
-			"This affects the algorithm `2nodelms`, and `lms` with `wait_for_all`",
+			"This happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
 		"use `fencing: proactive` with tested fence devices, or switch to the `ffsplit` algorithm. " +
 			"If wait_for_all is off in corosync.conf, you can instead set `wait_for_all: no` in Quorate",
 	},
@@ -266,7 +266,7 @@ var Causes = []CauseInfo{
 	{
 		CauseSelfFencing,
 		Failover,
-		"a corosync node has lost quorum, and Pacemaker waits until it is powered off or SBD has reset it",
+		"a corosync node has lost quorum, and Pacemaker is waiting until the node is powered off or reset by SBD",
 		"",
 	},
 	{CauseElecting, Failover, "the old primary has lost its role, and a replica is being promoted", ""},

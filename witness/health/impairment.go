@@ -97,7 +97,7 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedAddressRejected:
 		return []api.Remedy{{
 			Text: "give " + name + " its old address again, or an unused address that the other witnesses can reach. " +
-				"The witnesses start using the address automatically. To verify, run:",
+				"The other witnesses switch to that address automatically. To verify, run:",
 			Command: "witnessctl witness list",
 		}}
 	case ImpairedAddressMismatch:

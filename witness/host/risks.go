@@ -143,7 +143,7 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
 			"%s is the only fence device of %s. If the host and the device fail together, "+
 				"automatic failover relies on synchronous replication or a watchdog. "+
-				"Adding a PDU as a second fencing level covers a failed BMC, but not a site failure",
+				"Add a PDU as a second fencing level. It helps if the BMC fails, but not if the whole site fails",
 			switching[0], h.Name)})
 	case len(switching) == 0 && len(h.Fence) > 0:
 		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf(

@@ -305,10 +305,10 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = "there is no sign that overloaded witnesses are the reason why " + host + " appears to be down"
+		finding.Text = host + " appears to be down, and there is no sign that overloaded witnesses caused this"
 	} else {
 		reasons := strings.Join(append(rejections, overloads...), ", ")
-		finding.Text = fmt.Sprintf("%s may still be healthy and only appear to be down: %s", host, reasons)
+		finding.Text = fmt.Sprintf("%s may still be healthy and only appear to be down. Cause: %s", host, reasons)
 	}
 	return ok, finding
 }

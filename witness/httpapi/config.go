@@ -18,7 +18,7 @@ import (
 // ConfigInput is a configuration file as the user wrote it.
 type ConfigInput struct {
 	File    string `query:"file" maxLength:"255" doc:"file name to show in error messages" default:"body"`
-	RawBody []byte `contentType:"application/yaml" doc:"configuration in YAML or JSON. A secret given as ******** keeps its stored value if the other settings of its device are unchanged"`
+	RawBody []byte `contentType:"application/yaml" doc:"configuration in YAML or JSON. To keep a stored secret, write ******** as its value. This works only if the other settings of the device are unchanged"`
 }
 
 // readManifest parses the request body. Errors are reported later, when the manifest is merged or
@@ -30,8 +30,8 @@ func (in *ConfigInput) readManifest() *manifest.Manifest {
 // ChangeInput holds the parameters of every request that changes the configuration.
 type ChangeInput struct {
 	BaseVersion uint64   `query:"base" doc:"configuration version that the change is based on. If the current version differs, the response is a conflict. If omitted, the change applies to the current version"`
-	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. An authenticated user is recorded under their own name"`
-	Confirm     []string `query:"confirm" doc:"comma-separated names of the running services that you allow the change to disrupt. If the change would disrupt another service, it is rejected with rule config.confirm, and the response lists the effects"`
+	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. If the caller is authenticated, the authenticated name is recorded"`
+	Confirm     []string `query:"confirm" doc:"comma-separated names of the running services that the change may disrupt. A change that would disrupt an unlisted service is rejected (rule config.confirm), and the response lists its effects"`
 	DryRun      bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
 	Emergency   bool     `query:"emergency" doc:"skip the ticket, the approval and the freezes that change review requires. A reason is required, and a second user must review the change afterwards"`
 	Precondition
@@ -50,7 +50,7 @@ type removeConfigInput struct {
 type validateInput struct {
 	ConfigInput
 	Replace bool `query:"replace" doc:"validate the file as a replacement for the entire configuration, as with PUT"`
-	Devices bool `query:"devices" doc:"also test the fence devices and run the health checks in the file once, from this witness. A permanent failure is an error. Requires the permission to apply the configuration"`
+	Devices bool `query:"devices" doc:"also test the file's fence devices and health checks once, from this witness. A failure that is not temporary counts as a validation error. Requires the permission to apply the configuration"`
 
 	Receivers bool `query:"receivers" doc:"also test the alert receivers in the file, without sending a notification"`
 }

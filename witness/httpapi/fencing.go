@@ -16,7 +16,7 @@ import (
 
 type actionBody struct {
 	api.Meta
-	Action  *api.Action  `json:"action,omitempty" doc:"power action; absent if the request has not started one yet"`
+	Action  *api.Action  `json:"action,omitempty" doc:"the power-off or power-on; absent if the request has not started one yet"`
 	Request *api.Request `json:"request,omitempty" doc:"request that caused the action"`
 }
 
@@ -36,7 +36,7 @@ type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
 	IdempotencyInput
 	Body struct {
-		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. An authenticated user is recorded under their own name"`
+		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the authenticated name is recorded"`
 		Reason string `json:"reason" doc:"how the operator verified that the host is off"`
 		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key, as in a fencing request"`
 	}
@@ -51,7 +51,7 @@ func (in *confirmInput) accessTarget(*witness.State) access.Target {
 const confirmOffWait = "5s"
 
 type fencesInput struct {
-	State string `query:"state" enum:"fenced,unfenced" doc:"fenced returns only the hosts that are confirmed off, and unfenced returns the other hosts"`
+	State string `query:"state" enum:"fenced,unfenced" doc:"only hosts in this state: fenced (confirmed off) or unfenced (all other hosts)"`
 	ScopeFilter
 	Pagination
 	ReadInput

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 type fenceTestBody struct {
@@ -144,7 +145,7 @@ func summarizeDryRun(v *witness.View, verdict *cluster.Verdict) string {
 		if by == "" || len(v.Alive) > 0 && by == v.Alive[0] {
 			by = "the Raft leader"
 		}
-		return fmt.Sprintf("%s of %s would be executed by %s", item.Kind, item.Host, by)
+		return fmt.Sprintf("the %s of %s would be executed by %s", message.ActionName(item.Kind), item.Host, by)
 	}
 	return verdict.Summary
 }

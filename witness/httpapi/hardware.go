@@ -65,7 +65,7 @@ func (a *API) getHostHardware(
 }
 
 type listContractsInput struct {
-	WithinDays int `query:"within_days" minimum:"1" maximum:"65535" doc:"return only the contracts that have ended or end within this number of days, and count all of them as due"`
+	WithinDays int `query:"within_days" minimum:"1" maximum:"65535" doc:"return only the contracts that have ended or end within this number of days, and include all of them in the totals of contracts due for renewal"`
 	ReadInput
 }
 

@@ -325,7 +325,7 @@ func (a *API) operationTable() map[string][]operation {
 				maxJSONBody: api.MaxMemberReportBytes,
 				register:    serveJSON(a.reportMemberConfig),
 				unavailable: noMemberReports,
-				summary:     "Report the configuration of a member from an agent",
+				summary:     "Report the configuration of a cluster member (called by witness-agent)",
 			},
 			{
 				id:          "replication-traffic",
@@ -397,7 +397,7 @@ func (a *API) operationTable() map[string][]operation {
 				unwatchable: true,
 				register:    serveJSON(a.issueEpochToken),
 				unavailable: errorIf(o.Sign == nil, entry.CodeInvalid, "this witness cannot sign epoch tokens"),
-				summary:     "Get a signed token that names the current primary and its epoch",
+				summary:     "Get a signed token that names the current primary and its epoch (promotion counter)",
 			},
 			{
 				id:         "list-tasks",
@@ -414,7 +414,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionKeys,
 				urgent:     true,
 				register:   serveJSON(a.endTask),
-				summary:    "Report the result of a plan step from an agent",
+				summary:    "Report the result of a recovery plan step (called by witness-agent)",
 			},
 			{
 				id:         "qnetd",
@@ -520,7 +520,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveRaw(a.startFailback),
-				summary:    "Fail back after a plan execution, returning each cluster to its previous primary",
+				summary:    "Fail back after a run of a recovery plan, returning each cluster to its previous primary",
 			},
 		},
 		"leases": {
@@ -593,7 +593,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionRead,
 				urgent:     true,
 				register:   serveState(a.getFence),
-				summary:    "Get a power-off or power-on with its device readings, by action ID or request ID",
+				summary:    "Get a power-off or power-on by action or request ID, with what the devices reported",
 			},
 			{
 				id:          "follow-fence",
@@ -886,7 +886,7 @@ func (a *API) operationTable() map[string][]operation {
 				unwatchable: true,
 				register:    serveRaw(a.getReport),
 				unavailable: noReports,
-				summary:     "Get the signed report of a plan execution or drill",
+				summary:     "Get the signed report of a recovery plan run or a drill",
 			},
 			{
 				id:          "get-year-report",
@@ -1004,7 +1004,7 @@ func (a *API) operationTable() map[string][]operation {
 				routine:     true,
 				register:    serveJSON(a.reportBackup),
 				unavailable: noChecks,
-				summary:     "Report the latest database backup of a cluster from an agent",
+				summary:     "Report the latest database backup of a cluster (called by witness-agent)",
 			},
 		},
 		"events": {
@@ -1122,7 +1122,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission:  access.PermissionRead,
 				register:    serveJSON(a.listDNSPropagation),
 				unavailable: errorIf(o.DNSPropagation == nil, entry.CodeNotFound, dnsDisabledMessage),
-				summary:     "List the DNS resolvers that have fetched a changed record from this witness, and when",
+				summary:     "List which DNS resolvers have fetched a changed record from this witness, and when",
 			},
 			{
 				id:         "list-zone-keys",

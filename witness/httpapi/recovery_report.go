@@ -27,7 +27,7 @@ type yearReportInput struct {
 }
 
 type noteInput struct {
-	ID   uint64 `path:"id" doc:"ID of the execution, or ID of the result of a drill that did not run"`
+	ID   uint64 `path:"id" doc:"ID of the plan execution that the report covers. For a drill that did not run, use the ID of the drill result"`
 	Body api.ReportNoteRequest
 }
 

@@ -120,8 +120,8 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 	switch c := s.Cluster(in.Cluster); {
 	case c == nil || !isAgentsStep:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound,
-			"the result was not accepted. Execution %d has no step %q in cluster %s that is assigned to the agent on "+
-				"%q",
+			"the step result was rejected, because this agent was not asked to run the step. "+
+				"The result was for execution %d, step %q of cluster %s. It came from the agent on %q",
 			in.Execution, textutil.TruncateName(in.Step), in.Cluster, result.Host)
 	case result.From != "" && c.Spec.Member(result.From) == nil:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid,

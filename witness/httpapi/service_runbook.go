@@ -115,7 +115,7 @@ func (a *API) checkCanSignOff(ctx context.Context, s *witness.State, content sig
 			return a.denyAccess(callerOf(ctx), access.Decision{
 				Rule: "access.scope",
 				Reason: "you cannot sign off this runbook, because it includes a plan that you may not view. " +
-					"Ask an approver whose role has no limits",
+					"Ask an approver who may view all clusters",
 			})
 		}
 	}

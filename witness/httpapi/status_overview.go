@@ -20,7 +20,7 @@ import (
 type overviewInput struct {
 	Query  string   `query:"q" maxLength:"63" doc:"only services whose name contains this text, ignoring case"`
 	Status []string `query:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only services with one of these health statuses"`
-	Offset int      `query:"offset" minimum:"0" doc:"number of services to skip. The order changes with their health, so use GET /v1/clusters to page through all services"`
+	Offset int      `query:"offset" minimum:"0" doc:"number of services to skip. Services are sorted by health, so their order can change between pages. For a stable order, use GET /v1/clusters"`
 	Limit  int      `query:"limit" minimum:"1" maximum:"1000" doc:"maximum number of services to return; the default is 50"`
 	ReadInput
 }

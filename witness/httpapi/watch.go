@@ -51,8 +51,8 @@ func watchParams(op *operation) []*huma.Param {
 			In:     "query",
 			Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)},
 			Description: "value of `index` from an earlier response, for long polling. " +
-				"The request waits until the response changes, " +
-				"but may return earlier. With 0, it returns immediately",
+				"The request then waits until the response changes, " +
+				"although it may return earlier. With index=0, the request returns immediately",
 		},
 	}
 	if op.hasOwnWait {

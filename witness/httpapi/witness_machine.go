@@ -140,8 +140,8 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 	}
 	if preview.Risky && n.Leader == n.Name && len(n.Witnesses) > 1 {
 		if err := a.opts.Membership.TransferLeadership(ctx, ""); err != nil {
-			a.log.Warn("cannot make another witness the Raft leader. "+
-				"The new settings are tested anyway, which may cause a leader election", "err", err)
+			a.log.Warn("testing the new appliance settings may cause a Raft election, "+
+				"because the Raft leadership could not be transferred first", "err", err)
 		}
 	}
 	c.DryRun = false

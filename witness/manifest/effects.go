@@ -22,8 +22,8 @@ var changeEffects = map[string]string{
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
-	"hosts.site": "the host's site affects the forecast for a site failure and location-based DNS responses. " +
-		"It also affects user roles that are limited to a site",
+	"hosts.site": "the host's site affects location-based DNS responses, user roles that are limited to a site, " +
+		"and the forecast of what happens if a site fails",
 	"hosts.addresses":     "the DNS names of services on this host return the new addresses immediately",
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
@@ -84,7 +84,8 @@ var changeEffects = map[string]string{
 	"clusters.promote_timeout": "a promotion that takes longer than this is rolled back",
 	"clusters.max_lag":         "a replica that is further behind than this is not promoted",
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
-	"clusters.depends_on":      "recovery plans move the clusters in `depends_on` before they move this cluster",
+	"clusters.depends_on": "recovery plans switch over or fail over the clusters in `depends_on` " +
+		"before this cluster",
 	"clusters.drift": "this setting controls the alerts about differences between the members, " +
 		"and does not affect failovers",
 	"clusters.primary_dns_policy": "this setting controls the TTL of the primary's DNS name, " +
@@ -103,8 +104,8 @@ var changeEffects = map[string]string{
 
 	"+tiers":                 "clusters can be assigned to this tier",
 	"-tiers":                 "clusters can no longer be assigned to this tier",
-	"tiers.rto":              "the downtime of a failover in this tier is compared with this RTO",
-	"tiers.rpo":              "the data loss of a failover in this tier is compared with this RPO",
+	"tiers.rto":              "this RTO is the target for the downtime of a failover in this tier",
+	"tiers.rpo":              "this RPO is the target for the data loss of a failover in this tier",
 	"tiers.approval":         "`approval` controls which requests in this tier need approval from a second user",
 	"tiers.approval_timeout": "a request waits at most this long for approval",
 	"tiers.fence_roles":      "these roles can fence hosts in this tier",
@@ -112,8 +113,9 @@ var changeEffects = map[string]string{
 	"tiers.approve_roles":    "these roles can approve requests in this tier",
 	"tiers.alert_severity":   "the warning and critical alerts about the clusters in this tier get this severity",
 	"tiers.drill_interval":   "a service in this tier is shown as overdue if it has had no drill for this long",
-	"tiers.max_backup_age":   "backup checks in this tier fail after this time, unless they set `max_age`",
-	"tiers.backup_retention": "backups in this tier must allow a restore to this far in the past",
+	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
+		"A check's own `max_age` takes precedence",
+	"tiers.backup_retention": "the backups in this tier must reach back at least this far",
 
 	"+third_parties":      "services and hosts can depend on this third party",
 	"-third_parties":      "services and hosts can no longer depend on this third party",
@@ -124,15 +126,15 @@ var changeEffects = map[string]string{
 		"Its clusters inherit its tier, unless they have their own",
 	"-services": "the service is no longer shown, and its clusters no longer inherit its tier",
 	"services":  "this setting describes the service, and does not affect failovers",
-	"services.tier": "the tier sets the default objectives of the service. " +
-		"Its clusters inherit the tier, unless they have their own",
-	"services.depends_on": "the status of the service follows these dependencies. " +
+	"services.tier": "the tier sets the default objectives of the service, such as RTO and RPO. " +
+		"The service's clusters inherit the tier, unless they have their own",
+	"services.depends_on": "the status of the service depends on these components. " +
 		"The listed clusters inherit the service's tier, unless they have their own",
 	"services.environment": "`environment` marks whether the service is in production",
-	"services.rto":         "the downtime of the service is compared with this RTO",
-	"services.rpo":         "the data loss of the service is compared with this RPO",
 	"services.residency": "only members in the allowed jurisdictions can be promoted. " +
 		"A running primary is not stopped",
+	"services.rto": "this RTO is the target for the downtime of the service",
+	"services.rpo": "this RPO is the target for the data loss of the service",
 
 	"+zones":             "the witnesses serve this DNS zone",
 	"-zones":             "the witnesses refuse DNS queries for this zone",
@@ -205,11 +207,11 @@ var changeEffects = map[string]string{
 	"+endpoints": "recovery plans can use this endpoint. " +
 		"It is also added to the plan that Quorate creates automatically for the endpoint's cluster",
 	"-endpoints": "recovery plans can no longer use this endpoint",
-	"endpoints": "the next plan step for this endpoint uses the new settings. " +
+	"endpoints": "the next recovery plan step for this endpoint uses the new settings. " +
 		"Test them with `witnessctl plan run PLAN --dry-run`",
 
 	"+plans": "the plan can be run. Preview it with `witnessctl plan run PLAN --dry-run`",
-	"-plans": "the plan can no longer be started. Running executions continue",
+	"-plans": "the plan can no longer be started. Runs that have already started continue",
 	"plans":  "future runs of the recovery plan use the changed plan",
 
 	"+freezes": "planned switchovers are blocked during this freeze, unless an operator overrides it",
@@ -220,8 +222,8 @@ var changeEffects = map[string]string{
 	"-rules": "the rule no longer blocks any plan step",
 	"rules":  "the steps of recovery plans are checked against the changed rule",
 
-	"+drills": "if the drill has an `interval`, it runs in its next available window. " +
-		"`witnessctl drill list` shows when",
+	"+drills": "if the drill has an `interval`, it runs automatically in its next available time window. " +
+		"`witnessctl drill list` shows its next run",
 	"-drills": "the drill no longer runs. Its results are kept",
 	"drills":  "the drill runs with the new settings. `witnessctl drill list` shows its next run",
 
@@ -229,7 +231,7 @@ var changeEffects = map[string]string{
 
 	"+alerts.maintenance_windows": "notifications for matching alerts are suppressed during this maintenance window",
 	"-alerts.maintenance_windows": "this maintenance window no longer suppresses notifications. " +
-		"Those that it held back are now sent",
+		"The notifications that it held back are now sent",
 
 	"+receivers": "the receiver is notified of matching alerts, including open ones. " +
 		"Test it with `witnessctl alert test NAME`",

@@ -49,7 +49,7 @@ func TestMergeIntoLocatesErrors(t *testing.T) {
 		},
 		{
 			"clusters:\n- name: neu\n  kind: patroni\n  members: [{name: pg1, host: db1}, {name: pg2, host: db2}]",
-			`b.yaml:2: cluster "neu" has the same hosts or keys as the existing cluster "demo".`,
+			`b.yaml:2: cluster "neu" has the same hosts or etcd keys as the existing cluster "demo".`,
 		},
 		{
 			"clusters:\n- {name: b, kind: patroni, members: [{name: x, host: nowhere}]}",

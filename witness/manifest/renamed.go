@@ -52,7 +52,7 @@ func (d *Manifest) reportRenamedClusters(base *witness.Config, errs api.ConfigEr
 		path := fmt.Sprintf("clusters[%d]", i)
 		oldLabels[path] = fmt.Sprintf("cluster %q", old)
 		renameErrors = append(renameErrors, host.ValidationError{Path: path + ".name", Msg: fmt.Sprintf(
-			"cluster %q has the same hosts or keys as the existing cluster %q. "+
+			"cluster %q has the same hosts or etcd keys as the existing cluster %q. "+
 				"If you are renaming the cluster, apply the complete configuration with --prune. "+
 				"A rename deletes the old DNS names. Past failovers stay listed under the old cluster name",
 			c.Name, old)})

@@ -278,7 +278,7 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. "+
-		"If it had a vote, its failure would cause a loss of quorum. "+
+		"With a vote, a failure of %[2]s would cause a loss of quorum. "+
 		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 

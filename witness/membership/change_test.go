@@ -208,7 +208,7 @@ func TestEvaluateMembershipChange(t *testing.T) {
 func TestRemovedNames(t *testing.T) {
 	l := memlog.NewEmpty(t)
 	l.DoAtIndex(7, membership.RecordChange{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
-	if len(l.LastEvents) != 1 || !strings.Contains(l.LastEvents[0].Text(), "by anna (reason: its disk died)") {
+	if len(l.LastEvents) != 1 || !strings.Contains(l.LastEvents[0].Text(), "by anna. Reason given: its disk died") {
 		t.Errorf("events %+v", l.LastEvents)
 	}
 	l.Restart()

@@ -13,12 +13,12 @@ type WitnessInfo struct {
 	Peer    string `json:"peer" doc:"address of the peer port"`
 	API     string `json:"api,omitempty" doc:"URL of the HTTP API, if known"`
 	Version string `json:"version,omitempty" doc:"Quorate version, if known"`
-	Alive   bool   `json:"alive" doc:"true if the responding witness has had recent contact with this witness"`
+	Alive   bool   `json:"alive" doc:"true if this witness has recently been in contact with the witness that answered the API request"`
 	Voter   bool   `json:"voter"`
 	Site    string `json:"site,omitempty" doc:"site that the witness reports"`
 
 	Appliance bool               `json:"appliance,omitempty" doc:"true if the witness runs the appliance image, which has no shell access"`
-	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why the witness is unhealthy, although it may respond"`
+	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"reason why the witness is unhealthy; an unhealthy witness may still be reachable"`
 
 	// RoundTrips holds the shortest round-trip times that the witness has measured recently, by
 	// peer name.

@@ -12,8 +12,11 @@ import (
 // maxFirstSentence is the limit for the first sentence of a message, in characters.
 const maxFirstSentence = 100
 
-// sampleName stands for the name of a host, a cluster or a user, and for an operator's comment.
+// sampleName stands for the name of a host, a cluster or a user.
 const sampleName = "billing-db"
+
+// longText stands for text of any length, such as an error or an operator's comment.
+var longText = strings.Repeat("x", maxFirstSentence)
 
 // nestedCodes lists the fields that contain another message. A key is a code and an action of its
 // template. The value matches the codes that the action can print.
@@ -34,17 +37,29 @@ var nestedCodes = map[string]string{
 	"step.event {{.event}}":            `step\.(approved|ended|needs-approval|started)`,
 	"witness.membership {{.change}}":   `witness\.(added|demoted|leader|moved|promoted|removed)`,
 	"witness.settings {{.step}}":       `witness\.settings-.*`,
+
+	// These fields end with an operator's comment.
+	"access.cluster-closed {{.reason}}":    `log\.reason`,
+	"access.principal-removed {{.reason}}": `log\.reason`,
+	"access.principal-set {{.reason}}":     `log\.reason`,
+	"access.reviewed {{.reason}}":          `log\.reason`,
+	"access.token-issued {{.reason}}":      `log\.reason`,
+	"access.token-revoked {{.reason}}":     `log\.reason`,
+	"config.applied {{.reason}}":           `log\.reason`,
+	"log.requester {{.reason}}":            `log\.reason`,
+	"witness.membership {{.reason}}":       `log\.reason`,
+	"cluster.removed {{person .by}}":       `log\.requester`,
+	"drill.skipped {{.by}}":                `log\.requester`,
 }
 
 // sampleValues has the text that an action prints. The first pattern that matches the action
 // applies, and the default is sampleName.
 var sampleValues = []struct{ pattern, text string }{
 	// These fields can have any length, so they must not be part of the first sentence.
-	{`^\{\{\.(cause|doubt|error|loss|problem|result)\}\}`, strings.Repeat("x", maxFirstSentence)},
+	{`^\{\{\.(cause|doubt|error|loss|problem|result)\}\}`, longText},
 	{`^\{\{action `, "power-off confirmation"},
 	{`^\{\{because `, ": " + sampleName},
 	{`^\{\{clock `, "15:04:05 UTC"},
-	{`^\{\{comment `, Comment(sampleName)},
 	{`^\{\{count `, "12 approvals"},
 	{`^\{\{date `, "2006-01-02 15:04"},
 	{`^\{\{signal `, describeSignal("renewal", sampleName, true)},
@@ -128,6 +143,10 @@ func expandAction(t *testing.T, code, action string) (texts []string) {
 			}
 		}
 		return texts
+	}
+	if strings.HasPrefix(action, "{{comment ") {
+		comment := templateFuncs["comment"].(func(string) string)
+		return []string{comment(""), comment(longText)}
 	}
 	for _, sample := range sampleValues {
 		if regexp.MustCompile(sample.pattern).MatchString(action) {

@@ -49,7 +49,7 @@ func catalogEntries(yield func(code, source string) bool) {
 // templateFuncs lists the functions that catalog templates can call.
 var templateFuncs = template.FuncMap{
 	"because": textutil.ReasonSuffix,
-	"comment": Comment,
+	"comment": CommentSentence,
 	"person":  textutil.OrUnnamedUser,
 	"span":    textutil.FormatAge,
 	"days":    textutil.FormatDays,

@@ -14,6 +14,16 @@ func Comment(reason string) string {
 	return " (reason: " + reason + ")"
 }
 
+// CommentSentence is like [Comment], but puts the reason into a sentence of its own, so that a long
+// reason does not lengthen the sentence that it follows. The result starts with a period.
+func CommentSentence(reason string) string {
+	reason = strings.TrimSuffix(strings.TrimSpace(reason), ".")
+	if reason == "" {
+		return ""
+	}
+	return ". Reason given: " + reason
+}
+
 // ActionName returns the noun that messages use for a kind of request or action, such as
 // "fence-off".
 func ActionName(kind string) string {

@@ -33,8 +33,8 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"check", "driver", "cluster",
 		),
 		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
-			"The real lag may be higher. For a lease cluster, the unit is that of the replication position that its "+
-			"members report.",
+			"The real lag may be higher. For a cluster of kind lease, "+
+			"the value is not in bytes but in the unit in which its members report their replication position.",
 			"cluster", "member"),
 		"replication_lag_seconds": newGauge("Age of the oldest write that the replica is missing. "+
 			"The real lag may be higher.", "cluster", "member"),

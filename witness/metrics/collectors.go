@@ -18,8 +18,8 @@ func NewAuditCollector(
 ) prometheus.Collector {
 	return newTableCollector("quorate_audit_", map[string]metric{
 		"last_sequence": newGauge("Sequence number of the newest event in the audit log."),
-		"last_hash": newGauge("First 48 bits of the hash of the newest event. " +
-			"It must be equal on witnesses with the same sequence number."),
+		"last_hash": newGauge("First 48 bits of the hash of the newest event in the audit log. " +
+			"Witnesses that report the same last sequence number must report the same hash."),
 		"archived_sequence": newGauge("Sequence number of the newest event in the audit archive of this witness."),
 		"checkpoint_sequence": newGauge("Sequence number of the newest event that the witness has archived and signed.",
 			"witness"),
@@ -71,8 +71,8 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 // connections of each limiter. The key of limiters is the name of the port.
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"quota_used_ratio": newGauge("Highest usage of a quota for this resource, "+
-			"by one client or by all clients together. At 1, the quota is exhausted.", "port", "resource"),
+		"quota_used_ratio": newGauge("Usage of the fullest quota for this resource, from 0 to 1 (exhausted). "+
+			"Both the per-client quotas and the quota for all clients together are considered.", "port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
 		"connections_authenticated": newGauge("Number of open connections whose client has been identified.", "port"),

@@ -18,7 +18,8 @@ const maxConditions = 500
 // calls all at each scrape, and may reorder the returned slice.
 func NewConditionCollector(all func() []alert.Condition) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"condition": newGauge("1 for each current problem, limited to the 500 most severe. "+
+		"condition": newGauge("One series with the value 1 for each current problem. "+
+			"Only the 500 most severe problems are exported. "+
 			"The suppressed label is true while a recovery plan or a maintenance window suppresses notifications.",
 			"kind", "severity", "subject", "cluster", "site", "tier", "suppressed"),
 		"conditions": newGauge("Number of current problems.", "kind", "severity"),

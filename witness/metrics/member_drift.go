@@ -21,9 +21,10 @@ type MemberReports interface {
 func NewMemberDriftCollector(state func() *witness.State, reports MemberReports) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"member_drift_differences": newGauge("Number of unexpected configuration differences between the members. "+
-			"Absent if none was found but the comparison is incomplete.", "cluster"),
+			"An incomplete comparison that found no difference gives no value instead of 0.", "cluster"),
 		"member_drift_complete": newGauge(
-			"1 if every source was compared on every member. Absent unless the cluster sets drift.enabled.", "cluster",
+			"1 if the configuration drift check has compared all of its configured sources on every member. "+
+				"Absent unless the cluster sets drift.enabled.", "cluster",
 		),
 		"logical_slots": newGauge("Number of logical replication slots on the primary, by whether they would "+
 			"survive a failover (yes, no or unknown). Absent without a recent report.", "cluster", "survives"),

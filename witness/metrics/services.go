@@ -12,8 +12,9 @@ import (
 )
 
 var serviceMetrics = map[string]metric{
-	"service_status": newGauge("1 for the current status of the business service, "+
-		"which is the worst status of its dependencies.", "service", "tier", "environment", "status"),
+	"service_status": newGauge("Current status of the business service, "+
+		"given in the status label of the series with the value 1. "+
+		"A service has the worst status of its dependencies.", "service", "tier", "environment", "status"),
 	"service_rto_seconds": newGauge("Recovery time objective of the service. Absent if it has none.", "service"),
 	"service_rpo_seconds": newGauge("Recovery point objective of the service. Absent if it has none.", "service"),
 	"service_drill_overdue": newGauge("1 if a cluster of the service has had no drill within the "+
@@ -22,7 +23,8 @@ var serviceMetrics = map[string]metric{
 		"or changed since its last sign-off.", "service", "status"),
 	"service_runbook_sign_off_timestamp_seconds": newGauge("Time of the last sign-off of the service's runbook, "+
 		"as a Unix timestamp. Absent if the runbook was never signed off.", "service"),
-	"third_party_status": newGauge("1 for the current status of the third party: up, unknown, suspect or down.",
+	"third_party_status": newGauge("Current status of the third party, "+
+		"given in the status label of the series with the value 1: up, unknown, suspect or down.",
 		"third_party", "status"),
 }
 

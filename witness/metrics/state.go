@@ -75,7 +75,7 @@ var stateMetrics = map[string]metric{
 		"The value is not updated while there is no Raft leader, so it can be in the past.",
 		"drill"),
 	"power_actions_pending": newGauge(
-		"Number of power actions that have been decided and have not finished.",
+		"Number of fencing actions, such as a power-off or power-on, that are waiting or in progress.",
 	),
 	"kv_revision":   newGauge("Current revision of the etcd key-value store."),
 	"kv_size_bytes": newGauge("Size of the etcd key-value store, including its history."),
@@ -88,20 +88,21 @@ var stateMetrics = map[string]metric{
 
 	"cluster_failover_automatic": newGauge("1 if the running cluster would fail over automatically. "+
 		"The scenario label names what fails: host, host-and-bmc or site. "+
-		"If the value is 1, the outcome label is automatic, untested or assumed. "+
-		"If the value is 0, it is manual or unknown.",
+		"The outcome label gives the detail: automatic, untested or assumed for the value 1, "+
+		"and manual or unknown for the value 0.",
 		"cluster", "scenario", "outcome"),
 	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover in the scenario. "+
 		"The evidence label shows how the failover would prove that the old primary has stopped. "+
 		"With thousands of clusters, each scrape updates only some of the estimates.",
 		"cluster", "scenario", "evidence"),
 	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in the scenario, in "+
-		"bytes of WAL. For a lease cluster, the unit is that of the replication position that its members report. "+
+		"bytes of WAL. For a cluster of kind lease, the value is not in bytes but in the unit in which its members "+
+		"report their replication position. "+
 		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),
-	"cluster_evidence_lost": newGauge("1 if the cluster has lost a way to prove that a failed primary has stopped, "+
-		"because its settings changed. The evidence label names the kind of proof.", "cluster", "evidence"),
 	"cluster_residency_violations": newGauge("Number of members that violate data residency. "+
 		"Absent for a cluster whose services set no residency.", "cluster"),
+	"cluster_evidence_lost": newGauge("1 if a change of the cluster's settings has removed one way to prove that a "+
+		"failed primary has stopped. The evidence label names the kind of proof.", "cluster", "evidence"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
 		"cluster"),
 }

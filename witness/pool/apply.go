@@ -274,10 +274,12 @@ func (tx Tx) checkOverride(p *Pool, req OverrideRequest) *entry.Error {
 			"an override requires a user name and a reason, which are recorded in the event log")
 	case req.State == entry.OverridePrepare && req.Target != "":
 		return entry.Errorf(entry.CodeInvalid,
-			"the override `prepare` lowers the DNS TTL of a whole pool. Omit the target")
+			"the override `prepare` does not accept a target, because it lowers the DNS TTL of a whole pool. "+
+				"Omit the target")
 	case isHoldOrRelease && req.Target != "":
 		return entry.Errorf(entry.CodeInvalid,
-			"the overrides `hold` and `release` freeze and unfreeze a whole pool. Omit the target")
+			"the overrides `hold` and `release` do not accept a target. "+
+				"They freeze and unfreeze the DNS responses of a whole pool. Omit the target")
 	case req.State == entry.OverrideRelease && hold == nil:
 		return entry.Errorf(entry.CodeConflict, "pool %s is not on hold, so there is nothing to release", p.Name)
 	case hold != nil && !isHoldOrRelease:

@@ -144,7 +144,7 @@ func chooseTargets(v View, p *Pool, up []string) (chosen []string, reason string
 		override := &p.Overrides[i]
 		isActivePrimary := override.State == entry.OverridePrimary && !override.IsExpired(v.Now)
 		if isActivePrimary && slices.Contains(up, override.Target) {
-			return []string{override.Target}, fmt.Sprintf("DNS returns %s because of an override by %s (comment: %s)",
+			return []string{override.Target}, fmt.Sprintf("DNS returns %s because of an override by %s. Comment: %s",
 				override.Target, override.By, override.Reason)
 		}
 	}
@@ -154,7 +154,7 @@ func chooseTargets(v View, p *Pool, up []string) (chosen []string, reason string
 			strings.Join(fallback, ", "), len(up), len(p.Targets), p.Spec.effectiveMinUp())
 	}
 	if len(up) == 0 {
-		return nil, "no target is healthy, so " + describeEmptyResponse(p)
+		return nil, "no target is healthy. " + describeEmptyResponse(p)
 	}
 	if p.Spec.RoutingPolicy != "" && p.Spec.RoutingPolicy != RoutingOrdered {
 		return up, "DNS returns the healthy targets " + routingDescriptions[p.Spec.RoutingPolicy]
@@ -212,7 +212,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
-		return best, fmt.Sprintf(" (priority %d, the best priority with healthy targets)", best)
+		return best, fmt.Sprintf(" (priority %d). This is the most preferred priority that has healthy targets", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:
@@ -235,7 +235,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 			)
 		}
 	}
-	return best, fmt.Sprintf(" (failback to priority %d, which is healthy again)", best)
+	return best, fmt.Sprintf(". This is a failback to priority %d, which is healthy again", best)
 }
 
 // Two rules take precedence over the health checks of a pool. With "below_min_up: all", DNS keeps

@@ -189,7 +189,7 @@ func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
 			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.TruncateName(target.Cluster))
 		case execution.Mode == ModeAfterFailover && coveredEpoch > target.Epoch:
 			return entry.Errorf(entry.CodeConflict,
-				"the steps that follow this failover or switchover of %s have already been started", target.Cluster)
+				"the follow-up steps for this failover or switchover of %s have already been started", target.Cluster)
 		case execution.Mode == ModeAfterFailover:
 		case cl.Traits().SinglePrimary && cl.Epoch != target.Epoch:
 			return entry.Errorf(entry.CodeConflict, "the plan was not started, "+

@@ -223,7 +223,7 @@ func (b *State) checkEnoughApprovers(step *StepSpec, execution *Execution) []hea
 		suffix = " other than the requester"
 	}
 	return []health.Finding{
-		execution.applyOverride(newRefusal("approval.no-approver",
+		execution.ApplyOverride(newRefusal("approval.no-approver",
 			"step %s cannot be approved, because there are too few approvers. "+
 				"The step needs %s from %s, but %s has %s%s. See `witnessctl access list`",
 			step.ID, textutil.FormatCount(required, "approval"), listed,

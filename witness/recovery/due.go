@@ -397,7 +397,7 @@ func (v View) clusterProgress(execution *Execution, step *Step, c *cluster.Clust
 		if c.PreparedChange == nil {
 			ttl = "normal"
 		}
-		return stepSucceeded("the DNS records of %s have their %s TTL", c.Name, ttl)
+		return stepSucceeded("the DNS records of %s now use the %s TTL", c.Name, ttl)
 	}
 	return stepSucceeded("%s", step.Message)
 }
@@ -445,7 +445,7 @@ func (v View) evaluateRejoin(execution *Execution, step *Step, c *cluster.Cluste
 	primary := v.State.knownPrimary(execution, c)
 	former = slices.DeleteFunc(former, func(name string) bool { return name == primary || c.Spec.Member(name) == nil })
 	if len(former) == 0 {
-		return true, "no former primary needs to rejoin"
+		return true, "there is nothing to wait for, because no former primary needs to rejoin"
 	}
 	slices.Sort(former)
 	return v.DescribeRejoin(c, slices.Compact(former))

@@ -68,7 +68,7 @@ func startPausedExecution(t *testing.T) (*fixture, uint64) {
 	id := r.startExecution(recovery.StartRequest{Plan: "p"})
 	r.playRound()
 	r.MustApply(pauseCommand(id))
-	r.ExpectEvent("execution-paused", "paused by anna (reason: practice). It will be aborted in 1h")
+	r.ExpectEvent("execution-paused", "paused by anna. Reason given: practice. The execution will be aborted in 1h")
 	r.RestartAfterEachEntry = false
 	return r, id
 }

@@ -132,7 +132,8 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"a direct switchover of %s is refused, because only a plan can check its rule %s. "+
+					"a direct switchover of %s is refused, because the cluster has the rule %s. "+
+						"Only a plan can check that rule. "+
 						"Run the switchover as a plan with `witnessctl switchover %s`", c.Name, rule.Name, name))
 			}
 		}

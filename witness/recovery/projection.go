@@ -165,7 +165,7 @@ func (w *projection) checkFreezes(affected []string) (out []health.Finding) {
 			continue
 		}
 		for _, f := range w.State.config.RecoveryConfig().FreezeFindings(name, w.Wall) {
-			out = append(out, w.execution.applyOverride(f))
+			out = append(out, w.execution.ApplyOverride(f))
 		}
 	}
 	return out
@@ -188,11 +188,11 @@ func (w *projection) checkRulesAndRecordStep(
 	}
 	findings := w.checkSharedHost(step, target)
 	for _, rule := range preconditions {
-		findings = append(findings, w.execution.applyOverride(w.evaluateRule(&rule, step, target)))
+		findings = append(findings, w.execution.ApplyOverride(w.evaluateRule(&rule, step, target)))
 	}
 	w.addOwnStep(step, target)
 	for _, rule := range invariants {
-		findings = append(findings, w.execution.applyOverride(w.evaluateRule(&rule, step, target)))
+		findings = append(findings, w.execution.ApplyOverride(w.evaluateRule(&rule, step, target)))
 	}
 	return findings
 }
@@ -212,7 +212,7 @@ func (w *projection) checkSharedHost(s *StepSpec, target string) (out []health.F
 	for _, c := range onHost {
 		primaryIsHere := w.State.LocateMember(c.Spec, w.projectedPrimary(c)).Host == host
 		if c.Name != s.Cluster && primaryIsHere && !w.hasSuccessor(c, host) {
-			out = append(out, w.execution.applyOverride(newRefusal(cluster.RuleSharedHost,
+			out = append(out, w.execution.ApplyOverride(newRefusal(cluster.RuleSharedHost,
 				"%s also runs the healthy primary of %s, and no other member of %[2]s could be promoted. "+
 					"Powering this host off would take %[2]s down", host, c.Name)))
 		}
@@ -245,7 +245,7 @@ func (w *projection) isAtSite(c *cluster.Cluster, site string) (ok bool, status 
 	}
 	at := w.State.LocateMember(c.Spec, primary)
 	if w.poweredOff[at.Host] {
-		return false, "is losing its primary on " + at.Host
+		return false, "would lose its primary to the power-off of " + at.Host
 	}
 	return at.Site == site, "has its primary at " + at.Site
 }

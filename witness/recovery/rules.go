@@ -59,12 +59,13 @@ func (d Specs) InactiveFreezes(now time.Time) (names []string) {
 	return names
 }
 
-// applyOverride marks a refusal as overridden if the execution overrides its rule. It returns any
+// ApplyOverride marks a refusal as overridden if the execution overrides its rule. It returns any
 // other finding unchanged.
-func (e *Execution) applyOverride(f health.Finding) health.Finding {
+func (e *Execution) ApplyOverride(f health.Finding) health.Finding {
 	if f.Verdict == health.No && slices.Contains(e.Override, f.Rule) {
 		f.Verdict = health.Overridden
-		f.Text = fmt.Sprintf("%s (overridden by %s, who gave the reason %q)", f.Text, e.Who, e.Who.Reason)
+		f.Text = fmt.Sprintf("rule %s was overridden by %s. The rule had reported: %s. Reason for the override: %q",
+			f.Rule, e.Who, f.Text, e.Who.Reason)
 	}
 	return f
 }
@@ -213,8 +214,8 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at its last report (a working postgres endpoint is needed to see the time lag "+
-			"and whether it is synchronous)", textutil.FormatCount(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at its last report; the lag in seconds and the replication mode are unknown "+
+			"without a working postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
 	if s.Sync {

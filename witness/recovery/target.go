@@ -343,7 +343,7 @@ func (v View) checkTargetEligible(e *Execution, c *cluster.Cluster, target strin
 		return nil
 	}
 	return []health.Finding{
-		e.applyOverride(newRefusal("plan.standby", "%s cannot become the primary of %s: %s", target, c.Name, reason)),
+		e.ApplyOverride(newRefusal("plan.standby", "%s cannot become the primary of %s: %s", target, c.Name, reason)),
 	}
 }
 

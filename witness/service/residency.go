@@ -165,7 +165,7 @@ func (c *residencyValidator) checkPrimaryIsAllowedAsReplica(index int) {
 	for i, name := range s.Residency.Primary {
 		if !slices.Contains(s.Residency.Replicas, name) {
 			c.Add(fmt.Sprintf("services[%d].residency.primary[%d]", index, i),
-				"service %q allows a primary in %s, but no replica. "+
+				"service %q allows a primary in %s, but no replica there. "+
 					"A primary becomes a replica after a switchover, so add %[2]s to `replicas`", s.Name, name)
 		}
 	}

@@ -143,7 +143,7 @@ func (c *validator) checkAgreement(path string, a Agreement) {
 	}
 	c.checkRequiredText(path+".by", a.By, "`by`")
 	if _, err := time.Parse(time.DateOnly, a.On); err != nil {
-		c.Add(path+".on", "`on` must be the date of the agreement, such as 2026-11-02")
+		c.Add(path+".on", "`on` must be the date on which the objectives were agreed, such as 2026-11-02")
 	}
 }
 

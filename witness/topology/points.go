@@ -16,7 +16,7 @@ import (
 // SinglePoint is a single point of failure: a component whose failure alone stops decisions, a
 // service or fencing.
 type SinglePoint struct {
-	Kind string `json:"kind" doc:"site, host, feed, uplink, hypervisor or device"`
+	Kind string `json:"kind" doc:"the type of the component: site, host, feed, uplink, hypervisor or device"`
 	Name string `json:"name"`
 	// Stops is what the failure of the single point stops. decisions: the witnesses lose quorum.
 	// service: a cluster loses all its members. fencing: a host cannot be fenced.

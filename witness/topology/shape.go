@@ -12,7 +12,7 @@ import (
 // Shape is an SVG element. Its colors suit a white background. A web page can override them through
 // the classes ink, faint, area, box, line, bad and bad-line.
 type Shape struct {
-	Tag      string            `json:"tag" doc:"svg, g, a, rect, circle, path, text or title"`
+	Tag      string            `json:"tag" doc:"the name of the SVG element: svg, g, a, rect, circle, path, text or title"`
 	Attrs    map[string]string `json:"attrs"`
 	Text     string            `json:"text,omitempty"`
 	Children []Shape           `json:"children,omitempty"`

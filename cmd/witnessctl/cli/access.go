@@ -242,17 +242,17 @@ func (a *app) grantRole(c *cobra.Command) action {
 	var certificates, logins []string
 	var shared bool
 	addScopeFlags(c, &grant)
-	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. "+
-		"The default is service-account with --as, --owner, or the role cluster:NAME or etcd-reader. "+
-		"Otherwise it is user")
+	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. The default is user. It "+
+		"changes to service-account if you pass --as or --owner, or grant the role cluster:NAME or etcd-reader")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"with the role cluster:NAME, let the account connect as any node of the cluster, even if the account is "+
-			"named after one node")
+		"let all nodes of the cluster share this account, even if it has the name of one node (only for the role "+
+			"cluster:NAME)")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
 		"user who is responsible for this service account (this user cannot approve the account's requests)")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil,
-		"common name (CN) in the account's certificate from your own CA, if the CN is not the account's name")
+		"common name (CN) of a client certificate that logs in as this account. Use it if your own CA issued a "+
+			"certificate whose CN differs from the account name")
 	c.Flags().StringSliceVar(&logins, "login", nil,
 		"SSO identity of the user: a verified email address, or sub:SUBJECT for an OIDC subject")
 	return func(ctx context.Context, args []string) error {
@@ -322,9 +322,10 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"with the role fencer, let the account request fencing only on behalf of this host (see fence off --requester)")
-	c.Flags().StringVar(&g.Member, "member", "", "with the role cluster:NAME, the only cluster node that the account "+
-		"may connect as, such as pg1")
+		"host that uses this account to fence other hosts. The account can then send fencing requests only in that "+
+			"host's name (only for the role fencer; see fence off --requester)")
+	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
+		"cannot act as another node (only for the role cluster:NAME)")
 }
 
 // revokeRole defines the flags of `access revoke` and returns its action, which removes the grant

@@ -230,8 +230,8 @@ func (a *app) reviewNonPrincipalAccess(
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "quorum device", "-", note))
 		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(accessState.Principals, isOwner):
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "-", "-", note,
-				"this certificate belongs to no account, but would give access if an account with its name were "+
-					"created"))
+				"this certificate belongs to no account. If you create an account with the same name, the "+
+					"certificate can log in to it"))
 		}
 	}
 	if accessState.AccessControlDisabled {

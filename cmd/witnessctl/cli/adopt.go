@@ -57,10 +57,11 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 	c.Flags().StringVar(&o.siteFailover, "site-failover", "",
 		"Patroni: how to fail over after a site failure: sync, watchdog, lease-expiry or manual")
 	c.Flags().StringVar(&o.fencing, "fencing", "",
-		"required (default): the witnesses power off a failed primary; self: the primary must stop itself, for hosts "+
-			"without a BMC (not with --corosync)")
+		"how a failed primary is stopped. With 'required' (the default), the witnesses power it off. With 'self', "+
+			"the primary must stop itself. Use 'self' for hosts without a BMC, except with --corosync")
 	c.Flags().StringVar(&o.namespace, "namespace", "",
-		"Patroni: the namespace setting from patroni.yml, which the REST API does not report (default: service)")
+		"Patroni: value of 'namespace' in patroni.yml; set it if you adopt through the REST API, which does not "+
+			"report it (default: service)")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false,
 		"print the configuration and the planned changes, and change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "path to the corosync.conf of a node, or - for standard input")

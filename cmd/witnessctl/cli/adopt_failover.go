@@ -27,8 +27,8 @@ const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode 
 // the name of the cluster.
 const noEvidenceMessage = `%s would stay down after a site failure.
 The cluster has no synchronous_mode and no watchdog.
-A site failure also makes the BMCs at that site unreachable. The witnesses then need other
-evidence that the old primary cannot commit. The choices are:
+A site failure also makes the BMCs at that site unreachable. The witnesses then cannot
+power off the old primary, and need another way to prevent split-brain. The choices are:
 
 ` + siteFailoverChoices + "\n"
 
@@ -125,9 +125,8 @@ func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
 	}
 	if spec.FastFailover == cluster.FastFailoverOff || spec.FastFailover == cluster.FastFailoverObserve {
 		found.Notes = append(found.Notes,
-			fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`, so a failover waits "+
-				"for the primary's lease to expire. "+
-				"For a faster failover, set `fast_failover: on` with `witnessctl apply`",
+			fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`, so a failover waits for Patroni's leader "+
+				"key to expire. For a faster failover, set `fast_failover: on` with `witnessctl apply`",
 				spec.Name, spec.FastFailover))
 	}
 	change := &witness.Config{Clusters: []cluster.ClusterSpec{*spec}}

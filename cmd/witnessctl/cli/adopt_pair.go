@@ -296,9 +296,9 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 		return err
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
-		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. "+
-			"The witnesses still remember the last primary of the removed cluster. "+
-			"As a result, witness-agent would demote your running primary. Choose another --name.", name)
+		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. Choose another --name. "+
+			"With this name, witness-agent would demote your running primary, because the witnesses still remember "+
+			"the primary of the removed cluster.", name)
 	}
 	return p.app.requireCA(ctx)
 }

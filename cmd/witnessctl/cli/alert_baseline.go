@@ -80,7 +80,7 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 		writeTTLAnalysis(w, analysis)
 	}
 	if len(body.TTLAnalyses) > 0 && len(body.UnreachableWitnesses) > 0 {
-		fmt.Fprintf(w, "\nThe lease statistics are incomplete, because there was no response from %s.\n",
+		fmt.Fprintf(w, "\nThe lease TTL analysis above is incomplete, because there was no response from %s.\n",
 			strings.Join(body.UnreachableWitnesses, " and "))
 	}
 }
@@ -90,7 +90,8 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 	const day = 24 * 60 * 60
 	if analysis.Observed == 0 {
-		fmt.Fprintf(w, "\n%s: no lease renewal has been observed yet\n", analysis.Cluster)
+		fmt.Fprintf(w, "\n%s: no lease TTL analysis yet, because no lease renewal by the primary has been "+
+			"observed\n", analysis.Cluster)
 		return
 	}
 	observed := fmt.Sprintf("%d days", int(analysis.Observed/day))
@@ -99,7 +100,7 @@ func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 	}
 	caveat := ""
 	if analysis.Observed < 14*day {
-		caveat = " (less than 14 days of data, which is too little to justify a shorter TTL)"
+		caveat = " (do not shorten the TTL yet: there is less than 14 days of data)"
 	}
 	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n",
 		analysis.Cluster, analysis.LongestDelay, caveat)
@@ -116,7 +117,7 @@ func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 			currentMark = " (current setting)"
 		}
 		fmt.Fprintf(w,
-			"  lease TTL of %2g s, renewed every %.3g s%s: the measured delays would have caused %s in %s\n",
+			"  with a lease TTL of %2g s, renewed every %.3g s%s, these delays would have caused %s in %s\n",
 			c.TTL, c.RenewInterval, currentMark, failovers, observed)
 	}
 }

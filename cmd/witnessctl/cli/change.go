@@ -165,7 +165,8 @@ func writeChange(w io.Writer, body *adminapi.ChangeBody) {
 func writeChangeContent(w io.Writer, body *adminapi.ChangeBody) {
 	switch c := &body.Change; {
 	case c.RestoredFrom != "":
-		fmt.Fprintf(w, "The witnesses were restored from %s. Later changes are lost, and their content is unknown.\n"+
+		fmt.Fprintf(w, "The witnesses were restored from %s. "+
+			"Configuration changes made after that copy was taken are lost and cannot be listed.\n"+
 			"Compare `witnessctl config show` with your configuration files.\n", c.RestoredFrom)
 	case c.Status == change.StatusPending:
 		writeConfigChanges(w, &adminapi.ConfigApplyResponse{Changes: body.Changes, Losses: body.Losses})

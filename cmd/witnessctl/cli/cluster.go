@@ -239,7 +239,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	}
 	writeClusterDNS(w, body)
 	if r := c.LastRelease; r != nil {
-		fmt.Fprintf(w, "old primary %s, lost the role at the end of epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
+		fmt.Fprintf(w, "old primary %s, which was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
 	}
 	if c.Transition != nil {
 		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n",
@@ -310,7 +310,7 @@ func writePrimaryAndPolicy(w io.Writer, c *adminapi.ClusterView) {
 			fencing, fastFailover, onUnconfirmed)
 	}
 	if c.Mode != "" {
-		writes := "not synchronous: replicas may lack acknowledged writes, so they cannot be promoted"
+		writes := "not synchronous: no replica can be promoted, because it might lack acknowledged writes"
 		if c.Mode == api.ModeSync {
 			writes = "synchronous: a replica receives each write before it is acknowledged"
 		}

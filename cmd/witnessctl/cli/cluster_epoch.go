@@ -37,8 +37,8 @@ func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
 		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
-		"file in which this machine remembers the latest promotion (epoch) of each cluster, to recognize tokens of "+
-			"former primaries")
+		"file that stores the latest promotion number (epoch) seen for each cluster. The command uses it to reject "+
+			"the tokens of former primaries")
 }
 
 // tokenPath returns the path of the token file for a cluster.
@@ -228,8 +228,9 @@ func (a *app) admitEpoch(c *cobra.Command) action {
 			return err
 		}
 		return a.print(t, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is admitted as the primary of %s. "+
-				"Its token has epoch %d, and this machine has seen no later promotion\n", t.Primary, t.Cluster, t.Epoch)
+			fmt.Fprintf(w, "%s is admitted as the primary of %s, so you can accept its write. Its token is from "+
+				"promotion number (epoch) %d, and this machine has seen no later "+
+				"promotion\n", t.Primary, t.Cluster, t.Epoch)
 		})
 	}
 }

@@ -158,8 +158,8 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text: "to preview a failover that powers off the active node and moves its resources to TARGET (a " +
-				"member or a site):",
+			Text: "to preview a failover, which powers off the active node (replace TARGET with the member or site " +
+				"that should take over):",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
 		return failoverRefusal("cannot fail over %s. It is a corosync cluster, "+
@@ -241,9 +241,8 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 			c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
 		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's "+
-			"host. The cluster has `fencing: %s`, so the witnesses do not power off its hosts. "+
-			"If the primary fails, the failover can start only after its lease (its time-limited right to be the "+
-			"primary) has ended",
+			"host. The cluster has `fencing: %s`, so the witnesses do not power off its hosts. A failed primary is "+
+			"replaced only after its lease (the time-limited right to be the primary) has ended",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
 		check := api.Remedy{
@@ -349,8 +348,8 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is really off, the failover continues when the lease of %s expires (TTL %s).\nIf "+
-			"%[2]s keeps renewing its lease, it is still running and remains the primary.\n",
+		fmt.Fprintf(w, "If %s is really off, %s stops renewing its lease, and the failover continues when the lease "+
+			"expires (TTL %s).\nIf %[2]s keeps renewing its lease, it is still running and remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }

@@ -88,8 +88,8 @@ func (a *app) testFencing(c *cobra.Command) action {
 	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
 		"switch over to the original primary again after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"ignore these limits on power-offs instead of waiting: fence.blast-radius (too many hosts of the cluster), "+
-			"fence.rate (the same host too often)")
+		"safety limits to ignore, so that the test does not wait for them: fence.blast-radius (limits how many hosts "+
+			"are powered off) or fence.rate (limits how often one host is powered off)")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")

@@ -19,7 +19,8 @@ const maintenancePollInterval = 200 * time.Millisecond
 func (a *app) pauseCommand() command {
 	return command{
 		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
-		flags: a.setMaintenance("pause"), short: "Put a cluster that runs under witness-agent into maintenance mode",
+		flags: a.setMaintenance("pause"), short: "Pause automatic failover for maintenance (clusters managed by " +
+			"witness-agent)",
 		long: `Stop automatic failover of a cluster that runs under witness-agent. This works like
 "patronictl pause". You can then stop, restart and reconfigure the servers. During the
 pause, witness-agent does not start servers or repair replication, and no host is fenced
@@ -40,7 +41,8 @@ The command returns when every running agent has confirmed maintenance mode.
 func (a *app) resumeCommand() command {
 	return command{
 		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
-		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a cluster that runs under witness-agent",
+		flags: a.setMaintenance("resume"), short: "Resume automatic failover after maintenance (clusters managed by " +
+			"witness-agent)",
 		long: `Allow automatic failover again. On each host, the agent starts the database server if it
 is stopped. The primary must then start within the cluster's lease TTL (the ttl value in
 "witnessctl cluster show"). If it does not, a replica is promoted.

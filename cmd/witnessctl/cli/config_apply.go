@@ -43,8 +43,8 @@ type changeOptions struct {
 func (ch *changeOptions) addFlags(c *cobra.Command) {
 	ch.cmd = c
 	c.Flags().StringSliceVar(&ch.confirmed, "yes", nil,
-		"confirm a disruptive change without a prompt, by naming the affected cluster, DNS zone, DNS pool or "+
-			"external DNS record")
+		"confirm a disruptive change without a prompt. The value is the name of the affected cluster, DNS zone, DNS "+
+			"pool or external DNS record")
 	c.Flags().Uint64Var(&ch.baseVersion, "base-version", 0,
 		"apply only if the configuration is still at this version, as printed by --dry-run")
 	c.Flags().BoolVar(&ch.dryRun, "dry-run", false, "show each change and its effect, and change nothing")

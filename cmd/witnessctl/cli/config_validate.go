@@ -143,7 +143,7 @@ func (a *app) validateConfig(c *cobra.Command) action {
 			Changes: []manifest.Change{},
 			Losses:  []host.Loss{},
 		}
-		conclusion := "Use --online to also check it against the current configuration and the running clusters."
+		conclusion := "Use --online to also check the files against the current configuration and the running clusters."
 		if online {
 			conclusion = "The witnesses would accept this configuration."
 			err = a.validateOnline(ctx, source, &checked)

@@ -52,8 +52,8 @@ func (a *app) dnsKeyCommand() command {
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags: a.confirmDSChange(api.ZoneKeyRequest{DSPublished: true},
-					"how long to keep the old key; use the old DS record's TTL or your zone's longest TTL, whichever "+
-						"is longer"),
+					"how long to keep the old DNSSEC key. Use at least the TTL of the old DS record, and at least "+
+						"the longest TTL in your zone"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
 every five minutes. Use this command if they cannot query the parent zone. The witnesses remove

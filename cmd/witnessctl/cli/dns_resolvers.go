@@ -222,7 +222,8 @@ func evaluateTTLSamples(samples []ttlSample, ttl uint32) (ok bool, result string
 		case fresh:
 			expires = end
 		default:
-			return false, fmt.Sprintf("serves the record after its TTL has expired, and still reports a TTL of %d s",
+			return false, fmt.Sprintf("serves the record after its TTL has expired, instead of fetching it again "+
+				"(reported TTL: %d s)",
 				s.ttl)
 		}
 	}

@@ -177,7 +177,8 @@ func formatAttributionSuffix(ev *api.Event) string {
 	if by := ev.Attribution.String(); by != "" && !strings.Contains(ev.Text, by) {
 		out += ", by " + by
 	}
-	if why := ev.Attribution.Reason; why != "" && !strings.Contains(ev.Text, why) {
+	// An event's text contains the reason without its final period.
+	if why := ev.Attribution.Reason; why != "" && !strings.Contains(ev.Text, strings.TrimSuffix(why, ".")) {
 		if ev.Kind == "refused" {
 			out += " (the caller's comment on the command: " + why + ")"
 		} else {

@@ -82,7 +82,8 @@ verify earlier signatures even if all witnesses are later compromised.`,
 // collector.
 func writeAudit(w io.Writer, body *api.AuditBody) {
 	writeReadOnlyNote(w, &body.Meta)
-	fmt.Fprintf(w, "the latest event is %d, with hash %s\n", body.LastSeq, orDash(body.HeadHash))
+	fmt.Fprintf(w, "the latest event in the audit log is number %d, with hash "+
+		"%s\n", body.LastSeq, orDash(body.HeadHash))
 	if body.ArchivedSeq == 0 {
 		fmt.Fprintf(w, "witness %s has archived no events\n", body.Node)
 	} else {
@@ -259,7 +260,8 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 				fmt.Errorf("verification failed at line %d: %s", r.FirstError.Line, r.FirstError.Reason),
 			}
 		case len(r.Gaps) > 0:
-			return &exitError{ExitUnconfirmed, errors.New("no tampering was found, but some events are missing")}
+			return &exitError{ExitUnconfirmed, errors.New("the file is only partly verified: no tampering was found, " +
+				"but some events are missing")}
 		case !r.IsComplete():
 			return &exitError{
 				ExitUnconfirmed,
@@ -282,7 +284,7 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 // gaps and the signatures.
 func writeVerification(w io.Writer, r *archive.Report) {
 	if r.LastSeq >= r.FirstSeq && r.ClusterID != "" {
-		fmt.Fprintf(w, "events %d to %d of witness cluster %s, archived by %s\n",
+		fmt.Fprintf(w, "the file covers events %d to %d of witness cluster %s, archived by %s\n",
 			r.FirstSeq, r.LastSeq, r.ClusterID, r.Witness)
 	}
 	for _, g := range r.Gaps {

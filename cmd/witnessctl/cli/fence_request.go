@@ -29,9 +29,8 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		request := api.FenceRequest{Op: op}
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
-			"cluster node that is asking for the power action. "+
-				"The request is refused unless that node is the primary (corosync: unless it has the vote of the "+
-				"quorum device)")
+			"cluster node on whose behalf you send the request. The request is accepted only if that node is the "+
+				"primary. In a corosync cluster, the node must have the quorum device's vote instead")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within this time (default 30s)")
 		var yes bool

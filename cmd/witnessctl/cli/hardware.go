@@ -23,7 +23,7 @@ func (a *app) hardwareCommand() command {
 	}
 	return command{
 		use:     "hardware",
-		short:   "Show the hardware health of hosts, and the contracts that are due",
+		short:   "Show the hardware health of hosts, and the end dates of warranties and contracts",
 		example: "  witnessctl hardware health\n  witnessctl hardware lifecycle",
 		sub: []command{
 			{

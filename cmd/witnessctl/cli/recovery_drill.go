@@ -160,8 +160,8 @@ func (a *app) waitForDrillResult(ctx context.Context, execution uint64) {
 		}
 		retry.Sleep(ctx, 100*time.Millisecond)
 	}
-	fmt.Fprintln(a.err, "The report may not be available yet. The witnesses may not have saved the drill's result.\n"+
-		"Check the witnesses with `witnessctl status`, and the result with `witnessctl drill history`.")
+	fmt.Fprintln(a.err, "The drill's report may not be ready yet. The witnesses have not confirmed that they saved "+
+		"the result.\nCheck the witnesses with `witnessctl status`, and the result with `witnessctl drill history`.")
 }
 
 // skipDrill runs `drill skip`. It looks up the next scheduled run of a drill, and asks the
@@ -195,7 +195,7 @@ func (a *app) abortDrill(c *cobra.Command) action {
 		i := slices.IndexFunc(all.Drills, func(d api.DrillView) bool { return d.Running != 0 })
 		if i < 0 {
 			return errors.New("no running drill was found on witness " + all.Node +
-				". Drills that you are not permitted to view are not included")
+				". The command searched only the drills that you are permitted to view")
 		}
 		target := apiPath("executions", fmt.Sprint(all.Drills[i].Running), "abort")
 		request := postCall(target, api.AbortRequest{Rollback: true, By: a.by, Reason: a.reason})

@@ -117,7 +117,7 @@ func writePlans(w io.Writer, body *api.PlansBody) {
 // different name.
 func (a *app) showPlan(c *cobra.Command) action {
 	generated := c.Flags().Bool("generated", false,
-		"show the default steps for the plan's clusters, even if the plan defines its own steps")
+		"show the steps that Quorate would generate for this plan, instead of the steps that you wrote")
 	return func(ctx context.Context, args []string) error {
 		params := url.Values{}
 		if *generated {

@@ -52,7 +52,7 @@ before you run the drill or plan. You cannot add an objective afterward with a n
 				use:     "accept ID",
 				args:    cobra.ExactArgs(1),
 				changes: reasonRequired,
-				short:   "Accept the result of a drill or recovery plan run, and clear any warning",
+				short:   "Accept the result of a drill or plan run, and close the alert of a failed drill",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
 					return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{
@@ -69,7 +69,7 @@ before you run the drill or plan. You cannot add an objective afterward with a n
 // signed report of one execution, or of all drills in a year.
 func (a *app) writeReport(c *cobra.Command) action {
 	year := c.Flags().Bool("year", false,
-		"report on all drills of a year; give the year in place of the ID")
+		"report on all drills of a year, as in 'witnessctl report --year 2027'")
 	return func(ctx context.Context, args []string) error {
 		id, format := optionalArg(args, 0), "html"
 		if a.format == "json" {
@@ -140,7 +140,8 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 	if err == nil {
 		err = a.print(result, func(w io.Writer) {
 			if result.Error == "" {
-				fmt.Fprintf(w, "%s (witness cluster %s, as of event %d at %s)\n", result.Title, result.WitnessCluster,
+				fmt.Fprintf(w, "%s (witness cluster %s, as of audit log event %d at "+
+					"%s)\n", result.Title, result.WitnessCluster,
 					result.Head.Seq, formatTime(time.UnixMilli(result.Head.Wall)))
 			}
 			for _, id := range result.UnknownKeys {

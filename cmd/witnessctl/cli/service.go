@@ -145,7 +145,8 @@ func describeServiceDrill(d *status.Drill) string {
 	interval := textutil.FormatDays(d.Interval.Std())
 	switch d.Status {
 	case status.DrillOverdue:
-		return fmt.Sprintf("overdue (no completed drill within %s for %s)", interval, textutil.JoinFirst(d.Overdue, 5))
+		return fmt.Sprintf("overdue (in the last %s, no drill was completed for "+
+			"%s)", interval, textutil.JoinFirst(d.Overdue, 5))
 	case status.DrillCurrent:
 		return fmt.Sprintf("current (the next drill is due by %s)", formatTime(d.Last.Add(d.Interval.Std())))
 	}

@@ -285,9 +285,8 @@ func (a *app) newVoterCheck(name string, body *adminapi.WitnessesBody) func(cont
 		case !body.Witnesses[i].Voter:
 			isVoterDown := func(m adminapi.WitnessInfo) bool { return m.Voter && !m.IsHealthy() }
 			if down := slices.IndexFunc(body.Witnesses, isVoterDown); down >= 0 {
-				return fmt.Errorf("this witness cannot become a voter (count toward the quorum) while witness %s is "+
-					"down. "+
-					"Bring %[1]s back, or run `witnessctl witness remove %[1]s`", body.Witnesses[down].Name)
+				return fmt.Errorf("this witness cannot become a voting member while witness %s is down. Bring %[1]s "+
+					"back, or run `witnessctl witness remove %[1]s`", body.Witnesses[down].Name)
 			}
 			return errors.New("this witness is not a voter yet, because it is still copying data from the other " +
 				"witnesses")

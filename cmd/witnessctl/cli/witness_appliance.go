@@ -169,7 +169,7 @@ func (a *app) setAppliance(ctx context.Context, name string, request api.Setting
 		err = appliance.send(ctx, postCall("/v1/appliance", request), &body)
 	}
 	if trial := body.Trial; err == nil && trial != nil && trial.State == hw.TrialPending {
-		a.printProgress("%s. The change is rolled back in %s unless the witness is confirmed healthy by then.",
+		a.printProgress("%s. If the witness is not confirmed healthy within %s, the change is rolled back.",
 			describeTrial(name, trial), formatSeconds(trial.Timeout))
 		body, err = appliance.confirmTrial(ctx, trial, request.Force)
 	}

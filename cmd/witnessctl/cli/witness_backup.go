@@ -167,7 +167,8 @@ func (a *app) printBackup(b *backup.Backup, file string) error {
 			b.Incarnation+1)
 		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.FeatureLevel)
 		fmt.Fprintf(w, "state hash %s\n", b.StateHash)
-		signed := "NOT SIGNED, because the signing key of the witness was not registered yet when the backup was made"
+		signed := "NOT SIGNED, so the backup's origin cannot be verified. The witness made the backup before its " +
+			"signing key was registered"
 		if b.Signature != nil {
 			signed = "signed with key " + b.Signature.KeyID + " (check the signature with `witnessctl backup verify`)"
 		}

@@ -77,9 +77,9 @@ func (a *app) upgradeAll(c *cobra.Command) action {
 	u := &rollingUpgrade{app: a, pollInterval: upgradePollInterval}
 	c.Flags().StringVar(&file, "image", "", "signed update file, as built by 'make image'")
 	c.Flags().DurationVar(&u.witnessTimeout, "timeout", 40*time.Minute,
-		"time limit for upgrading one witness; allow for up to three attempts to start the new version")
+		"time limit for upgrading one witness. Allow enough time for the appliance to try the new version three times")
 	c.Flags().DurationVar(&u.retryTimeout, "wait", 5*time.Minute,
-		"how long to wait until the next witness can be restarted without losing the quorum")
+		"maximum time to wait until it is safe to restart the next witness (without losing the quorum)")
 	_ = c.MarkFlagRequired("image")
 	return func(ctx context.Context, names []string) error {
 		var err error
@@ -292,8 +292,7 @@ func (u *rollingUpgrade) installOnNextWitness(
 	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
 	} else if current.Name != target.Name {
-		return nil, fmt.Errorf("the state of the witnesses changed during the upload. "+
-			"Witness %s must now be upgraded before %s",
+		return nil, fmt.Errorf("the upgrade order changed during the upload. Witness %s must now be upgraded before %s",
 			current.Name, target.Name)
 	}
 	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},

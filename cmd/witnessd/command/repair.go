@@ -64,8 +64,8 @@ they reject the original witness and any other copy of it.`,
 			"  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
 	}
 	operatorName := c.Flags().String("by", "", "name of the operator, for the audit log (default: the current user)")
-	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not detected a new machine; "+
-		"takes effect when the witness next starts")
+	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not noticed that it was moved. "+
+		"The confirmation takes effect at the witness's next start")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		operator := *operatorName
 		if operator == "" {
@@ -104,12 +104,13 @@ ensures that no client has seen a result of the entry.`,
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"permanently lost witnesses that the others should not wait for; safe only if they always ran the same "+
-			"Quorate version as the others")
+		"names of permanently lost witnesses, so that the entry is skipped without their agreement. This is safe "+
+			"only if they always ran the same Quorate version as the other witnesses")
 	cancel := c.Flags().Bool("cancel", false,
-		"cancel the request to skip an entry, if the witnesses have not agreed on it yet")
+		"cancel an earlier skip-entry command (possible only until the witnesses have agreed to skip the entry)")
 	force := c.Flags().Bool("force", false,
-		"required if this witness has not crashed; it then stops serving clients until the entry is skipped")
+		"run the command on a witness that has not crashed. That witness stops serving clients until the entry is "+
+			"skipped")
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {

@@ -71,8 +71,9 @@ func restoreAppliance(w io.Writer, first cli.FirstWitness, backupDir string) err
 		return err
 	}
 	if len(content.Files) > 0 {
-		fmt.Fprintln(w, "This appliance does not use the DNSSEC key files in the backup. The old witnesses signed "+
-			"DNS zones with those keys, so check the DS records in the parent zones. See docs/guides/backup.md.")
+		fmt.Fprintln(w, "This appliance does not use the DNSSEC key files in the backup. Zones that were signed with "+
+			"those keys may now fail DNSSEC validation. Check their DS records in the parent zones. See "+
+			"docs/guides/backup.md.")
 	}
 	// Write the configuration again. It now enables gossip between the witnesses, because the
 	// restore has provided the key for that.

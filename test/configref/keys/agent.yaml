@@ -273,7 +273,7 @@
   text: The parts of this host's configuration that the witnesses compare with the other members. Use the same sources on all members. At least one source is required.
   example: {nftables: true}
 - key: tasks[].drift.key_file
-  text: A file with at least 32 random characters, with which the agent hashes secrets. All members need the same key, and only its owner may have access to the file.
+  text: A file with at least 32 random characters, with which the agent hashes secrets. All members need the same key, and the file must be accessible only to its owner.
   default: /etc/quorate/drift.key
   example: /etc/quorate/shop-drift.key
 - key: tasks[].drift.postgresql

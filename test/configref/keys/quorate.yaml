@@ -14,7 +14,7 @@
   text: A label for the region of the site. It is informational only.
   example: eu-west
 - key: sites[].jurisdiction
-  text: "A label for the site's legal jurisdiction, for DNS pools with `routing_policy: network`. If no server at a client's site is healthy, the pool returns servers at other sites with the same label."
+  text: "The legal jurisdiction of the site. The `residency` setting of a service refers to this label. DNS pools with `routing_policy: network` use it too. If no server at a client's site is healthy, the pool returns servers at other sites with the same label."
   example: EU
 - key: sites[].egress_price
   text: The price of the data that this site sends to other sites. `witnessctl cluster traffic` uses it to show the cost of replication.
@@ -811,7 +811,7 @@
   default_text: the tier's value
   example: 0s
 - key: services[].availability_target
-  text: The availability that the service must reach in each month. The downtime that the target allows in 31 days cannot be shorter than the RTO.
+  text: The availability that the service must reach in each month. The target must allow at least one outage as long as the RTO in a 31-day month.
   unit: percent
   default_text: no target
   example: 99.95
@@ -864,7 +864,7 @@
   default_text: those of `replicas`
   example: [IE]
 - key: services[].residency.replicas
-  text: The jurisdictions in which members may be configured. The list must include those of `primary`.
+  text: The jurisdictions in which replicas may run. The list must include every jurisdiction in `primary`.
   typical: true
   default_text: any
   example: [IE, DE]
@@ -2157,7 +2157,7 @@
   example: 48h
 
 - key: change_review
-  text: The requirements for changes of this configuration that affect protection. A change of this section must meet the current requirements too. See [Change review](../guides/change-review.md).
+  text: Whether configuration changes need a ticket or the approval of a second user. Changes to this section are subject to the same review. See [Change review](../guides/change-review.md).
 - key: change_review.ticket
   text: With `required`, a change must name a ticket (`--ticket`).
   values: [optional, required]

@@ -126,7 +126,7 @@ func TestProxyLayouts(t *testing.T) {
 	for _, d := range poolers {
 		expectStep(t, d, r.stepInput(actionBegin, first), true, "has paused its clients")
 	}
-	expectStep(t, local, r.stepInput(actionBegin, first), true, "is not paused")
+	expectStep(t, local, r.stepInput(actionBegin, first), true, "does not need to be paused")
 	expectStep(t, balancer, r.stepInput(actionBegin, first), true, "no new sessions")
 	r.switchOver(t, second)
 

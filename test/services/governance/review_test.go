@@ -64,7 +64,7 @@ func TestChangeReview(t *testing.T) {
 
 	// Neither her own credential nor one that she issues lets anna approve.
 	approve := []string{"change", "approve", id, "--reason", "checked"}
-	anna.ExpectCtl(t, exitRefused, "a different user must decide", "", approve...)
+	anna.ExpectCtl(t, exitRefused, "a different user must approve or review", "", approve...)
 	anna.AddPrincipal(t, "eve", "approver").ExpectCtl(t, exitRefused, "of eve comes from anna", "", approve...)
 	annaAsBen := *anna
 	annaAsBen.Token = regexp.MustCompile(`qt_\S+`).FindString(anna.Ctl(t, "access", "token", "create", "ben"))
@@ -106,7 +106,7 @@ func TestChangeReview(t *testing.T) {
 	}
 	lab.WaitText(t, lab.DefaultTimeout, getConditions, "change-unreviewed", alertText)
 	review := []string{"change", "review", emergency, "--reason", "necessary", "--ticket", "INC-1"}
-	anna.ExpectCtl(t, exitRefused, "a different user must decide", "", review...)
+	anna.ExpectCtl(t, exitRefused, "a different user must approve or review", "", review...)
 	ben.ExpectCtl(t, 0, "was reviewed", "", review...)
 	lab.Wait(t, lab.DefaultTimeout, "the end of the condition", func(ctx context.Context) error {
 		text, err := getConditions(ctx)

@@ -407,7 +407,7 @@ func (c *Core) stepDownOnRequest(now time.Duration, response api.LeaseResponse) 
 		// the lease back.
 		c.failTerm(now, response.Reason)
 	default:
-		c.closeTerm(now, "the witnesses requested the release of the lease: "+response.Reason)
+		c.closeTerm(now, "the witnesses asked this member to give up the lease: "+response.Reason)
 	}
 }
 

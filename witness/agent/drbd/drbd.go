@@ -84,9 +84,9 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 			return h.refuseWrites(ctx, err)
 		}
 		if strings.TrimSpace(string(markedEpoch)) == strconv.FormatUint(epoch, 10) {
-			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %s continues without its peer in epoch %d (the "+
-				"number of the current promotion). "+
-				"No other member can acquire the lease until the peer is in sync again", h.Resource, epoch)
+			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %s continues to accept writes without its peer "+
+				"(lease epoch %d). No other member can acquire the lease until the peer is in sync "+
+				"again", h.Resource, epoch)
 		}
 		select {
 		case <-time.After(pollInterval):

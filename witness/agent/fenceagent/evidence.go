@@ -78,7 +78,8 @@ func (a *agent) awaitEvidence(ctx context.Context, name string) api.Evidence {
 // acceptEvidence prints that the host is already fenced. It fails only if it cannot write the
 // message.
 func (a *agent) acceptEvidence(name string, evidence api.Evidence) error {
-	_, err := fmt.Fprintf(a.out, "%s is already fenced (evidence: %s), so this call did not power it off\n",
+	_, err := fmt.Fprintf(a.out, "%s is already fenced (evidence: %s), so fence_witness does not need to power it "+
+		"off\n",
 		name, evidence)
 	return err
 }

@@ -69,7 +69,7 @@ var parameters = []parameter{
 		long:        "cert-file",
 		placeholder: "file",
 		kind:        "string",
-		text:        "PEM file with the client certificate of this cluster",
+		text:        "PEM file with the client certificate that authenticates this cluster to the witnesses",
 		set:         func(o *options, v string) { o.certFile = v },
 	},
 	{
@@ -78,7 +78,7 @@ var parameters = []parameter{
 	},
 	{
 		name: "token_file", long: "token-file", placeholder: "file", kind: "string",
-		text: "File with the access token of this cluster's service account, instead of a client certificate",
+		text: "File with the access token of this cluster's service account. Use it instead of cert_file",
 		set:  func(o *options, v string) { o.tokenFile = v },
 	},
 	{

@@ -89,8 +89,8 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	}
 	if selffence.InContainer() {
 		config.Reset = "none"
-		p.Warnf("This host is a container, so the agent cannot reboot it. On other hosts, the agent forces a " +
-			"reboot (sysrq) as a last resort when it cannot stop the database server.")
+		p.Warnf("This host is a container, so the agent cannot reboot it. " +
+			"If the database server fails to stop, the agent cannot force it down with a reboot (sysrq).")
 	}
 	p.driver["start"] = []string{"systemctl", "start", server.name}
 	sections := map[string]map[string]any{string(request.Engine): p.driver}

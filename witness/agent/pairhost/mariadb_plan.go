@@ -185,7 +185,8 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 			"Set read_only = ON.")
 	}
 	if link["Using_Gtid"] == "No" {
-		p.addChange(s.switchToGTIDs, "Switch replication to GTIDs. A rollback does not undo this.")
+		p.addChange(s.switchToGTIDs, "Switch replication to GTIDs. A rollback of the adoption does not undo this "+
+			"change.")
 	}
 	s.planRestart(p, options, planned)
 	p.addChange(nil, "Replicate with the account %s instead of %s.", replicationUser, link["Master_User"])
@@ -259,7 +260,7 @@ func (s *mariadbServer) planRuntimeOptions(p *plan) {
 		}
 	}
 	if s.variables["sync_binlog"] != "1" || s.variables["innodb_flush_log_at_trx_commit"] != "3" {
-		p.Warnf("Commits will be slower, because each group of commits is synced to the disk more often.")
+		p.Warnf("Commits will be slower, because the new durability settings make the server sync to disk more often.")
 	}
 }
 
@@ -303,11 +304,13 @@ func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 		user := account["User"]
 		if user == replicationUser {
 			p.Problemf("The account %s already exists. The adoption creates its own replication account with that "+
-				"name. Run SET sql_log_bin = 0, and drop the existing account in the same session.", user)
+				"name. Drop the existing account. Run SET sql_log_bin = 0 first in the same session, so that the "+
+				"change is not replicated.", user)
 		}
 		for prefix, product := range managerAccounts {
 			if strings.HasPrefix(strings.ToLower(user), prefix) {
-				p.Warnf("The account %s suggests that %s manages this pair. %s", user, product, otherManagerAdvice)
+				p.Warnf("The database account %s suggests that %s manages this pair. "+
+					"%s", user, product, otherManagerAdvice)
 			}
 		}
 	}

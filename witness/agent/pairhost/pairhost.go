@@ -62,8 +62,9 @@ func (p *plan) addChange(action func(context.Context) error, format string, args
 // is a problem if such a replica can acknowledge synchronous writes, and a warning otherwise.
 func (p *plan) reportOtherReplicas(canAcknowledge bool) {
 	if canAcknowledge {
-		p.Problemf("Replication would not be synchronous, because a replica outside the pair can acknowledge " +
-			"writes. A failover could lose those writes. Disconnect that replica, or use --replication async.")
+		p.Problemf("A failover could lose acknowledged writes, because the primary has a replica outside the pair. " +
+			"That replica can acknowledge synchronous writes, but is never promoted. " +
+			"Disconnect that replica, or use --replication async.")
 		return
 	}
 	p.Warnf("The primary has replicas outside the pair. " +

@@ -192,7 +192,7 @@ func (s *redisServer) planSettings(p *plan) error {
 			return err
 		}
 		p.touched = append(p.touched, path)
-		p.addChange(rewrite, "Save these settings in %s with CONFIG REWRITE.", path)
+		p.addChange(rewrite, "Save the changed settings in %s with CONFIG REWRITE.", path)
 	}
 	return nil
 }

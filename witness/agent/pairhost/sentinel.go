@@ -96,8 +96,8 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 		return nil, err
 	}
 	if len(found) == 0 {
-		f.Problemf("Cannot remove this pair from its Sentinels. Sentinels are connected from %s, but none has "+
-			"announced the address and port on which it listens. Run SENTINEL REMOVE on each Sentinel "+
+		f.Problemf("Cannot remove this pair from its Sentinels. Sentinels are connected from %s, but the addresses "+
+			"and ports on which they listen are unknown. Run SENTINEL REMOVE on each Sentinel "+
 			"yourself.", strings.Join(clients, ", "))
 	}
 	for i := 0; i < len(found); i++ { // The list grows in this loop.

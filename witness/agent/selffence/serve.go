@@ -243,7 +243,7 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	switch {
 	case request.Term != term.Term:
 		w.sendReply(request.ID, "the self-fencing process rejected the request. "+
-			"The request belongs to a different promotion of this service than the one that the process is monitoring")
+			"The process is monitoring a different promotion of this service to primary")
 		return
 	case request.Disarm:
 		term.ended = true

@@ -226,8 +226,8 @@ func TestOutcomeIsAcceptedOnceAndOnlyFromAssignedHost(t *testing.T) {
 	m := newTestAgent(t)
 	id := m.startHookExecution("job", time.Hour)
 	for _, c := range [][3]string{
-		{"other", `"host":"n1"`, "has no step"},
-		{"web", `"host":"n2"`, "has no step"},
+		{"other", `"host":"n1"`, "was not asked to run the step"},
+		{"web", `"host":"n2"`, "was not asked to run the step"},
 		{"web", `"host":"n1","from":"z"`, "is not a member of web"},
 		{"web", `"host":"n1"`, `"accepted":true`},
 		{"web", `"host":"n1"`, `"accepted":false`},

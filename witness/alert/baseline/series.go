@@ -234,14 +234,14 @@ func (s *Series) IsAbnormalAt(now time.Time) bool {
 // of 0 means unknown.
 type SeriesSummary struct {
 	Metric    string    `json:"measure" enum:"round-trip,connect,check,lag,renewal"`
-	Name      string    `json:"name" doc:"name of the witness, host, check or cluster"`
+	Name      string    `json:"name" doc:"name of the witness, host, check or cluster that is measured"`
 	Cluster   string    `json:"cluster,omitempty"`
 	Unit      string    `json:"unit" enum:"seconds,bytes"`
-	Latest    float64   `json:"latest" doc:"latest sample; 0 if there is no recent sample"`
-	Median    float64   `json:"median" doc:"median for this hour of the week, or for all hours if this hour has no data"`
-	Threshold float64   `json:"limit" doc:"threshold above which a value is abnormal in this hour; 0 if there is not enough data"`
+	Latest    float64   `json:"latest" doc:"most recent measured value; 0 if there is no recent measurement"`
+	Median    float64   `json:"median" doc:"usual value (median) at the current hour of the week; if that hour has no data, the median of all hours"`
+	Threshold float64   `json:"limit" doc:"threshold above which a measured value counts as abnormal at the current hour of the week; 0 if there is not enough data"`
 	Abnormal  bool      `json:"abnormal,omitempty"`
-	Week      []float64 `json:"week,omitempty" doc:"median for each hour of the week, starting on Monday at 00:00 UTC"`
+	Week      []float64 `json:"week,omitempty" doc:"usual value (median) for each hour of the week, starting on Monday at 00:00 UTC"`
 }
 
 // Summarize describes the series as of the given time. The caller must set Name and Cluster.

@@ -108,7 +108,7 @@ func (r agentReport) oldestAt() time.Time {
 func (r retention) describe(now time.Time) string {
 	switch r.status {
 	case api.RetentionNotRequired:
-		return "the cluster has no tier with `backup_retention`"
+		return "no retention is required, because the cluster has no tier that sets `backup_retention`"
 	case api.RetentionUnknown:
 		return "no agent has reported a restorable backup in the last 15 minutes"
 	}
@@ -116,7 +116,7 @@ func (r retention) describe(now time.Time) string {
 		textutil.FormatDays(now.Sub(r.oldestAt)), textutil.FormatDays(r.required))
 	switch r.status {
 	case api.RetentionYoung:
-		return text + ". The repository is new, and no backup has expired yet"
+		return text + ". This is expected, because the repository is new and no backup has expired yet"
 	case api.RetentionExpiresEarly:
 		return text + ". Older backups have expired too early"
 	case api.RetentionShort:

@@ -207,7 +207,7 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 		case u.Resource == "load":
 			c.Text = "this witness is overloaded and rejects some status updates from database members. " +
 				"The replication progress that it shows for those members may be out of date. " +
-				"Lease renewals and failovers have priority"
+				"The witness gives priority to lease renewals and failovers"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. " +
@@ -216,7 +216,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "unauthenticated":
-			c.Text += " used by unauthenticated connections. Configured hosts and known clients have a separate quota"
+			c.Text += " used by unauthenticated connections. Configured hosts and known clients are not affected, " +
+				"because they have a separate quota"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "block the sources of the unauthenticated connections with a firewall. " +
@@ -226,7 +227,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "keys":
-			c.Text += " used. When the quota is full, only the clusters in the Quorate configuration can write keys"
+			c.Text += " used. When the quota is full, etcd writes are rejected, except from the clusters in the " +
+				"Quorate configuration"
 			c.NextSteps = []api.Remedy{
 				{
 					Text:    "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:",

@@ -129,7 +129,7 @@ func siteConditions(v witness.View, o *Observed, hosts *hostIndex) (out []alert.
 		c.AffectsTiers = sortedUnique(tiers)
 		c.NextSteps = []api.Remedy{{Text: "find out whether the site has lost power or only its network connection"}}
 		if planned {
-			c.SuppressedBy = "a plan or switchover is in progress for all clusters at the site"
+			c.SuppressedBy = "a recovery plan or switchover is in progress for all clusters at the site"
 		}
 		// Hosts that no witness probes are missed later than a witness. If the lost witness already
 		// has an alert, the site failure worsens that alert instead of raising another.

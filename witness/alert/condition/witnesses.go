@@ -87,8 +87,8 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 		out = slices.Insert(out, 0, c)
 	case n%2 == 0:
 		out = append(out, withSteps(alert.NewCondition(alert.WitnessCount, "",
-			"the number of voting witnesses is even. %d witnesses tolerate no more failures than "+
-				"%d", n, n-1), api.Remedy{
+			"the number of voting witnesses is even. %d witnesses tolerate only as many failures as %d witnesses "+
+				"do", n, n-1), api.Remedy{
 			Text: "add or remove one witness to get an odd number",
 		}))
 	}

@@ -295,8 +295,8 @@ func (am *alertmanager) probe(ctx context.Context) error {
 	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
 		return &webhook.Failure{
 			Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size %d, "+
-				"but the receiver's `url` lists %s. Set `url` to exactly the instances of that Alertmanager "+
-				"cluster", am.url.Host, n, textutil.FormatCount(am.instances, "instance")),
+				"but the receiver's `url` lists %s. List every instance of that cluster in `url`, and no "+
+				"others", am.url.Host, n, textutil.FormatCount(am.instances, "instance")),
 		}
 	}
 	return nil

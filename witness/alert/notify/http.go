@@ -192,8 +192,8 @@ func openChat(format func(*message) jsonObject) func(*receiverBuilder) []target 
 	return func(o *receiverBuilder) []target {
 		var address string
 		o.parseSettings(options.Fields{"secret": &address, "url": func(string) error {
-			return errors.New("put the webhook URL in the `secret` setting, which is stored encrypted. " +
-				"Anyone who knows the URL can post messages")
+			return errors.New("put the webhook URL in the `secret` setting instead, which is stored encrypted. " +
+				"The URL must stay secret, because anyone who knows it can post messages")
 		}})
 		u := o.parseURL("secret", address)
 		return []target{

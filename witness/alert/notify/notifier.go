@@ -49,11 +49,11 @@ func NewMetrics(reg prometheus.Registerer) Metrics {
 	}
 	return Metrics{
 		counter("notifications_total",
-			"Number of notifications that the receiver accepted. Each is counted only on the witness that is "+
-				"responsible for its delivery."),
+			"Number of alert notifications that the receiver accepted. "+
+				"Each notification is counted on only one witness."),
 		counter("notifications_failed_total",
-			"Number of failed delivery attempts. An attempt counts as failed only if none of the "+
-				"witnesses that tried could deliver the notification."),
+			"Number of failed attempts to deliver an alert notification. "+
+				"An attempt does not count as failed if another witness delivered the notification instead."),
 	}
 }
 

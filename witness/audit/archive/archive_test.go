@@ -270,7 +270,7 @@ func TestTampering(t *testing.T) {
 			39,
 			"w1 signed events 1 to 43",
 		},
-		"without the first": {func(l [][]byte) [][]byte { return l[1:] }, 0, "start record is missing"},
+		"without the first": {func(l [][]byte) [][]byte { return l[1:] }, 0, "header line is missing"},
 		"without a checkpoint": {func(l [][]byte) [][]byte {
 			return slices.DeleteFunc(l, func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"checkpoint"`)) })
 		}, 43, "another line was changed"},

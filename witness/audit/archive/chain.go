@@ -41,14 +41,15 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 		c.seq = line.Header.FirstSeq - 1
 		c.head = line.Header.PrevHash
 	case c.header == nil:
-		return nil, fmt.Errorf("the start record is missing from the top of the file. The file may have been cut off")
+		return nil, fmt.Errorf("the header line is missing from the top of the file. The file may have been cut off")
 	case line.Event != nil:
 		return c.advanceEvent(line)
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
-			return nil, fmt.Errorf("the file was edited or is damaged. It records a gap from event %d to event %d, "+
-				"but a gap at this line must be a range that starts at event %d",
+			return nil, fmt.Errorf("the file was edited or is damaged. "+
+				"This line marks events %d to %d as missing from the archive, but that range is invalid. "+
+				"The next expected event is %d",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To

@@ -81,7 +81,8 @@ func (r *segmentReader) forEachLine(visit func(raw []byte, l *Line, ev *entry.Ev
 			if l.Header != nil && !sawHeader && c.header != nil {
 				sawHeader = true
 				if l.Header.FirstSeq != c.seq+1 || l.Header.PrevHash != c.head {
-					return fmt.Errorf("the audit archive is damaged: %s does not continue from event %d",
+					return fmt.Errorf("the audit archive is damaged: the file %s does not continue where the "+
+						"previous file ends (event %d)",
 						r.files[i].Name(), c.seq)
 				}
 				continue // The header of a later file is checked, but not passed on.

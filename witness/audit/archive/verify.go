@@ -292,7 +292,7 @@ func (v *verifier) verifyTrailer(trailer *Trailer) {
 	public := v.findTrustedKey(trailer.Witness, trailer.KeyID, trailer.Index)
 	switch {
 	case c.header == nil:
-		v.recordError("the start record is missing")
+		v.recordError("the header line is missing from the top of the file")
 	case public == nil:
 	case !trailer.isSignedBy(public):
 		v.recordError("the end record of the export has no valid signature of witness %s", trailer.Witness)

@@ -157,9 +157,11 @@ func addConnectionFinding(eval *cluster.Evaluator) {
 // concludes the verdict with the last of these reasons.
 func explainWithdrawal(eval *cluster.Evaluator) {
 	c, quorum := eval.Cluster, QuorumOf(eval.Cluster)
-	to := "no partition"
+	summary := fmt.Sprintf("the quorum device is withdrawing its vote in cluster %s. "+
+		"No partition is selected to receive the vote", c.Name)
 	if len(quorum.Selected) > 0 {
-		to = nodeNames(c.Spec, quorum.Selected)
+		summary = fmt.Sprintf("the quorum device is waiting to move its vote in cluster %s to %s",
+			c.Name, nodeNames(c.Spec, quorum.Selected))
 	}
 	rule, why := "vote.nack-first", ""
 	for _, node := range quorum.WithdrawingNodes() {
@@ -174,15 +176,15 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
 			why = fmt.Sprintf("%[1]s is disconnected and may still be using an earlier vote. "+
-				"The quorum device cannot vote again, even for the partition of %[1]s, "+
-				"until that node reconnects or is confirmed off",
+				"Until %[1]s reconnects or is confirmed off, no partition gets the quorum device's vote",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
-			why = fmt.Sprintf("%s is disconnected but keeps the vote, because the algorithm %s with wait_for_all "+
-				"never lets a vote expire. The node may still be running, so it must be confirmed off first. "+
-				"Run `witnessctl fence off %s`. If wait_for_all is off in corosync.conf, "+
-				"set `wait_for_all: no` in Quorate instead",
+			why = fmt.Sprintf("%s is disconnected but keeps the vote. "+
+				"With the algorithm %s and wait_for_all, a vote never expires. "+
+				"The node may still be running, so it must be confirmed off first. "+
+				"Run `witnessctl fence off %s`. "+
+				"If wait_for_all is off in corosync.conf, set `wait_for_all: no` in Quorate instead",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may still be using the vote, for up to %s after it disconnected (%s)", name,
@@ -194,7 +196,7 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 	if why != "" {
 		suffix = ". Node " + why
 	}
-	eval.Conclude(rule, "the quorum device is waiting to move its vote in cluster %s to %s%s", c.Name, to, suffix)
+	eval.Conclude(rule, "%s%s", summary, suffix)
 }
 
 // evaluateProactiveFencing proposes to power off a node that lost the vote, if the fencing policy
@@ -260,8 +262,9 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
-		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can vote for %[3]s in cluster %[2]s. "+
-			"Node %[1]s is disconnected, and could go on using the vote until its host is off",
+		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can move its vote in cluster %[2]s. "+
+			"Node %[1]s is disconnected, and could go on using the vote until its host is off. "+
+			"The vote then goes to %[3]s",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)

@@ -151,9 +151,8 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("%[2]s might still have quorum, in which case SBD does not reset it. "+
-			"The witnesses cannot rule this out, because the other partition (%[1]s) has no quorum even with the "+
-			"quorum device's vote",
+		return 0, fmt.Errorf("the witnesses cannot rely on SBD to reset %[2]s, because that node might still have "+
+			"quorum. The other partition (%[1]s) has no quorum, even with the quorum device's vote",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
@@ -202,7 +201,7 @@ func evaluateSelfFencing(eval *cluster.Evaluator) {
 			eval.AddFinding(ruleSelfFenced, health.No, "", err.Error())
 		case left > 0:
 			eval.AddFinding(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
-				member.Name+" has lost quorum, and SBD is armed on that node")
+				member.Name+" has lost quorum, and the witnesses are waiting for SBD to reset it")
 		default:
 			why := fmt.Sprintf("%s is considered self-fenced. "+
 				"It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",

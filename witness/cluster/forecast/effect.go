@@ -12,19 +12,19 @@ import (
 // Its slices and pointers are shared, and must not be modified.
 type Effect struct {
 	Outcome Outcome `json:"outcome" enum:"unaffected,degraded,pauses,fails-over,unknown,already-down,stops"`
-	Cause   string  `json:"cause,omitempty" doc:"the stable ID of the reason; absent if the outcome is 'unaffected'"`
+	Cause   string  `json:"cause,omitempty" doc:"a fixed code for the cause of the outcome, for use in scripts; absent if the outcome is 'unaffected'"`
 	Reason  string  `json:"reason,omitempty" doc:"a short explanation of the outcome"`
 
 	// Seconds is absent if there is no outage, or if its end is unknown.
-	Seconds float64 `json:"seconds,omitempty" doc:"the estimated duration of the outage, which is not an upper limit; absent if there is no outage or its end is unknown"`
+	Seconds float64 `json:"seconds,omitempty" doc:"the estimated duration of the outage in seconds. The real outage can be longer. The field is absent if there is no outage or its end is unknown"`
 	// MeasuredFailovers is the number of past failovers on which Seconds is based.
 	MeasuredFailovers int      `json:"measured,omitempty" doc:"the number of past failovers on which the duration is based"`
 	DataLoss          DataLoss `json:"data_loss"`
 
-	Candidates []string      `json:"candidates,omitempty" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Evidence   host.Evidence `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which the failover would rely"`
-	Assumption bool          `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
-	Untested   bool          `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
+	Candidates []string      `json:"candidates,omitempty" doc:"the members that could be promoted. For a corosync cluster, the nodes that would keep the cluster running"`
+	Evidence   host.Evidence `json:"evidence,omitempty" doc:"how a failover would confirm that the old primary can no longer commit writes"`
+	Assumption bool          `json:"assumption,omitempty" doc:"true if a failover would only assume that the old primary has stopped, which risks split-brain"`
+	Untested   bool          `json:"untested,omitempty" doc:"true if a failover would rely on an untested fence device"`
 }
 
 // Outcome says whether something keeps working after a failure.
@@ -91,10 +91,10 @@ type DataLoss struct {
 	Text string `json:"text" doc:"the expected data loss in words"`
 	// The remaining fields are set only for LossPossible.
 	Seconds *float64 `json:"seconds,omitempty" doc:"the expected loss in seconds of writes; absent unless the replication lag is measured"`
-	Lag     *int64   `json:"lag,omitempty" doc:"the current replication lag in bytes of WAL, or in the position unit of a lease cluster"`
+	Lag     *int64   `json:"lag,omitempty" doc:"the current replication lag. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 	// IsolatedSeconds is included in Seconds and in MaxSeconds.
 	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"the longest time for which an isolated primary would keep accepting writes that no replica receives"`
-	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the limit for the loss in seconds of writes that the promotion rules enforce, if there is one"`
+	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the maximum data loss that the promotion rules allow, in seconds of writes; absent if they set no limit"`
 }
 
 // These are the values of [DataLoss.Kind], from best to worst.

@@ -36,8 +36,7 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 		from = "The time was measured in earlier failovers"
 		caveat := ", adjusted for the current lease TTL"
 		if t.endsWithoutTimer() {
-			caveat = ". Detection takes longer for a host that stops responding than for one that resets its " +
-				"connections"
+			caveat = ". A failover can take longer if the failed host hangs instead of closing its connections"
 		}
 		f.addFinding("forecast.time", "took="+strings.Join(each, ","),
 			"the time is the median of recent failovers of the same kind%s", caveat)
@@ -203,8 +202,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 		}
 	case f.Lag == nil:
 		f.addFinding("forecast.loss", "",
-			"the data loss is unknown. No promotable replica has reported replication progress that can be compared "+
-				"with the primary's")
+			"the data loss is unknown, because the replication lag is not known for any replica that could be promoted")
 		return "An unknown amount of data would be lost. "
 	case *f.Lag > 0 && c.Traits().WALPositions:
 		amount = baseline.FormatValue("bytes", float64(*f.Lag)) + " of WAL"

@@ -35,18 +35,18 @@ type Forecast struct {
 	// failure has the greatest impact.
 	FailedMember string   `json:"failed_member,omitempty"`
 	Successor    string   `json:"successor,omitempty" doc:"the member that would be promoted; absent if there are several candidates"`
-	Candidates   []string `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Seconds      float64  `json:"seconds,omitempty" doc:"the estimated time until the new primary accepts writes; not an upper limit"`
+	Candidates   []string `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would keep the cluster running"`
+	Seconds      float64  `json:"seconds,omitempty" doc:"the estimated time until the new primary accepts writes; the actual time can be longer"`
 	// MeasuredFailovers is the number of past failovers on which the estimate is based. It is
 	// absent if it is based on the settings.
 	MeasuredFailovers int      `json:"measured,omitempty"`
 	Loss              *float64 `json:"loss,omitempty" doc:"the expected data loss in seconds of writes; 0 with synchronous replication; absent if unknown"`
-	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss in bytes of WAL for PostgreSQL, or else in the unit in which the members report their replication progress"`
+	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 
 	Findings  []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
 	NextSteps []api.Remedy  `json:"next_steps" doc:"the steps that would improve the outcome"`
 
-	Scenarios []Scenario `json:"scenarios" doc:"the forecasts for three failures: the primary's host (host), the host and its BMC (host-and-bmc), and its whole site (site). The other fields describe only the first of these failures"`
+	Scenarios []Scenario `json:"scenarios" doc:"one forecast for each of three scenarios: the primary's host fails (host), the host and its BMC fail (host-and-bmc), or the whole site fails (site). The fields outside this list describe only the host scenario"`
 	Warnings  []string   `json:"warnings,omitempty" doc:"additional risks, for example that all synchronous standbys are at the primary's site"`
 
 	lossText string // lossText is the expected data loss as text.
@@ -113,8 +113,8 @@ func forecastScenario(
 	case c.Traits().SinglePrimary:
 		t = runTrial(v, c, scenario, c.Primary)
 	case len(votingNodes(c)) == 0:
-		f.Summary = "After a failure, the quorum device would not help, so the nodes would need a quorum of their " +
-			"own. Status: " +
+		f.Summary = "If a node failed now, the other nodes would need quorum without the quorum device's vote. " +
+			"Status: " +
 			current.Reason + "."
 	case current.Cause == health.CauseNoVote || current.Cause == health.CauseNoCandidate:
 		// The corosync nodes count the votes and run the service themselves, so a trial of the
@@ -145,7 +145,7 @@ func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
 			"Its fence devices, the witnesses and the other members are assumed to keep working",
 		textutil.OrDefault(t.host, t.member))
 	f.Findings = append(f.Findings, apiconv.Slice(t.verdict.Findings, apiconv.Finding)...)
-	prediction := "the outcome would be unknown"
+	prediction := "the outcome cannot be predicted"
 	switch t.outcome {
 	case Down:
 		prediction = "there would be no automatic failover. Reason: " + t.describeBlocker()

@@ -125,7 +125,7 @@ func TestSummaries(t *testing.T) {
 			config(`{"pause":true}`)),
 		"Reason: the witnesses cannot reach any eligible replica": newDemo(t, nil,
 			gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
-		"is in progress. Status: h1 will be fenced after its lease TTL has run out": newDemo(t, nil,
+		"is in progress. Status: h1 will be fenced after the primary's lease TTL has run out": newDemo(t, nil,
 			cluster.LeaseRevoke{ID: 1}),
 		"The cluster is already down. Status: primary pg1 has lost its lease, and the failover of demo is blocked. " +
 			"Cause: demo is in maintenance mode": newDemo(t, nil,

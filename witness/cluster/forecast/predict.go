@@ -145,7 +145,8 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 	}
 	if p.model.commitPause(p, f) > 0 {
 		return newEffect(OutcomeStops, CauseWitnessQuorum,
-			"%s. Without a quorum, the primary keeps waiting for its lost synchronous standby", noQuorum)
+			"%s. Without a quorum, the primary cannot drop its failed synchronous standby, so commits would hang",
+			noQuorum)
 	}
 	whenStale := c.Spec.PrimaryDNSPolicy.WhenStale
 	keepsName := (whenStale == "last-good" || whenStale == "fixed") && len(f.SurvivingWitnesses(p.view.Presence)) > 0
@@ -174,7 +175,7 @@ func (p *Predictor) predictReplicaLoss(f *cluster.Failure) Effect {
 			"commits might keep waiting for the lost synchronous standby, because the cluster is in maintenance mode")
 	}
 	effect := newEffect(OutcomePauses, CauseSyncStandbyLost,
-		"commits would wait until %s has given up its lost synchronous standby", c.Primary)
+		"commits would wait until %s stops using the failed standby for synchronous replication", c.Primary)
 	effect.Seconds = pause.Seconds()
 	return effect
 }

@@ -23,7 +23,8 @@ func (p *Predictor) predictFailover(f *cluster.Failure) Effect {
 	case t.outcome == Down:
 		return p.stopWithoutPrimary(f, CauseBlocked, blocker)
 	case t.outcome != Failover:
-		return unknownEffect(CauseUnknownState, "the simulated failover did not end")
+		return unknownEffect(CauseUnknownState, "the effect cannot be predicted, because a simulation of the "+
+			"failover did not finish")
 	}
 	for _, successor := range t.successors {
 		if err := p.model.checkCanCommit(p, f, successor); err != nil {

@@ -25,13 +25,13 @@ type Scenario struct {
 	Evidence   host.Evidence `json:"evidence,omitempty" doc:"how an automatic failover would confirm that the old primary can no longer commit writes"`
 	Assumption bool          `json:"assumption,omitempty" doc:"true if a failover would only assume that the old primary has stopped, which risks split-brain"`
 	Untested   bool          `json:"untested,omitempty" doc:"true if a failover would rely on an untested fence device"`
-	Candidates []string      `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
+	Candidates []string      `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would keep the cluster running"`
 	Seconds    float64       `json:"seconds,omitempty" doc:"expected time until the new primary accepts writes; the actual time can be longer"`
 	// MeasuredFailovers is the number of past failovers on which the estimate is based. It is
 	// absent if it is based on the settings.
 	MeasuredFailovers int          `json:"measured,omitempty"`
 	Loss              *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
-	Lag               *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL. A lease cluster uses the unit of its replication offset, such as bytes for Redis"`
+	Lag               *int64       `json:"lag,omitempty" doc:"the expected data loss. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 	LossText          string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
 	NextSteps         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
 }

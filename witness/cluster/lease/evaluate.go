@@ -94,7 +94,8 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 	default:
 		eval.Require(false,
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
-				" did not have the self-fencing (such as a watchdog) that " + c.Name + " requires"})
+				" may still be running. " +
+				"It did not have the self-fencing (such as a watchdog) that " + c.Name + " requires"})
 		recordBlockingRule(eval)
 	}
 }
@@ -370,7 +371,7 @@ func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluste
 		}
 		eval.Decide("switchover.request",
 			fmt.Sprintf("%s requested a switchover of %s to %s%s",
-				eval.Request.By, c.Name, to, message.Comment(eval.Request.Reason)),
+				eval.Request.By, c.Name, to, message.CommentSentence(eval.Request.Reason)),
 			cluster.PlannedAction{Kind: cluster.ActionSwitchover, Member: c.Primary, To: to})
 	}
 }

@@ -246,7 +246,7 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
 		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes for as long as its replicas "+
-			"give it permission. The failover waits until %s reports that it has stopped giving that permission",
+			"allow it. The failover waits until replica %s reports that it no longer allows this",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
 		e.Reason += ". The failover waits for an additional time, " +

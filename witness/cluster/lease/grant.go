@@ -244,7 +244,8 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 	if c.Spec.MaxLag > 0 {
 		lag := candidate.Report.Position.Lag(state.Replica(latest.Member).HighWaterMark)
 		if lag > c.Spec.MaxLag {
-			return fmt.Errorf("its replication lag is too high. Its offset is %d behind %s, and `max_lag` is %d",
+			return fmt.Errorf("its replication lag is too high. "+
+				"Its replication offset is %d lower than that of %s, and `max_lag` allows %d",
 				lag, latest.Member, c.Spec.MaxLag)
 		}
 	}
@@ -291,7 +292,7 @@ func (r *State) isBelowHighWaterMark(candidate, other *Replica) bool {
 // forgets the writes that it had received but not applied, and those may have been acknowledged.
 func (r *State) checkNoDataLost(candidate *Replica) error {
 	if r.isBelowHighWaterMark(candidate, candidate) {
-		return fmt.Errorf("it may have lost data. Its replication position went back to %s from %s",
+		return fmt.Errorf("it may have lost data. Its replication position went back to %s, from an earlier %s",
 			candidate.Report.Position, candidate.HighWaterMark)
 	}
 	return nil
@@ -497,8 +498,8 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	// first promotion, the rule applies only if data is at stake and its loss was not accepted.
 	mustBeConnected := isRestored(c) || (hasData && !lossAccepted)
 	if mustBeConnected && !isConnected {
-		return fmt.Errorf("%s has not reported, and may be running or have newer data. Start its agent. "+
-			"If you cannot, run `witnessctl fence off %s`. "+
+		return fmt.Errorf("%s has not reported to the witnesses, and may be running or have newer data. "+
+			"Start its agent. If you cannot, run `witnessctl fence off %s`. "+
 			"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`",
 			otherSpec.Name, otherSpec.Host)
 	}

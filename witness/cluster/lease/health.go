@@ -186,7 +186,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		// After a restore from a backup, no member is promoted until every other member has
 		// reported or is confirmed off.
 		case isRestored(c) && StateOf(c).Replica(spec.Name).Session == 0 && !isConfirmedOff(s, c, spec.Host):
-			builder.AddIneligible(spec, "has not reported since the restore")
+			builder.AddIneligible(spec, "has not reported since the witnesses were restored from a backup")
 			builder.AddStep("start the agent of "+spec.Name+". Or, if you have verified that its host is off and "+
 				"that its data is not newer:",
 				"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")

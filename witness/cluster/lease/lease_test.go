@@ -246,7 +246,7 @@ func TestAReplicaThatNeverReportedReplication(t *testing.T) {
 func TestMaxLag(t *testing.T) {
 	env := newDatabase(t, "ab", "", func(c *cluster.ClusterSpec) { c.MaxLag = 5 })
 	env.MustApply(lease.PositionBatch{Items: []lease.MemberUpdate{env.newUpdate("db/a", primaryReport(16, "", 1))}})
-	env.expectPrimary("db", "a", "Its offset is 6 behind a")
+	env.expectPrimary("db", "a", "Its replication offset is 6 lower than that of a")
 }
 
 func TestSwitchoverLosesNothing(t *testing.T) {

@@ -31,10 +31,9 @@ func ValidateReport(r *MemberReport) *entry.Error {
 		if len(history) > maxHistory {
 			return entry.Errorf(entry.CodeInvalid,
 				"the agent's status report was rejected. "+
-					"The name of a replication stream is too long (%d bytes, limit %d). "+
-					"The report's `position` field maps each stream name, such as a replication ID, to an offset. "+
-					"Use a shorter name in your script or API client. "+
-					"A script prints this name as HISTORY in its HISTORY:NUMBER output",
+					"The name of a replication stream is too long (%d bytes, limit %d). Use a shorter name. "+
+					"In a script, the name is the HISTORY part of its HISTORY:NUMBER output. "+
+					"In an API client, it is a key of the `position` field",
 				len(history), maxHistory)
 		}
 	}

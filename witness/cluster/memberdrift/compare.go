@@ -104,7 +104,7 @@ func (c *comparison) compareSource(name string, members []memberSource) {
 	isIdentical := !slices.ContainsFunc(members, func(m memberSource) bool { return m.items != first.items })
 	// A file that exists nowhere probably has a misspelled path, and must not count as compared.
 	if isIdentical && strings.HasPrefix(name, api.SourceFilePrefix) && first.items.Value() == "{}" {
-		c.addUnknown("%s was not compared, because the file exists on no member that has reported", name)
+		c.addUnknown("%s was not compared, because no member has reported that the file exists. Check the path", name)
 		return
 	}
 	c.result.Sources = append(c.result.Sources, name)
@@ -123,7 +123,8 @@ func (c *comparison) compareSource(name string, members []memberSource) {
 		}
 	}
 	if skippedHashes {
-		c.addUnknown("the hashed values of %s were not compared, because the members have different key files", name)
+		c.addUnknown("the hashed values of %s were not compared, because the members' agents use different key "+
+			"files for hashing", name)
 	}
 }
 

@@ -129,10 +129,10 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 	if !hostDown {
 		eval.AddFinding("fast.agree", health.No, "",
 			"fast failover requires two independent signals that the primary is down. "+
-				"The first is that a majority of the witnesses cannot reach its host. "+
-				"The second is that the primary is late in renewing its lease. "+
-				"If no witness at all can reach the host, "+
-				"the second signal can instead be that Patroni has lost its connections to the witnesses")
+				"First, its host must be unreachable from a majority of the witnesses. "+
+				"Second, its lease renewal must be overdue. "+
+				"If the host is unreachable from all witnesses, Patroni's lost connections to them also count as the "+
+				"second signal")
 		eval.Conclude("fast.agree",
 			"no failover is needed. Primary %s of %s has a valid lease. "+
 				"A failover before the lease expires would require two independent signals that the primary is down",
@@ -265,7 +265,7 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	case options.synchronous:
 		eval.Conclude("fast.agree",
-			"the primary's lease on %s is being revoked early, so that a synchronous standby can take over. "+
+			"the primary's lease on %s is being revoked early. A synchronous standby can then take over. "+
 				"A majority of the witnesses cannot reach the host, and %s",
 			hostName, secondSignal)
 		eval.Propose("fast.agree", eval.Verdict.Summary, cluster.PlannedAction{
@@ -465,7 +465,7 @@ func waitsForLeaseEnd(eval *cluster.Evaluator) bool {
 	finding.Verdict = health.Wait
 	finding.Inputs = fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
 	eval.Verdict.Findings = append(eval.Verdict.Findings, finding)
-	eval.Conclude(finding.Rule, "%s will be fenced after its lease TTL has run out. Reason for the delay: %s",
+	eval.Conclude(finding.Rule, "%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s",
 		hostName, finding.Text)
 	return true
 }

@@ -53,7 +53,7 @@ func addUnblockSteps(builder *cluster.RemediationBuilder, rule string) {
 			"Find the cause, and then override the limit to power it off:", hostName), "",
 			"witnessctl fence off "+hostName+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.RuleHeard:
-		builder.AddStep("remove the cause of the overload on the witnesses. "+
+		builder.AddStep("find and stop whatever is overloading the witnesses. "+
 			"They are rejecting requests from "+hostName+", so a healthy primary could look down. "+
 			"The failover continues automatically when no request has been rejected for about one Patroni cycle "+
 			"(`loop_wait`). Only if you are sure that "+c.Primary+" serves no clients, power its host off:",

@@ -41,7 +41,7 @@ func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluste
 	}
 	eval.Decide("switchover.request",
 		fmt.Sprintf("%s requested a switchover of %s from %s to %s%s",
-			eval.Request.By, c.Name, c.Primary, to, message.Comment(eval.Request.Reason)),
+			eval.Request.By, c.Name, c.Primary, to, message.CommentSentence(eval.Request.Reason)),
 		cluster.PlannedAction{Kind: cluster.ActionSwitchover, Member: c.Primary, To: to})
 }
 

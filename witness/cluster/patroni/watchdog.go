@@ -121,8 +121,8 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
 		status.Reason = "the watchdog may not reset an isolated primary. " +
-			"With failsafe_mode on and no standby in Patroni's /failsafe key yet, " +
-			"the primary keeps running without the witnesses"
+			"Patroni's failsafe_mode is on, and its /failsafe key lists no standby yet. " +
+			"The primary would therefore keep running even if it could reach no other machine"
 	default:
 		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)

@@ -178,7 +178,7 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 		out.Reason = "the cluster has no replica that can be promoted"
 	case len(unreported) > 0:
 		out.Survives = api.SlotUnknown
-		out.Reason = "there is no recent report about the copy on " + strings.Join(unreported, ", ")
+		out.Reason = "there is no recent report about the copy of the slot on " + strings.Join(unreported, ", ")
 	default:
 		out.Survives = api.SlotSurvives
 		out.Reason = "the slot has a copy on " + strings.Join(e.candidates, ", ")

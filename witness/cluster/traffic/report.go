@@ -71,7 +71,8 @@ func checkMeasured(s *witness.State, c *cluster.Cluster, meter *clusterMeter) er
 	case !spansSites:
 		return nil
 	case !c.Traits().WALPositions:
-		return fmt.Errorf("clusters of the kind %s report no replication positions in bytes", c.Spec.Kind)
+		return fmt.Errorf("the volume cannot be measured, because %s clusters report no replication "+
+			"positions in bytes", c.Spec.Kind)
 	case meter == nil:
 		return errors.New("the measurement has not started yet")
 	}

@@ -195,7 +195,7 @@ func (m *Monitor) startRead(ctx context.Context, t *target) {
 		defer cancel(nil)
 		var result *reading
 		if err := panics.Catch(func() { result = m.readTarget(readCtx, cfg, t) }); err != nil {
-			result = &reading{Error: "the reading has crashed. Report this as a bug", IsErrorPermanent: true}
+			result = &reading{Error: "the BMC reader crashed. Report this as a bug", IsErrorPermanent: true}
 		}
 		result.Host = t.host
 		result.Checksum = t.checksum

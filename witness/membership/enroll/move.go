@@ -58,7 +58,8 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 		err = pki.ReplaceFile(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("clients cannot verify this witness at %s. Adding that address to its certificate failed: %w",
+		return fmt.Errorf("clients cannot verify this witness's certificate when they connect to %s. "+
+			"Adding that address to the certificate failed: %w",
 			host, err)
 	}
 	k.Log.Info("added the new address to the certificate of this witness", "address", host)

@@ -23,7 +23,7 @@ type JoinRequest struct {
 	Secret  string `json:"secret" minLength:"32" maxLength:"64" doc:"secret from the invitation"`
 	Name    string `json:"name" minLength:"1" maxLength:"63" doc:"name of the new witness; it must never have been used before"`
 	Address string `json:"address" minLength:"1" maxLength:"255" doc:"IP address or host name of the new witness"`
-	Peer    string `json:"peer" minLength:"1" maxLength:"255" doc:"address of the peer port, as host:port"`
+	Peer    string `json:"peer" minLength:"1" maxLength:"255" doc:"address at which the other witnesses reach the new witness, as host:port"`
 	CSR     string `json:"request" maxLength:"10000" doc:"certificate signing request (PKCS#10) in PEM format"`
 }
 

@@ -238,7 +238,7 @@ func (tx Tx) applyFinish(c Finish) {
 	run, e := tx.State.Running, tx.State.recoveryState.Execution(c.Execution)
 	isStillOpen := e != nil && e.IsOpen()
 	if run == nil || run.Execution != c.Execution || isStillOpen {
-		cause := "is not the current drill"
+		cause := "is not the drill that is currently running"
 		if isStillOpen {
 			cause = "is still running"
 		}

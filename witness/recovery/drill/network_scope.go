@@ -101,8 +101,9 @@ func checkNonProduction(cfg Config, tested []string) error {
 	production := slices.DeleteFunc(services, func(name string) bool { return !cfg.Service(name).IsProduction() })
 	if len(production) > 0 {
 		return fmt.Errorf("it could affect production services (%s). "+
-			"Choose a cluster or site that only services with `environment: non-production` depend on, "+
-			"also through shared hosts", textutil.JoinFirst(production, 5))
+			"Choose another cluster or site. Every service that depends on it, "+
+			"or on a cluster that shares its hosts, must have `environment: non-production`",
+			textutil.JoinFirst(production, 5))
 	}
 	unused := slices.DeleteFunc(clusters, func(name string) bool { return len(graph.ServicesOf(name)) > 0 })
 	if len(unused) > 0 {

@@ -77,7 +77,8 @@ func (v View) pollFailoverStep(e *recovery.Execution, step *recovery.Step, c *cl
 	case !slices.Contains(e.Fault.Hosts, c.PrimaryHost):
 		return newEndStep(e, step, true, "%s failed over from %s to %s (epoch %d)", c.Name, from, c.Primary, c.Epoch)
 	case v.Elapsed.Sub(step.Started) > e.Fault.Duration:
-		return newEndStep(e, step, false, "%s did not fail over during the partition of %s, and %s is its primary. "+
+		return newEndStep(e, step, false, "%s did not fail over during the %s network partition, "+
+			"and %s is its primary. "+
 			"The partition may be shorter than the lease's TTL, or the failover was blocked. "+
 			"Run `witnessctl cluster history %[1]s` to see what happened", c.Name, e.Fault.Duration, c.Primary)
 	}
@@ -99,10 +100,11 @@ func (v View) pollReplicaLossStep(e *recovery.Execution, step *recovery.Step, c 
 			return nil
 		}
 		return newEndStep(e, step, false, "the witnesses did not notice that %s was isolated for %s. "+
-			"Check whether the member reaches the witnesses at other addresses than witness-agent does",
+			"The member may still have reached the witnesses. Check that it uses the same witness addresses as "+
+			"witness-agent on its host",
 			member, e.Fault.Duration)
 	}
-	return newEndStep(e, step, true, "the witnesses lost contact with %s, and %s is still the primary",
+	return newEndStep(e, step, true, "as expected, the witnesses lost contact with %s, and %s is still the primary",
 		textutil.JoinFirst(replicas, 5), c.Primary)
 }
 
@@ -110,7 +112,8 @@ func (v View) pollReplicaLossStep(e *recovery.Execution, step *recovery.Step, c 
 func (v View) pollReturnStep(e *recovery.Execution, step *recovery.Step, c *cluster.Cluster) entry.Command {
 	replicas := affectedReplicas(e, c)
 	if len(replicas) == 0 {
-		return newEndStep(e, step, true, "the fault affected only the host of the primary %s", c.Primary)
+		return newEndStep(e, step, true, "no replica has to catch up, "+
+			"because the network fault affected only the host of the primary %s", c.Primary)
 	}
 	if haveRejoined, text := v.DescribeRejoin(c, replicas); haveRejoined {
 		return newEndStep(e, step, true, "%s", text)

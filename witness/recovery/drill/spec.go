@@ -98,7 +98,7 @@ var Kinds = []Kind{
 	{
 		KindSwitchover,
 		"at least one cluster switches over, each switchover meets the RTO and RPO, " +
-			"and all clusters end with the health status protected",
+			"and all clusters have the health status \"protected\" afterwards",
 		30 * time.Minute,
 		true,
 		[]string{"cluster", "plan", "to"},
@@ -106,7 +106,7 @@ var Kinds = []Kind{
 	{
 		KindFenceTest,
 		"a replica host is fenced and then rejoins, the primary does not change, " +
-			"and the cluster ends with the health status protected",
+			"and the cluster has the health status \"protected\" afterwards",
 		15 * time.Minute,
 		true,
 		[]string{"cluster", "host", "duration"},

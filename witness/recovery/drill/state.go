@@ -79,7 +79,7 @@ type Result struct {
 	Drill       string          `json:"drill"`
 	Kind        string          `json:"kind"`
 	Clusters    []string        `json:"clusters,omitempty"`
-	Subject     string          `json:"subject,omitempty" doc:"replica host, witness or scratch host that the drill used"`
+	Subject     string          `json:"subject,omitempty" doc:"what the drill acted on: the fenced replica host, the witness that was taken offline, or the host that restored the backup"`
 	Outcome     string          `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
 	Reason      message.Message `json:"reason,omitzero"`
 	ScheduledAt int64           `json:"planned,omitempty" doc:"scheduled time in Unix milliseconds; absent for a manual run"`
@@ -110,7 +110,7 @@ func (r *Result) HasRun() bool {
 
 // Note is a remark about an execution or a result. Notes from users are plain text.
 type Note struct {
-	ReportID uint64          `json:"of" doc:"ID of the execution or drill result"`
+	ReportID uint64          `json:"of" doc:"ID of the execution or drill result that the note is about"`
 	Kind     string          `json:"kind" enum:"scenario,aim,assumption,third-party,observation,action,done,accepted"`
 	Text     message.Message `json:"text"`
 	Owner    string          `json:"owner,omitempty" doc:"owner of an action item"`
@@ -118,7 +118,7 @@ type Note struct {
 
 	Who           entry.Attribution `json:"who,omitzero"`
 	Wall          int64             `json:"wall" doc:"Unix milliseconds"`
-	Preconfigured bool              `json:"fixed,omitempty" doc:"true if the note was configured before the drill started"`
+	Preconfigured bool              `json:"fixed,omitempty" doc:"true if the note comes from the drill's configuration, and was not added by a user later"`
 }
 
 // These are the kinds of notes.
@@ -193,8 +193,8 @@ func (d *State) needsAttention(r *Result) bool {
 // the median, the worst value and the count.
 type Trend struct {
 	Outcomes  map[string]int `json:"verdicts" doc:"number of drills with each result"`
-	Metric    string         `json:"metric" doc:"what median, worst and sparkline measure: recovery time, automated time or time to acknowledge"`
-	Count     int            `json:"count" doc:"number of results that include the metric"`
+	Metric    string         `json:"metric" doc:"the duration that the fields median, worst and sparkline describe: recovery time, automated time or time to acknowledge"`
+	Count     int            `json:"count" doc:"number of drill runs in which that duration was measured"`
 	Median    time.Duration  `json:"median" doc:"nanoseconds"`
 	Worst     time.Duration  `json:"worst" doc:"nanoseconds"`
 	Sparkline string         `json:"sparkline" doc:"last 24 results as a sparkline scaled from 0 to the worst value; 'x' marks a drill that did not pass, '?' a drill that was not measured, and '.' a drill that did not run"`

@@ -155,8 +155,9 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "sessions from before an HAProxy reload can stay on the former primary. " +
-	"The poolers behind HAProxy keep them open, and Quorate cannot close them through this socket. " +
+const oldSessionsWarning = "some clients could stay connected to the former primary. " +
+	"This affects sessions that were opened before an HAProxy reload. The poolers behind HAProxy keep them open, " +
+	"and Quorate cannot close them through this socket. " +
 	"Configure a pgbouncer endpoint for the poolers, or set this endpoint's `address` to HAProxy's master CLI. " +
 	"See docs/guides/connection-draining.md"
 
@@ -250,7 +251,7 @@ func (j *job) beginDrain(ctx context.Context) (string, error) {
 	servers, err := j.listServers(ctx, j.api)
 	servers = filterServers(servers, isDrainable)
 	if err != nil || len(servers) == 0 {
-		return "has no server to drain", err
+		return "needs no drain, because it has no active server for the primary", err
 	}
 	for _, s := range servers {
 		if err := j.api.runCommands(ctx, "set server "+s.String()+" state drain"); err != nil {
@@ -389,7 +390,7 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 		open += n
 	}
 	if open > 0 {
-		return fmt.Errorf("members other than the primary still have %s. "+
+		return fmt.Errorf("HAProxy still has %s to members that are not the primary. "+
 			"Run `show sess` on HAProxy's stats socket to list the sessions", textutil.FormatCount(open, "session"))
 	}
 	return nil

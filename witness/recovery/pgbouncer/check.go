@@ -50,7 +50,7 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	}
 	text := "is ready to pause clients"
 	if !hasPausable {
-		text = "serves only " + j.ownerOf(j.processes[0]).Member + " and will not be paused"
+		text = "does not need to be paused, because it serves only " + j.ownerOf(j.processes[0]).Member
 	}
 	if n := len(j.processes); n > 1 {
 		text += fmt.Sprintf(" (%d processes)", n)

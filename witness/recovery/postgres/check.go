@@ -82,7 +82,8 @@ func (j *job) runCheck(ctx context.Context) {
 	}
 	target := members.otherMember(targetName)
 	if target == nil {
-		j.summary = append(j.summary, "there is no replica to promote")
+		j.summary = append(j.summary, "no replica was checked. Either the target is already the primary, "+
+			"or the cluster has no other member")
 		return
 	}
 	lag := members.standbyLag(target)
@@ -96,7 +97,7 @@ func (j *job) runCheck(ctx context.Context) {
 			target.Member, lag.IneligibleReason)
 		return
 	}
-	j.addFinding(ruleEligible, health.Yes, "%s has the same timeline history as %s",
+	j.addFinding(ruleEligible, health.Yes, "%s has not diverged: it has the same timeline history as %s",
 		target.Member, members.primary.Member)
 
 	if members.primaryAlive {

@@ -70,7 +70,8 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 	for _, name := range textutil.SortedKeys(divergences) {
 		if pending[name] == nil {
 			j.addSummaryFinding(ruleDiverged, health.Wait,
-				"%s has rejoined, and its diverged data was discarded. Earlier, %s", name, divergences[name])
+				"%s has rejoined, and its diverged data was discarded. Before it rejoined, %s",
+				name, divergences[name])
 		}
 	}
 	for _, name := range textutil.SortedKeys(pending) {
@@ -83,7 +84,8 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 	}
 	if len(pending) == 0 {
 		j.addSummaryFinding(ruleRejoin, health.Yes,
-			"every replica has the same timeline history as %s, and has replayed its WAL beyond %s",
+			"all replicas follow %s. Each has the same timeline history as that primary, "+
+				"and has replayed its WAL beyond %s",
 			primary.Member, formatLSN(primary.Position))
 	}
 }

@@ -148,7 +148,7 @@ func (j *job) compareWithStandby(
 	}
 	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
 	if err == nil && same(first, onStandby) {
-		j.addFinding(ruleTables, health.Yes, "table %s has %s on both %s and %s. "+
+		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. "+
 			"The table was not compared with its earlier contents, because clients may have changed it",
 			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return

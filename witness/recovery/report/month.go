@@ -238,15 +238,19 @@ func listLimitations(r *availability.ServiceMonth) (out []string) {
 	}
 	p := &r.Profile
 	addIf(len(p.Clusters) == 0, "The service depends on no cluster, so Quorate cannot observe it.")
-	addIf(len(p.Unmeasured) > 0, "The service cannot be observed as available while these clusters have no "+
-		"endpoint with a synthetic client: %s.", strings.Join(p.Unmeasured, ", "))
+	addIf(len(p.Unmeasured) > 0, "The availability of the service cannot be confirmed. "+
+		"These clusters have no endpoint through which Quorate can test them: %s.", strings.Join(p.Unmeasured, ", "))
 	addIf(len(p.ThirdParties) > 0, "The figures do not include outages of these third parties: %s.",
 		strings.Join(p.ThirdParties, ", "))
-	addIf(r.ConnectsOnly, "A tcp endpoint tested only connections, so the real downtime may be longer.")
-	addIf(r.HiddenDowntime() > 0, "Each incident may have been up to %s longer, which is the test interval.",
+	addIf(r.ConnectsOnly, "The real downtime may be longer, because a tcp endpoint tests only connections and not "+
+		"writes.")
+	addIf(r.HiddenDowntime() > 0, "Each incident may have lasted up to %s longer than shown, "+
+		"because that is the time between two tests.",
 		formatSeconds(toSeconds(r.HiddenDowntime())))
-	addIf(r.ObjectivesChanged, "The objectives changed during the month. The results use the last objectives.")
-	addIf(r.IncidentCount > len(r.Incidents), "Only %d of %d incidents are listed. The downtime includes all.",
+	addIf(r.ObjectivesChanged, "The objectives changed during the month. "+
+		"The results are based on the most recent objectives.")
+	addIf(r.IncidentCount > len(r.Incidents), "Only %d of %d incidents are listed. "+
+		"The total downtime includes all incidents.",
 		len(r.Incidents), r.IncidentCount)
 	addIf(r.ChangeCount > len(r.Changes), "Only %d of %d changes of primary are listed.", len(r.Changes), r.ChangeCount)
 	addIf(max(len(p.Clusters), len(p.ThirdParties)) >= availability.MaxNames,

@@ -9,7 +9,7 @@ import (
 )
 
 const disclaimer = "This report is evidence for an assessment. It does not state or imply compliance with any law " +
-	"or standard. Each control also has requirements that Quorate cannot observe."
+	"or standard. Each listed clause also has requirements that Quorate cannot check."
 
 // Method explains how one kind of figure was measured.
 type Method struct {
@@ -22,31 +22,34 @@ var methods = []Method{
 	{
 		Figure: "Availability and downtime",
 		Method: "Each witness continuously sends test writes to each cluster that has an endpoint. " +
-			"A cluster is down while the writes of most observing witnesses fail or take more than 1 second. " +
+			"A cluster counts as down while these writes fail, or take more than 1 second, " +
+			"for most of the witnesses that test it. " +
 			"A service is down while any of its clusters is down, including during planned switchovers and drills. " +
 			"Applications and third parties are not measured.",
-		Resolution: "The test interval of the service. A shorter outage can go unnoticed.",
+		Resolution: "The time between two test writes (the test interval). A shorter outage can go unnoticed.",
 	},
 	{
 		Figure: "Unobserved time",
-		Method: "Time is unobserved unless a majority of the witnesses has measured it. " +
+		Method: "Unobserved time is any time in which no majority of the witnesses was testing the service. " +
 			"This includes time before the service was configured, and time without an endpoint. " +
 			"Writes that succeed while the witnesses have no quorum do not count as availability. " +
-			"An availability target is met only if it would still be met with all unobserved time as downtime.",
+			"To decide whether an availability target was met, all unobserved time is counted as downtime.",
 		Resolution: "Up to 35 seconds of observations are discarded if an endpoint changes or most witnesses stop.",
 	},
 	{
 		Figure: "Incidents and RTO",
-		Method: "An incident lasts from the last confirmed test write to the next one. " +
+		Method: "An incident lasts from the last successful test write before an outage to the first one after it. " +
 			"Outages that are at most 2 seconds apart form one incident. " +
-			"The RTO is met only if it would still be met with all unobserved time as downtime.",
-		Resolution: "Stated for each incident. It applies to the start and to the end.",
+			"To decide whether the RTO was met, all unobserved time is counted as downtime.",
+		Resolution: "Each incident lists its own resolution. Both its start time and its end time can be off by " +
+			"that much.",
 	},
 	{
 		Figure: "Data loss and RPO",
-		Method: "After each change of primary, a witness counts its confirmed test writes that the new primary " +
-			"lacks. After a failover without synchronous replication, only a lower and an upper bound are known.",
-		Resolution: "One test write, which stands for at most the test interval.",
+		Method: "After each change of primary, a witness counts how many of its committed test writes are missing " +
+			"on the new primary. After a failover without synchronous replication, " +
+			"only a lower and an upper bound of the data loss are known.",
+		Resolution: "Data loss is counted in whole test writes. Each test write represents at most one test interval.",
 	},
 	{
 		Figure:     "Drills",
@@ -85,7 +88,8 @@ func (m *Month) mapControls() []Control {
 			withObjectives++
 		}
 	}
-	incidents := fmt.Sprintf("Incidents, counted for each affected service: %d.", incidentCount)
+	incidents := fmt.Sprintf("Incidents: %d (an outage counts once for each service that it affected).",
+		incidentCount)
 	objectives := fmt.Sprintf("Services with both an RTO and an RPO: %d of %d.", withObjectives, len(m.Services))
 
 	const gdpr, hipaa, pci, dora, iso = "GDPR", "HIPAA Security Rule", "PCI DSS 4.0.1", "DORA", "ISO 22301:2019"

@@ -155,14 +155,14 @@ func (p *page) addYearReport(r *Report) {
 	good := len(r.NotTested) == 0 && problems == 0
 	detail := "Not fully tested this year: " + textutil.FormatCount(len(r.NotTested), "component") + "."
 	p.addBlock(block{Verdict: &verdict{Passed: good, Result: FormatOutcomeCounts(outcomes), Detail: detail}})
-	p.addHeading("Not tested this year")
+	p.addHeading("Test coverage this year")
 	var rows [][]string
 	for _, text := range r.NotTested {
 		what, kinds, _ := strings.Cut(text, ": ")
 		rows = append(rows, []string{what, kinds})
 	}
-	p.addTable("Component|Drill kinds that have not passed", rows,
-		"Every applicable kind of drill has passed for every cluster.")
+	p.addTable("Component|Drill kinds that have not passed this year", rows,
+		"There are no gaps. Every cluster has passed each kind of drill that applies to it.")
 	p.addNote("This section is based on the clusters that were configured when this report was generated. " +
 		"In a report for a past year, these may differ from the clusters that existed in that year.")
 	p.addHeading("Trend")
@@ -261,8 +261,9 @@ func (p *page) addTopology(m *topology.Map) {
 		return s.Stops == topology.StopsFencing
 	}) {
 		p.addParagraph(
-			"Entries that affect fencing are listed even if the cluster already uses synchronous replication " +
-				"or a watchdog, and can therefore fail over without fencing.",
+			"An entry that affects fencing does not always block a failover. " +
+				"A cluster that uses synchronous replication or a watchdog can fail over without fencing, " +
+				"but the entry is still listed.",
 		)
 	}
 	p.addTable("Single point of failure|Affects|Details and recommendation", rows, "")
@@ -289,7 +290,7 @@ func (p *page) addFollowUp(r *Report) {
 	}
 	p.addTable("Kind|Note|Owner|Due|Author", rows, "No follow-up notes have been recorded.")
 	if r.Year == 0 && !slices.ContainsFunc(r.Notes, func(n drill.Note) bool { return n.Kind == drill.NoteAccepted }) {
-		p.addParagraph("This result has not been accepted yet.")
+		p.addParagraph("No operator has signed off on this result yet.")
 	}
 }
 

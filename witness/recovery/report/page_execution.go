@@ -97,7 +97,7 @@ func describeMode(mode, kind string) string {
 	case recovery.ModeFailover:
 		return "real failover, requested by an operator"
 	}
-	return "real, follow-up steps after a failover or switchover that no plan had started"
+	return "real follow-up steps (the failover or switchover itself happened outside of a plan)"
 }
 
 // describeRepeatedFailure states whether both this run and the previous one have failed. It ignores
@@ -245,7 +245,7 @@ func (p *page) addMeasurements(e *recovery.Execution) {
 	}
 	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Phases, measured from the last write", rows,
 		"RTO and RPO were not measured, "+
-			"because no synthetic client observed a switchover or failover in this execution.")
+			"because Quorate's test client did not observe a switchover or failover in this execution.")
 	p.addTable("Measured from witness|Resolution|Method", methods, "")
 }
 

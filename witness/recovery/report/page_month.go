@@ -70,8 +70,9 @@ func (m *Month) buildVerdict() *verdict {
 	v := &verdict{
 		Passed: !m.Partial && met == len(m.Services),
 		Result: fmt.Sprintf("%d of %s missed an objective", missed, textutil.FormatCount(len(m.Services), "service")),
-		Detail: fmt.Sprintf("Met all tested objectives: %d. Not observed well enough for a result: %d. "+
-			"No objective was tested: %d.", met, unknown, len(m.Services)-missed-unknown-met),
+		Detail: fmt.Sprintf("Services that met all tested objectives: %d. "+
+			"Services with too little data for a result: %d. Services with no tested objective: %d.",
+			met, unknown, len(m.Services)-missed-unknown-met),
 	}
 	if unknown > 0 {
 		v.Result += ", and the result of " + textutil.FormatCount(unknown, "service") + " is unknown"
@@ -107,7 +108,7 @@ func (p *page) addAvailability(m *Month) {
 		}
 	}
 	p.addTable("Service|Availability|Target|Result|Downtime|Unobserved|Test interval", rows, "")
-	p.addNote("In a range, the lower figure counts all unobserved time as downtime. " +
+	p.addNote("Where availability is shown as a range, the lower figure counts all unobserved time as downtime. " +
 		"The higher figure counts only the observed downtime.")
 	p.addTable("Service|Limitations", limitations, "")
 }

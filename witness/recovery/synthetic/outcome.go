@@ -2,7 +2,6 @@ package synthetic
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
@@ -33,7 +32,8 @@ func (o *Outage) Describe() string {
 	case l == nil:
 		return text
 	case l.Transactions == 0 && l.IsLowerBound:
-		text += fmt.Sprintf(". The last test transaction from %s (number %d) survived", o.Witness, l.Survived)
+		text += fmt.Sprintf(". The new primary has the last test transaction from %s (number %d)",
+			o.Witness, l.Survived)
 	case l.Transactions == 0:
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
 			l.Survived, o.Witness)
@@ -55,7 +55,8 @@ func (o *Outage) Describe() string {
 			o.Loss.InDoubt)
 	}
 	if o.Loss.IsLowerBound {
-		text += ". Other clients may have continued to write, so the data loss is " + o.describeLoss()
+		text += ". Other clients may have written to the old primary after the last test transaction, " +
+			"so the data loss is " + o.describeLoss()
 	}
 	return text
 }
@@ -135,11 +136,8 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 func EvaluateFindings(e *recovery.Execution, text string, findings []health.Finding) recovery.Outcome {
 	out := recovery.Outcome{OK: true, Text: text, Findings: findings}
 	for i := range findings {
-		switch f := &findings[i]; {
-		case f.Verdict != health.No:
-		case slices.Contains(e.Override, f.Rule):
-			f.Verdict = health.Overridden
-		case out.OK:
+		findings[i] = e.ApplyOverride(findings[i])
+		if f := findings[i]; f.Verdict == health.No && out.OK {
 			out.OK = false
 			out.Rule = f.Rule
 			out.Text = f.Text

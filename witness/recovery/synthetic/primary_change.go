@@ -136,7 +136,8 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.Yes,
-				Text:    fmt.Sprintf("the synthetic client on %s can use %s", c.Node.Name(), c.DescribeTarget()),
+				Text: fmt.Sprintf("the synthetic client on %s can use %s to measure the RTO and RPO",
+					c.Node.Name(), c.DescribeTarget()),
 			}
 		}
 		if !SleepFastInterval(ctx) {
@@ -162,7 +163,7 @@ func (c *Client) runCheckStep(ctx context.Context, input recovery.StepInput, cha
 	if input.Mode == recovery.ModeFailover {
 		return recovery.Outcome{
 			OK:   true,
-			Text: "the service was not tested, because it may already be down when a failover starts",
+			Text: "this check is skipped in a failover, because the service may already be down",
 		}
 	}
 	f := c.WaitReady(ctx, input)

@@ -108,7 +108,8 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 		return nil, fmt.Errorf("witness %s cannot decrypt secrets. "+
 			"The file secret.key in its data directory is not the one that it registered with the other "+
 			"witnesses. "+
-			"Restore the file, or join the witness under a new name with an empty data directory", k.node.Name())
+			"Restore the file. Otherwise, empty the data directory and add the witness again under a new name",
+			k.node.Name())
 	}
 	version := s.DataKeyVersion()
 	if version == 0 {

@@ -49,8 +49,8 @@ func loadKeyPair(dir string) (*keyPair, error) {
 	decoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(decoded) != keySize {
 		return nil, fmt.Errorf("%s contains no valid key. "+
-			"Restore the file from a backup of this machine, "+
-			"or join the witness under a new name with an empty data directory",
+			"Restore the file from a backup of this machine. Otherwise, "+
+			"empty the data directory and add the witness again under a new name",
 			path)
 	}
 	copy(p.private[:], decoded)

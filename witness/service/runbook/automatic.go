@@ -22,7 +22,7 @@ func (b *builder) addAutomaticBehavior(ctx context.Context) error {
 	b.addSection("Automatic behavior")
 	b.addText("This table predicts what happens to the service without an operator if one component is lost. "+
 		"The predictions are estimates for the state on %s, and change when a primary moves.", formatTime(b.Now))
-	b.addText("The data loss covers only the clusters on which the service depends directly.")
+	b.addText("The estimated data loss includes only the clusters on which the service depends directly.")
 	components := b.findFailingComponents()
 	table := b.addTable("Lost component", "Service", "Outage", "Data loss", "Objectives", "Explanation")
 	for _, c := range components[:min(len(components), maxFailures)] {
@@ -34,7 +34,7 @@ func (b *builder) addAutomaticBehavior(ctx context.Context) error {
 			describeVerdicts(&impact), explainImpact(&impact))
 	}
 	if omitted := len(components) - maxFailures; omitted > 0 {
-		b.addWarning("The table omits %s. Use the what-if analysis for them.",
+		b.addWarning("The table omits %s. To see the effect of their loss, run `witnessctl whatif`.",
 			textutil.FormatCount(omitted, "more component"))
 	}
 	return nil

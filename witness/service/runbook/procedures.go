@@ -47,7 +47,7 @@ func (b *builder) addManualSteps() {
 		b.addText("Use this procedure if a command reports that a request is waiting for approval. " +
 			"Replace REQUEST with the number that the command printed.")
 		b.addDangerousStep("Ask a second user with the approver role to run this command.",
-			"The second user has independently checked the precondition of the waiting command.",
+			"The second user has independently checked the precondition of the step that made the request.",
 			newCommand("fence approve", "REQUEST", "--reason", "checked the precondition independently"))
 	}
 }
@@ -79,7 +79,7 @@ func (b *builder) addDiagnosis() {
 		commands = append(commands, newCommand("cluster explain", name).onlyWhen("For cluster "+name))
 	}
 	b.addStep("Find out why a cluster is not failing over. If the failover is in progress, wait for it. "+
-		"Otherwise, go to the matching procedure for that cluster.", commands...)
+		"Otherwise, go to the procedure below that matches the cluster and the reported cause.", commands...)
 	b.addStep("If every member of a cluster has lost its data, restore the database with your backup tool. " +
 		"Quorate has no command for that.")
 }
@@ -88,7 +88,7 @@ func (b *builder) addDiagnosis() {
 func (b *builder) addRollback() {
 	b.addSection("Rollback")
 	if len(b.clusters) == 0 {
-		b.addText("The service depends on no cluster, so the manual steps change nothing.")
+		b.addText("The service depends on no cluster, so there is nothing to roll back.")
 		return
 	}
 	b.addText("A rollback moves the primary role back with a switchover. It does not recover writes that a " +

@@ -182,7 +182,8 @@ func (p *clusterProcedures) addMaintenance() {
 		return
 	}
 	p.addSubsection("Cluster %s: start or end maintenance mode", p.spec.Name)
-	p.addText("Maintenance mode disables automatic failover. If it blocks a failover, run only the last step.")
+	p.addText("Maintenance mode disables automatic failover. " +
+		"If maintenance mode is blocking a failover that you need, run only the last step.")
 	p.addStep("Start maintenance mode before you stop or restart the database."+note, pause)
 	p.addDangerousStep("End maintenance mode.",
 		"The maintenance is finished, and nobody has promoted a replica manually. If the primary is still down, "+
@@ -196,11 +197,11 @@ func (p *clusterProcedures) addRollback() {
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically. " +
 			"The host can then discard the writes that never reached the new primary. " +
-			"To keep it off, use the subcommand fence off for that host before you start the repair.")
+			"To keep it off, run the witnessctl command \"fence off\" for that host before the repair.")
 	}
-	const precondition = "The fault is repaired. If you need writes that never reached the new primary, you have " +
-		"copied the host's disk. The host can discard those writes when it rejoins. " +
-		"The host does not start a writable database when it boots, because that would cause split-brain."
+	const precondition = "The fault is repaired. When the host rejoins, it can discard writes that never " +
+		"reached the new primary. If you need those writes, copy the host's disk first. " +
+		"The host must not start a writable database when it boots, because that would cause split-brain."
 	text := "If the host is still off, power it on manually."
 	powerOn := p.commandsForFenceDevices("fence on", "--reason", "the host is repaired")
 	if len(powerOn) > 0 {
@@ -217,7 +218,7 @@ func (p *clusterProcedures) addRollback() {
 			line := patroni.Patronictl(p.spec, "reinit", []string{m.Name})
 			commands = append(commands, Command{When: "To reinitialize " + m.Name, Line: line})
 		}
-		p.addDangerousStep("If the member cannot rejoin, copy its data from the primary again."+patronictlNote,
+		p.addDangerousStep("If the former primary cannot rejoin, rebuild it from the current primary."+patronictlNote,
 			"Another member is the primary, and you need none of the data on this member. "+
 				"The command deletes the member's data directory.", commands...)
 	}
@@ -242,7 +243,8 @@ func (p *clusterProcedures) showCommand() Command { return newCommand("cluster s
 func (p *clusterProcedures) addVerification() {
 	text := "Repeat this command until another member is the primary."
 	if !p.traits.SinglePrimary {
-		text = "Repeat this command until the remaining nodes have the vote. Wait for Pacemaker to start the resources."
+		text = "Repeat this command until the remaining nodes have the witnesses' quorum vote. " +
+			"Wait for Pacemaker to start the resources."
 	}
 	p.addStep(text+" Then check that the application works.", p.showCommand())
 }

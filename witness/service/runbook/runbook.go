@@ -33,7 +33,7 @@ type Document struct {
 // Section is a heading with the content that follows it.
 type Section struct {
 	Heading    string  `json:"heading"`
-	Subsection bool    `json:"subsection,omitempty" doc:"true if the section is part of the last section that is no subsection"`
+	Subsection bool    `json:"subsection,omitempty" doc:"true if this is a subsection; it belongs to the nearest top-level section before it"`
 	Blocks     []Block `json:"blocks,omitempty"`
 	Steps      []Step  `json:"steps,omitempty" doc:"manual steps, which follow the blocks and are numbered from 1"`
 }

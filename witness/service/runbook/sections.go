@@ -25,7 +25,8 @@ func (b *builder) addSummary() {
 	b.addSignOffStatus()
 	b.addText("During an outage, inform the contacts below, and then go to the section Manual steps.")
 	if !b.CanRead("", "") {
-		b.addText("This copy omits the witnesses, and any plans and drills that your role does not allow you to view.")
+		b.addText("This copy omits what your role does not allow you to view: " +
+			"the witnesses, and possibly some plans and drills.")
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 // SignOff compares a runbook with its latest sign-off.
 type SignOff struct {
-	Status   string `json:"status" enum:"unsigned,current,changed" doc:"'changed' means that the runbook has changed since its latest sign-off"`
+	Status   string `json:"status" enum:"unsigned,current,changed" doc:"whether the runbook is signed off; 'changed' means that the runbook has changed since its latest sign-off"`
 	Revision string `json:"revision" doc:"identifies the current content; a sign-off must name it"`
 
 	SignedRevision string    `json:"signed_revision,omitempty"`
@@ -45,8 +45,8 @@ type Change struct {
 	Subject string `json:"subject" doc:"the service, third party, cluster, host, device or plan, as KIND:NAME"`
 	Kind    string `json:"kind" enum:"added,removed,changed" doc:"what happened to the subject"`
 	Setting string `json:"setting,omitempty" doc:"the configuration key; present only if the kind is 'changed'"`
-	Before  string `json:"before,omitempty" doc:"absent if the key was not set"`
-	After   string `json:"after,omitempty" doc:"absent if the key is no longer set"`
+	Before  string `json:"before,omitempty" doc:"the value at the time of the sign-off; absent if the key was not set"`
+	After   string `json:"after,omitempty" doc:"the current value; absent if the key is no longer set"`
 }
 
 // StatusOf returns only the [SignOff.Status] of a configured service. It costs nothing for a

@@ -41,8 +41,8 @@ func (s Status) Rank() int { return slices.Index(statusesBestFirst, s) }
 
 // Assessment is the worst status among a component and everything that the component needs now.
 type Assessment struct {
-	Status Status            `json:"status" enum:"up,protected,partial,unfenced,unknown,unprotected,switchover,suspect,failover,down" doc:"the worst status of all dependencies; 'up' and 'unknown' come from third parties, and the other values are health statuses"`
-	Cause  service.Component `json:"cause" doc:"the cluster or third party that has this status, as KIND:NAME"`
+	Status Status            `json:"status" enum:"up,protected,partial,unfenced,unknown,unprotected,switchover,suspect,failover,down" doc:"the current status, which is the worst status among all dependencies. The values are the health statuses of clusters, plus 'up' and 'unknown' for third parties"`
+	Cause  service.Component `json:"cause" doc:"the cluster or third party that causes this status, as KIND:NAME"`
 	Reason string            `json:"reason" doc:"a short explanation of the status"`
 }
 

@@ -19,18 +19,18 @@ type View struct {
 	Assessment
 	DependsOn []service.Component `json:"depends_on" doc:"the direct dependencies, as KIND:NAME"`
 
-	RTO             api.Duration  `json:"rto,omitempty" doc:"the recovery time objective of the service, or else of its tier"`
-	RPO             *api.Duration `json:"rpo,omitempty" doc:"the recovery point objective of the service, or else of its tier, in seconds; 0 allows no data loss"`
-	MaxBackupAge    api.Duration  `json:"max_backup_age,omitempty" doc:"how old the tier allows the newest backup to be"`
-	BackupRetention api.Duration  `json:"backup_retention,omitempty" doc:"how far back the tier requires a restore to be possible"`
+	RTO             api.Duration  `json:"rto,omitempty" doc:"the recovery time objective of the service; if the service sets none, that of its tier"`
+	RPO             *api.Duration `json:"rpo,omitempty" doc:"the recovery point objective of the service, in seconds; if the service sets none, that of its tier. 0 allows no data loss"`
+	MaxBackupAge    api.Duration  `json:"max_backup_age,omitempty" doc:"the maximum age of the newest backup, as set by the service's tier"`
+	BackupRetention api.Duration  `json:"backup_retention,omitempty" doc:"how far back in time a restore must be possible, as set by the service's tier"`
 	Drill           Drill         `json:"drill"`
 }
 
 // Drill shows whether a service has been drilled as often as its tier requires.
 type Drill struct {
-	Status   string       `json:"status" enum:"current,overdue,not-required" doc:"'not-required' means that the tier has no drill interval, or that the service depends on no cluster"`
+	Status   string       `json:"status" enum:"current,overdue,not-required" doc:"whether the service's clusters are drilled as often as its tier requires. It is 'not-required' if the tier has no drill interval, or if the service depends on no cluster"`
 	Interval api.Duration `json:"interval,omitempty" doc:"the longest time that the tier allows between two drills"`
-	Last     time.Time    `json:"last,omitzero" doc:"the last drill of the cluster that was drilled least recently; absent if a cluster has never been drilled"`
+	Last     time.Time    `json:"last,omitzero" doc:"when the service was last drilled. With several clusters, this is the oldest of their latest drills. Absent if a cluster has never been drilled"`
 	Overdue  []string     `json:"overdue_clusters,omitempty" doc:"the clusters that have had no drill within the interval"`
 }
 
@@ -48,7 +48,7 @@ var countedDrillKinds = []string{drill.KindSwitchover}
 // Dependency is a cluster, service or third party that a service depends on.
 type Dependency struct {
 	Component service.Component `json:"component" doc:"KIND:NAME"`
-	Direct    bool              `json:"direct" doc:"true if the service itself lists the component in depends_on"`
+	Direct    bool              `json:"direct" doc:"true for a direct dependency, which the service lists in its own depends_on; false for an indirect one"`
 	Assessment
 }
 

@@ -26,9 +26,9 @@ type Impact struct {
 	Component service.Component `json:"component" doc:"the service or cluster, as KIND:NAME"`
 	forecast.Effect
 	// Source is the component to which Cause and Reason refer.
-	Source service.Component `json:"source,omitempty" doc:"the component that determines the outcome, to which cause and reason refer; absent if unaffected"`
+	Source service.Component `json:"source,omitempty" doc:"the component that is responsible for the outcome. The fields cause and reason describe that component. Absent if there is no impact"`
 	// Order is set only in a [Result].
-	Order int       `json:"order,omitempty" doc:"the position in the order of recovery among all services and clusters, from 1; absent if there is no outage"`
+	Order int       `json:"order,omitempty" doc:"the place of this service or cluster in the recovery order, where 1 is first. Absent if it would have no outage"`
 	RTO   Objective `json:"rto"`
 	RPO   Objective `json:"rpo"`
 

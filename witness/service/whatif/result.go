@@ -21,9 +21,9 @@ type Result struct {
 	LostWitnesses []string `json:"lost_witnesses" doc:"the voting witnesses that would be lost"`
 	QuorumLost    bool     `json:"quorum_lost" doc:"whether the witnesses would lose their quorum"`
 
-	Services           []Impact `json:"services" doc:"all services: those with an outage in the order of recovery, and then the others by name"`
-	Clusters           []Impact `json:"clusters" doc:"the affected clusters, in the same order"`
-	UnaffectedClusters int      `json:"unaffected_clusters" doc:"the number of clusters that are not listed"`
+	Services           []Impact `json:"services" doc:"the impact on each service. Services with an outage come first, in recovery order. The others follow, sorted by name"`
+	Clusters           []Impact `json:"clusters" doc:"the impact on each affected cluster, sorted in the same way as the services"`
+	UnaffectedClusters int      `json:"unaffected_clusters" doc:"the number of clusters that the scenario would not affect. They are omitted from the field clusters"`
 }
 
 // Result evaluates all services and clusters that a user may view. See [Analyzer.Components] for

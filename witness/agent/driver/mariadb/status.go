@@ -251,10 +251,10 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 			"as soon as the primary is reachable")
 	case st.areBothThreadsStopped() && !st.appliedPosition().Covers(st.receivedPosition()):
 		return statusError("Replication was stopped before all changes were applied. " +
-			"MariaDB discards the rest of the relay log" + catchUpAdvice)
+			"MariaDB discards the unapplied changes in the relay log when replication starts again" + catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
-		return statusError("The replica has not caught up since it was started, " +
-			"and may lack commits that it acknowledged to the primary before then" + catchUpAdvice)
+		return statusError("The replica has not caught up since it was started. " +
+			"It may lack commits that it acknowledged to the primary before that start" + catchUpAdvice)
 	}
 	checked := saved.Epoch != 0 && !restarted
 	if checked && caughtUp && st.isIOThreadRunning() {

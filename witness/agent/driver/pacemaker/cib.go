@@ -159,8 +159,9 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
 			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. "+
 				"To fence a failed node with %s, this node must first hold the lease. "+
-				"But Pacemaker starts the lease resource only after the failed node is fenced. "+
-				"Set `pacemaker.ticket` in agent.yaml on every node, so that the agent acquires the lease first",
+				"But Pacemaker starts the lease resource, which acquires the lease, "+
+				"only after the failed node is fenced. Set `pacemaker.ticket` in agent.yaml on every node, "+
+				"so that the agent acquires the lease first",
 				resource.ID)
 		}
 	}

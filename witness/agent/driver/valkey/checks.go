@@ -27,7 +27,8 @@ var requiredCommands = []struct {
 		false,
 		"the agent cannot save unreplicated writes in a snapshot after a failover",
 	},
-	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent can stop the server only with SIGKILL"},
+	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent cannot shut the server down cleanly, and has to use " +
+		"SIGKILL"},
 }
 
 // commandCheck is the result of the last probe of the required commands. The probes count as errors
@@ -145,7 +146,7 @@ func (s *server) checkSettings(st serverState, findings *report) {
 	if st.settings["replica-read-only"] == "no" {
 		findings.addWarning("replica-read-only is no, so the server can accept writes while it is a replica. " +
 			"Set replica-read-only yes, both at run time and in the configuration file. " +
-			"The agent corrects only the run-time value, and only on a replica")
+			"The agent turns the setting on while the server is a replica, but does not change the file")
 	}
 	if st.settings["requirepass"] != "" && st.settings["masterauth"] == "" {
 		findings.addWarning("requirepass is set but masterauth is not, so the server probably cannot replicate. " +
@@ -156,8 +157,8 @@ func (s *server) checkSettings(st serverState, findings *report) {
 			"Set it to 0, or set `synchronous: true` in agent.yaml so that the agent manages the setting")
 	}
 	if s.Synchronous && st.settings.number("min-replicas-max-lag") > maxReplicaSilence {
-		findings.addWarning("min-replicas-max-lag is above %d, "+
-			"so the primary accepts writes long after losing its replica. "+
+		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. "+
+			"The primary keeps accepting writes for too long after its replica becomes unreachable. "+
 			"Set min-replicas-max-lag to %d", maxReplicaSilence, defaultMaxLag)
 	}
 	if st.isAtMaxClients() {

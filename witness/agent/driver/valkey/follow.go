@@ -106,7 +106,7 @@ func (s *server) switchSource(
 	// The replica may have accepted writes of its own, and no full synchronization has been
 	// requested yet.
 	if diverged.ownWrites && !diverged.resyncing {
-		lost = "any writes that did not come from the primary. Such writes are possible because " + diverged.reason
+		lost = "any writes that were made only on this member. Such writes may exist, because " + diverged.reason
 	}
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)

@@ -103,7 +103,8 @@ func (p *peer) refreshState(ctx context.Context, e api.Endpoint) error {
 		p.state.source = sources[0]
 	}
 	if e.Port != 0 && e.Port != p.route.port && !p.state.listensOn(e.Port) {
-		return errors.New("a different server responds at that address")
+		return errors.New("a different server responds at that address. " +
+			"Check the member's address and port in the cluster's configuration")
 	}
 	return nil
 }

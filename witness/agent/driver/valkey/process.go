@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	startAdvice = "Start the server with `--replicaof 127.0.0.1 0`, " +
-		"a dummy address that makes it always start as a replica (docs/guides/redis.md)"
+	startAdvice = "Make the server always start as a replica: add the dummy address `--replicaof 127.0.0.1 0` to its " +
+		"start command (docs/guides/redis.md)"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
@@ -31,8 +31,9 @@ const (
 )
 
 var errStartsAsPrimary = errors.New("the server is configured to start as a primary. " +
-	"It would accept writes without the lease, " +
-	"and its replica could lose data by resyncing from it. " + startAdvice + ", then restart the agent")
+	"After a restart, it would accept writes even if another member is the primary. " +
+	"If it restarted without its data, a resync would also erase the replica's " +
+	"data. " + startAdvice + ", then restart the agent")
 
 // dialLocal connects to the server on this machine, through its Unix socket if one is configured.
 func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {

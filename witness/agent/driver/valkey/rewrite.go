@@ -39,9 +39,8 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st serverState, findi
 		err = replyError(rewrite, reply)
 	}
 	if err != nil {
-		findings.addWarning("the server may fail to restart, "+
-			"because a full disk may have corrupted its append-only file. "+
-			"Run BGREWRITEAOF to repair the file. The agent's own attempt failed: %v", err)
+		findings.addWarning("the server may fail to restart, because a full disk may have corrupted its append-only "+
+			"file. Run BGREWRITEAOF to repair the file. The agent tried to repair it, but failed: %v", err)
 		return
 	}
 	s.mu.Lock()

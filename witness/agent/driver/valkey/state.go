@@ -294,7 +294,7 @@ func (r release) checkCanReplicate(primary release) error {
 		return nil
 	}
 	return fmt.Errorf("this server (%s) cannot replicate from the primary (%s). "+
-		"An attempt could erase this server's data. "+
+		"The versions are incompatible, and trying to replicate could erase this server's data. "+
 		"Install the primary's version on this host", r, primary)
 }
 

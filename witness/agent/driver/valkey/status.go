@@ -146,12 +146,12 @@ func (s *server) checkReplica(ctx context.Context, st serverState, r *report) er
 	if st.isWritable() { // Safety requires this repair, so it is also made in maintenance mode.
 		if err := s.control.execAll(ctx, anyRunID, setReadOnly); err != nil {
 			r.markIneligible("the replica accepts writes. Set replica-read-only yes. "+
-				"The agent's own attempt failed: %v", err)
+				"The agent tried to set it, but failed: %v", err)
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {
-		r.addWarning("the agent cannot write %s. "+
-			"Without that file, the server may appear to have lost writes after a restart",
+		r.addWarning("the agent cannot write %s. The agent records the server's replication position in that file. "+
+			"Without the file, the server may appear to have lost writes after a restart",
 			st.resolvePath(CheckpointFile))
 	}
 	s.keepWriterOpen(ctx)

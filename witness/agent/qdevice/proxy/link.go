@@ -153,10 +153,10 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// up, and may give it to another partition at once. This node must therefore stop using the
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
-		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). "+
-			"The proxy cannot switch to another witness, so this node gives up the quorum device's vote. "+
-			"The disconnected witness does not reserve the vote while a node reconnects, "+
-			"and may give it to another partition", c.witnessName(l.witness), reason))
+		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). The proxy cannot switch to another "+
+			"witness, so this node gives up the quorum device's vote. Keeping the vote would be unsafe. "+
+			"That witness does not reserve the vote for a disconnected node, and may already have given it to "+
+			"another partition", c.witnessName(l.witness), reason))
 		return
 	}
 	// Log each reason only once, because the attempt is repeated every half second.
@@ -229,7 +229,7 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
 		c.logWarning("the proxy cannot switch to another witness if witness %s fails. "+
-			"That witness does not reserve the quorum device's vote while a node reconnects. "+
+			"That witness does not support keeping the quorum device's vote for a node while the node reconnects. "+
 			"If the connection breaks, the proxy disconnects corosync-qdevice, and this node loses the vote",
 			c.witnessName(l.witness))
 	}

@@ -69,7 +69,7 @@ const (
 // without a SERVER_ERROR, because qdevice exits after a SERVER_ERROR but reconnects after a close.
 func (c *Core) handleLocalMessage(m wire.Message) {
 	if m.Type().FromServer() {
-		c.endSession("corosync-qdevice sent a message that only a server may send: " + m.Type().String())
+		c.endSession("corosync-qdevice sent a message that only a qnetd server may send: " + m.Type().String())
 		return
 	}
 	switch m := m.(type) {

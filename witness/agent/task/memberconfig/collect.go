@@ -90,10 +90,10 @@ func (c *Config) Collect(ctx context.Context, host, cluster string) (api.MemberC
 		source := api.ConfigSource{Name: name}
 		switch {
 		case errs[i] != nil:
-			source.Error = "the agent cannot read this source. Its log has the cause"
+			source.Error = "the agent cannot read this part of the configuration. See the agent's log for the cause"
 			errs[i] = fmt.Errorf("%s: %w", name, errs[i])
 		case keyErr != nil:
-			source.Error = "the agent cannot use its key file. Its log has the cause"
+			source.Error = "the agent cannot use its key file for drift detection. See the agent's log for the cause"
 		default:
 			source = hasher.encodeSource(name, readings[i].items)
 		}
@@ -136,7 +136,7 @@ func (h hasher) hashValue(source, name, value string) string {
 	return api.HashedValuePrefix + hex.EncodeToString(mac.Sum(nil)[:16])
 }
 
-const errorTooLarge = "the source is too large to report"
+const errorTooLarge = "this part of the configuration is too large to send to the witnesses"
 
 // encodeSource converts items to the form in which they leave this host, sorted by name.
 func (h hasher) encodeSource(name string, items []item) api.ConfigSource {

@@ -69,7 +69,8 @@ func TestUnreadableSourceDoesNotAffectOthers(t *testing.T) {
 	}}
 	report, err := c.Collect(t.Context(), "db1", "demo")
 	must.Contain(t, fmt.Sprint(err), "not a regular file")
-	must.Equal(t, report.Sources[0].Error, "the agent cannot read this source. Its log has the cause")
+	must.Equal(t, report.Sources[0].Error,
+		"the agent cannot read this part of the configuration. See the agent's log for the cause")
 	must.Equal(t, len(report.Sources[1].Items)+len(report.Sources[1].Error), 0)
 	must.Equal(t, report.Sources[2].Items[1], api.ConfigItem{Name: "mode", Value: "0600"})
 }

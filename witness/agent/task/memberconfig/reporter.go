@@ -42,7 +42,8 @@ func (r *Reporter) Run(ctx context.Context) {
 
 func (r *Reporter) collectAndSend(ctx context.Context) {
 	report, err := r.Config.Collect(ctx, r.Host, r.Cluster)
-	r.logNewError(ctx, "drift cannot be detected, because a part of this host's configuration cannot be read", err)
+	r.logNewError(ctx, "cannot check for configuration drift, because part of this host's configuration is "+
+		"unreadable", err)
 	urls := textutil.SortedKeys(r.Witnesses)
 	errs := make([]error, len(urls))
 	var group panics.Group

@@ -32,7 +32,7 @@ type Injector struct {
 // RunTask checks, starts or ends the fault of a task.
 func (i *Injector) RunTask(ctx context.Context, task api.Task) (api.TaskOutcome, error) {
 	if task.Fault == nil {
-		return api.TaskOutcome{}, errors.New("the task describes no network fault")
+		return api.TaskOutcome{}, errors.New("the drill's task does not specify which network fault to simulate")
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -85,7 +85,7 @@ func (i *Injector) checkFault(ctx context.Context, request *api.TaskFault) (stri
 	if err := i.applyFault(f); err != nil {
 		return "", err
 	}
-	return i.Host + " allows network drills, and its kernel accepts the rules", i.removeFault()
+	return i.Host + " allows network drills, and its kernel accepts the nftables rules that they need", i.removeFault()
 }
 
 // beginFault applies a fault, and compares the connections to its targets before and after. It
@@ -128,10 +128,11 @@ func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) 
 	}
 	responding := len(measureTargets(ctx, f.targets, baselineTimeout))
 	if responding == 0 {
-		return "", errors.New("the fault is removed, but no witness and no other member responds. " +
-			"Check the network and the firewall of this host")
+		return "", errors.New("this host is still isolated. The drill's fault is removed, but no witness and no " +
+			"other member responds. Check the network and the firewall of this host")
 	}
-	text := fmt.Sprintf("the network fault on %s is removed, and %d of %d addresses respond",
+	text := fmt.Sprintf("the network fault on %s is removed, and %d of %d addresses of witnesses and other members "+
+		"respond",
 		i.Host, responding, len(f.targets))
 	if queue != nil {
 		text += ". The agent delayed " + textutil.FormatCount(queue.released.Load(), "packet")
@@ -145,11 +146,13 @@ func (i *Injector) checkFaultLasted(task api.Task) error {
 	isOwnFault := i.execution == task.Execution
 	switch {
 	case !isOwnFault && task.Fault.DelaySeconds > 0:
-		return errors.New("the delay may have ended early, because the agent was restarted. Repeat the drill")
+		return errors.New("the simulated network delay may have ended early, because the agent was restarted. " +
+			"Repeat the drill")
 	case !isOwnFault:
 		return nil
 	case i.queue != nil && i.queue.firstError() != nil:
-		return fmt.Errorf("the delay ended early, because the agent could not process the packets. Cause: %w",
+		return fmt.Errorf("the simulated network delay ended early, because the agent could not process the packets. "+
+			"Cause: %w",
 			i.queue.firstError())
 	}
 	return checkRulesPresent()
@@ -178,7 +181,7 @@ func (i *Injector) removeFault() error {
 	defer i.closeQueue()
 	i.execution = 0
 	if err := removeRules(); err != nil {
-		return fmt.Errorf("the network fault stays until its duration has passed. "+
+		return fmt.Errorf("cannot remove the drill's network fault. The fault stays until its duration has passed. "+
 			"To end it now, run `nft delete table inet %s`. Cause: %w", tableName, err)
 	}
 	return nil

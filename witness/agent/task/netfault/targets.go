@@ -141,14 +141,14 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 		is, responds := after[t]
 		switch {
 		case f.delay == 0 && responds:
-			return "", fmt.Errorf("the partition had no effect, because %s still responds. "+
+			return "", fmt.Errorf("the simulated partition had no effect, because %s still responds. "+
 				"Check whether a proxy or NAT on this host redirects the connections", t)
 		case !respondedBefore:
 			unmeasured = append(unmeasured, t.String())
 		case f.delay == 0:
 			measured = append(measured, t.String())
 		case !responds:
-			return "", fmt.Errorf("the delay could not be measured, because %s stopped responding", t)
+			return "", fmt.Errorf("the simulated network delay could not be measured, because %s stopped responding", t)
 		case is < f.delay || is-was < f.delay/2:
 			return "", fmt.Errorf("the delay of %s had no effect. The round trip to %s was %s before and %s after. "+
 				"Check whether a proxy or NAT on this host redirects the connections",
@@ -158,16 +158,16 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 		}
 	}
 	if len(measured) == 0 {
-		return "", errors.New("the effect of the fault could not be measured, " +
-			"because no witness and no other member responded before it")
+		return "", errors.New("the effect of the fault could not be measured, because no witness and no other member " +
+			"responded even before the fault started")
 	}
-	text := "these addresses responded before the partition, and no longer do: "
+	text := "the simulated partition works. These addresses responded before the partition, and no longer do: "
 	if f.delay > 0 {
-		text = "the measured round trip times rose for "
+		text = "the simulated delay works. The measured round trip times rose for "
 	}
 	text += textutil.JoinFirst(measured, 10)
 	if len(unmeasured) > 0 {
-		text += ". The effect is unknown for these addresses, which did not respond before: " +
+		text += ". The effect is unknown for these addresses, which did not respond before the fault either: " +
 			textutil.JoinFirst(unmeasured, 10)
 	}
 	return text, nil

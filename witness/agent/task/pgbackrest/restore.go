@@ -113,12 +113,13 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	out.Findings = append(out.Findings, api.TaskFinding{
 		Rule:    "restore.archive",
 		Verdict: api.VerdictYes,
-		Text:    "no new timeline appeared in the WAL archive during the restore test",
+		Text:    "as expected, no new timeline appeared in the WAL archive during the restore test",
 	})
 	restoreTime := textutil.FormatAge(durations.restore)
 	recoveryTime := textutil.FormatAge(durations.recovery)
 	checkTime := textutil.FormatAge(durations.check)
-	out.Text = fmt.Sprintf("backup %s (%s, %s old) was restored in %s, recovered in %s and read in %s",
+	out.Text = fmt.Sprintf("backup %s (%s, %s old) was restored in %s. WAL recovery took %s, and reading all tables "+
+		"took %s",
 		latest.Label, formatSize(latest.Info.Size), textutil.FormatAge(age), restoreTime, recoveryTime, checkTime)
 	return out, nil
 }

@@ -79,8 +79,8 @@ func (b *Ballot) checkStable() error {
 			// Nodes report a new ring one after the other. A decision between these reports would
 			// let a partition compete with its own previous membership.
 			if client.Ring != other.Ring || !isSubset(client.Members, other.Members) {
-				return fmt.Errorf("the membership is still changing. Node %d sees node %d in corosync ring %s (nodes "+
-					"%s), but the second node reports ring %s (nodes %s)",
+				return fmt.Errorf("the membership is still changing. Nodes %d and %d disagree about their partition. "+
+					"The first reports corosync ring %s (nodes %s), and the second reports ring %s (nodes %s)",
 					client.ID, other.ID, client.Ring, formatNodeIDs(client.Members), other.Ring, formatNodeIDs(
 						other.Members,
 					))
@@ -133,8 +133,8 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	bestScore, bestActive := b.partitionScore(best)
 	switch {
 	case score != bestScore:
-		return score > bestScore, "vote.score", fmt.Sprintf("%s has exactly half of the nodes, "+
-			"so the higher score wins. Its score is %d, and the other half's score is %d. "+
+		return score > bestScore, "vote.score", fmt.Sprintf("%s has exactly half of the nodes, so the half with the "+
+			"higher score gets the vote. This half scores %d, and the other half scores %d. "+
 			"Each connected node scores 1, plus 1 if its qdevice heuristics pass or minus 1 if they fail",
 			part, score, bestScore)
 	case active != bestActive:

@@ -32,7 +32,8 @@ func (b *Ballot) decideLMS(result *Result) {
 		case partitionCount > 1 && b.isNewcomer(i, client.Ring):
 			result.Votes[i], result.Transient[i] = NACK, true
 			result.addStep("vote.newcomer", false,
-				"node %d has just joined, and another partition already has the vote", client.ID)
+				"node %d gets no vote, because it has just joined and another partition already "+
+					"has the vote", client.ID)
 		case partitionCount > 0:
 			result.Votes[i] = NACK
 		}
@@ -150,7 +151,7 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 		result.addStep("vote.partitions", false, "no node has reported its membership yet")
 		return Ring{}, 0
 	case 1:
-		result.addStep("vote.partitions", true, "all %d connected nodes are in ring %s",
+		result.addStep("vote.partitions", true, "all %d connected nodes are in the same partition (ring ID %s)",
 			parts[0].connected, parts[0].ring)
 		return parts[0].ring, 1
 	}
@@ -269,7 +270,8 @@ func (b *Ballot) decideTwoNodeLMS(result *Result) {
 				client.ID)
 		case otherIndex >= 0 && b.isNewcomer(i, client.Ring):
 			result.Votes[i], result.Transient[i] = NACK, true
-			result.addStep("vote.newcomer", false, "node %d has just joined, and the other node already has the vote",
+			result.addStep("vote.newcomer", false, "node %d gets no vote, because it has just joined and the other "+
+				"node already has the vote",
 				client.ID)
 			// Heuristics only decide between two separated nodes. A pair or a lone node gets the
 			// vote even if its heuristics fail.

@@ -190,7 +190,7 @@ func (c *Cluster) checkQuorum(m *Member) error {
 		return errNoSynchronousStandby
 	}
 	return fmt.Errorf("it might be missing commits. "+
-		"Patroni cannot check that until more of the synchronous standbys %s are running",
+		"Patroni cannot check this, because too few of the synchronous standbys (%s) are running",
 		strings.Join(c.Sync.Standbys, " and "))
 }
 
@@ -218,7 +218,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 		}
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
 			return fmt.Errorf("it has less WAL than %s, so Patroni would not promote it. "+
-				"Patroni still counts the WAL of that member, although the member has diverged",
+				"That other member has diverged, but Patroni still includes it when it compares WAL positions",
 				other.Name)
 		}
 	}
