@@ -29,6 +29,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
 	"github.com/quorate/quorate/witness/service/signoff"
@@ -157,6 +158,9 @@ func administrativeLog() []entry.Entry {
 			Sites:   []host.Site{{Name: "north"}},
 			Devices: []host.Device{{Name: "bmc", Driver: "redfish", Settings: map[string]string{"password": "x"}}},
 			Tiers:   []witness.Tier{{Name: "gold", Approval: cluster.ApprovalTwoPerson}},
+			Services: []service.Spec{
+				{Name: "shop", DependsOn: []service.Component{"cluster:pg"}},
+			},
 			Hosts: []host.Host{
 				{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: bmc},
 				{Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: bmc},

@@ -280,7 +280,7 @@ words:
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
   - {go: witness/access ^Kind(User|ServiceAccount|Witness)$, of: [Caller.kind, SessionBody.kind], open: true, are: [user, service-account, witness]}
   - {go: witness/access ^Auth, of: [SessionBody.auth_method], open: true, are: [certificate, token, provider, break-glass]}
-  - {go: witness/recovery ^Step, of: [StepSpec.kind, ExecutionStep.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill]}
+  - {go: witness/recovery ^Step, of: [StepSpec.kind, ExecutionStep.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill, network]}
   - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after-failover]}
   - {of: [Execution.state], open: true, are: [pending, running, undoing, completed, stopped, aborted, rolled-back]}
   - {of: [ExecutionStep.state], open: true, are: [pending, running, done, failed, skipped]}
@@ -321,7 +321,7 @@ units:
     device_time_seconds, overhead_seconds, oldest_age,
     witness_timeout, Clock.offset, Clock.jumped, Trial.limit, SettingsRequest.limit, Watchdog.timeout, seconds_left, ResolverFetch.after,
     LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, TransitionSummary.seconds,
-    SelfFencing.seconds, WhatIfImpact.seconds, WhatIfObjective.seconds, FailureDataLoss.seconds, FailureDataLoss.isolated_seconds, FailureDataLoss.max_seconds,
+    TaskFault.delay_seconds, SelfFencing.seconds, WhatIfImpact.seconds, WhatIfObjective.seconds, FailureDataLoss.seconds, FailureDataLoss.isolated_seconds, FailureDataLoss.max_seconds,
     ServiceSummary.rto, ServiceSummary.rpo, ServiceView.rpo, LastDrill.rto, LastDrill.rpo, RoundTrip.rtt,
     next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineTTLCandidate.pause, BaselineTTLAnalysis.observed, BaselineTTLAnalysis.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverRequest.timeout, PoolOverrideRequest.for, DNSPrepareRequest.for, TokenRequest.ttl, ds_ttl]

@@ -74,8 +74,8 @@ var summaryVerbs = strings.Fields(`
 	Abort Accept Acknowledge Add Adopt Allow Apply Approve Assign Cancel Change Check Compare Configure Confirm Create
 	Delete Demote Deny Diagnose Disable End Enable Enforce Exchange Explain Export Fail Fence Fetch Find Forward
 	Generate Grant Import Initialize Inspect Invite Issue Join List Lower Make Manage Move Override Pause Perform Power
-	Print Promote Put Record Reject Remove Replace Require Resume Review Revoke Rotate Run Send Set Show Sign
-	Skip Start Stop Switch Test Trace Transfer Update Upgrade Use Validate Verify Write`)
+	Predict Print Promote Put Record Reject Remove Replace Require Resume Review Revoke Rotate Run Send Set Show
+	Sign Skip Start Stop Switch Test Trace Transfer Update Upgrade Use Validate Verify Write`)
 
 func TestEverySummaryStartsWithAVerb(t *testing.T) {
 	walkCommands(newRoot(&app{}), func(c *cobra.Command) {

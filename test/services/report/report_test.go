@@ -37,6 +37,9 @@ type fixture struct {
 // TestReportedDowntimeMatchesAnIndependentClient causes a switchover, a power loss of the primary,
 // and the loss of the site that has both the primary and the Raft leader.
 func TestReportedDowntimeMatchesAnIndependentClient(t *testing.T) {
+	if !lab.IsFullRun() {
+		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=services")
+	}
 	f := newFixture(t)
 	f.startProbes(t)
 	f.waitForWrites(t, f.waitProtected(t))

@@ -25,6 +25,9 @@ const (
 // TestEveryCommand generates one runbook while the clusters are healthy, and then uses only that
 // copy. The sign-off must stay current through all switchovers and failovers.
 func TestEveryCommand(t *testing.T) {
+	if !lab.IsFullRun() {
+		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=services")
+	}
 	cache, orders := startDatabases(t)
 	witnesses := cache.witnesses
 	generate := func() string { return witnesses.Ctl(t, "service", "runbook", "checkout", "--consistent") }

@@ -93,7 +93,8 @@ func (t *trial) pastFailoverTimes() (out []time.Duration) {
 		promoted := transition.Phase("promoted")
 		leaseLost := cmp.Or(transition.Phase("lease-lost"), promoted)
 		end := cmp.Or(transition.Phase(cluster.PhaseWritable), promoted)
-		if end == nil || transition.Blackout || transition.NetworkDrill || !t.isSimilarFailover(transition) {
+		isAtypical := transition.Blackout || transition.NetworkDrill
+		if end == nil || isAtypical || !t.isSimilarFailover(transition) {
 			continue
 		}
 		if outage, _, seen := transition.Outage(); seen && t.endsWithoutTimer() {

@@ -40,7 +40,7 @@ not fence the node twice.</longdesc>
 	<parameter name="cert_file" unique="0" required="0">
 		<getopt mixed="--cert-file=[file]" />
 		<content type="string" />
-		<shortdesc lang="en">PEM file with the client certificate of this cluster</shortdesc>
+		<shortdesc lang="en">PEM file with the client certificate that authenticates this cluster to the witnesses</shortdesc>
 	</parameter>
 	<parameter name="key_file" unique="0" required="0">
 		<getopt mixed="--key-file=[file]" />
@@ -50,7 +50,7 @@ not fence the node twice.</longdesc>
 	<parameter name="token_file" unique="0" required="0">
 		<getopt mixed="--token-file=[file]" />
 		<content type="string" />
-		<shortdesc lang="en">File with the access token of this cluster's service account, instead of a client certificate</shortdesc>
+		<shortdesc lang="en">File with the access token of this cluster's service account. Use it instead of cert_file</shortdesc>
 	</parameter>
 	<parameter name="timeout" unique="0" required="0">
 		<getopt mixed="-t, --timeout=[seconds]" />
