@@ -36,6 +36,9 @@ type Tier struct {
 	MaxBackupAge entry.Duration `json:"max_backup_age,omitempty" yaml:"max_backup_age,omitempty"`
 	// BackupRetention is how far back a restore must be possible.
 	BackupRetention entry.Duration `json:"backup_retention,omitempty" yaml:"backup_retention,omitempty"`
+	// MaxCommitDelay is the longest round trip to a synchronous standby that the risk analysis
+	// accepts. A cluster does not inherit it, because the analysis compares it for each service.
+	MaxCommitDelay entry.Duration `json:"max_commit_delay,omitempty" yaml:"max_commit_delay,omitempty"`
 
 	// These lists restrict fencing, switchovers and approvals to the given roles. An empty list
 	// allows every role that has the permission. Admins are always allowed.
@@ -136,6 +139,7 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			{"drill_interval", &tier.DrillInterval},
 			{"max_backup_age", &tier.MaxBackupAge},
 			{"backup_retention", &tier.BackupRetention},
+			{"max_commit_delay", &tier.MaxCommitDelay},
 		} {
 			if duration.n != nil && *duration.n < 0 {
 				v.Add(path+"."+duration.name, "%s of tier %q must not be negative", duration.name, tier.Name)

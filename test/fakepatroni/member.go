@@ -22,7 +22,7 @@ import (
 // callTimeout is how long Patroni waits for one of three servers before it tries the next.
 const callTimeout = 3300 * time.Millisecond
 
-// Member simulates one Patroni process. Set the fields from Cluster to ObserveLatency, then call
+// Member simulates one Patroni process. Set the fields from Cluster to Watchdog, then call
 // [Member.Run].
 type Member struct {
 	Cluster, Name string
@@ -42,6 +42,14 @@ type Member struct {
 	// ObserveLatency, if not nil, receives the duration of each lease renewal and of the whole
 	// loop iteration that contains it, even if they failed.
 	ObserveLatency func(renewal, turn time.Duration)
+	// Dial, if not nil, opens an unencrypted connection from a local IP address to a server.
+	Dial func(ctx context.Context, local, server string) (net.Conn, error)
+	// Partner is the other member of the cluster. If it is set, the primary publishes Patroni's
+	// settings, and makes Partner its synchronous standby while Synchronous is true.
+	Partner     string
+	Synchronous atomic.Bool
+	// Watchdog makes the member report that it runs as the primary only with an armed watchdog.
+	Watchdog bool
 
 	// ReconnectEachLoop makes the member open new connections for each loop iteration.
 	ReconnectEachLoop atomic.Bool
@@ -59,6 +67,7 @@ type Member struct {
 	// leader is the value of the leader key as the watch last reported it, or "" if the key does
 	// not exist. The pointer is nil while the member has no watch.
 	leader   atomic.Pointer[string]
+	watched  sync.Map // watched maps each encoded key of the cluster to its value.
 	wake     chan struct{}
 	watching sync.WaitGroup
 }
@@ -108,12 +117,17 @@ func (m *Member) runLoopOnce(ctx context.Context) error {
 		return errors.Join(err, io.EOF)
 	}
 	isPrimary, role := *leader == m.Name, "replica"
+	target := m.switchoverTarget()
+	mustYield := target != "" && target != m.Name
+	if isPrimary && mustYield {
+		return m.releaseLeaderKey()
+	}
 	// An initial primary announces its role first, and requests the leader key in the next
 	// iteration.
 	if isFirstLoop := m.CompletedLoops.Load() == 0; isFirstLoop && m.Primary {
 		role = "primary"
 		m.wakeLoop()
-	} else if *leader == "" && !isFirstLoop {
+	} else if *leader == "" && !isFirstLoop && !mustYield {
 		r, _ := m.callConn.callJSON("kv/txn", `{"compare":[{"key":%[1]q,"target":"CREATE","create_revision":"0"}],`+
 			`"success":[{"request_put":{"key":%[1]q,"value":%q,"lease":%q}}]}`, m.encodeKey("leader"),
 			encodeBase64(m.Name), m.leaseID)
@@ -125,6 +139,12 @@ func (m *Member) runLoopOnce(ctx context.Context) error {
 		role = "primary"
 		status := encodeBase64(fmt.Sprintf(`{"optime":%d}`, position))
 		_, err := m.callConn.callJSON("kv/put", `{"key":%q,"value":%q}`, m.encodeKey("status"), status)
+		if err == nil && target == m.Name {
+			err = m.putIfDifferent("failover", "{}")
+		}
+		if err == nil {
+			err = m.maintainSettings()
+		}
 		if err != nil && !errors.Is(err, errRefused) {
 			return err
 		}
@@ -132,7 +152,11 @@ func (m *Member) runLoopOnce(ctx context.Context) error {
 		m.PrimarySince.Store(0)
 	}
 	memberKey := m.encodeKey("members/" + m.Name)
-	memberValue := encodeBase64(MemberJSON(m.Address, m.Port, role, position))
+	document := MemberJSON(m.Address, m.Port, role, position)
+	if m.Watchdog {
+		document = withWatchdogTag(document)
+	}
+	memberValue := encodeBase64(document)
 	_, err = m.callConn.callJSON("kv/put", `{"key":%q,"value":%q,"lease":%q}`, memberKey, memberValue, m.leaseID)
 	if err == nil {
 		m.CompletedLoops.Add(1)
@@ -180,7 +204,9 @@ func (m *Member) connectAndWatch(ctx context.Context) (err error) {
 	}
 	leaderKey := m.encodeKey("leader")
 	m.leader.Store(new(""))
+	m.watched.Clear()
 	for _, kv := range existing.Kvs {
+		m.watched.Store(kv.Key, string(kv.Value))
 		if kv.Key == leaderKey {
 			m.leader.Store(new(string(kv.Value)))
 		}
@@ -190,6 +216,7 @@ func (m *Member) connectAndWatch(ctx context.Context) (err error) {
 		for decoder, response := json.NewDecoder(stream), (etcdResponse{}); decoder.Decode(&response) ==
 			nil; response = (etcdResponse{}) {
 			for _, event := range response.Result.Events {
+				m.watched.Store(event.Kv.Key, string(event.Kv.Value))
 				if event.Kv.Key != leaderKey {
 					continue
 				}
@@ -237,6 +264,9 @@ func (m *Member) dial(ctx context.Context) (*conn, error) {
 	dial := plain.DialContext
 	if m.TLS != nil {
 		dial = (&tls.Dialer{NetDialer: plain, Config: m.TLS}).DialContext
+	}
+	if m.Dial != nil {
+		dial = func(ctx context.Context, _, server string) (net.Conn, error) { return m.Dial(ctx, m.Address, server) }
 	}
 	c, err := dial(ctx, "tcp", m.Servers[m.serverIndex%len(m.Servers)])
 	if err != nil {

@@ -16,12 +16,17 @@ func ServeProbes(ctx context.Context, address string, port int) error {
 	if err != nil {
 		return err
 	}
+	ServeProbesOn(ctx, l)
+	return nil
+}
+
+// ServeProbesOn is like [ServeProbes] for an open listener.
+func ServeProbesOn(ctx context.Context, l net.Listener) {
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"state":"running","role":"primary","xlog":{"location":1}}`)
 	})}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	go func() { _ = server.Serve(l) }()
-	return nil
 }
 
 // MemberJSON returns the JSON document that a Patroni member publishes in its member key.

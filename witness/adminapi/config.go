@@ -5,6 +5,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/service/risk"
 )
 
 // ConfigBody contains the current configuration and its version.
@@ -21,6 +22,8 @@ type ConfigApplyResponse struct {
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
 	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change, such as fencing or DNS names; the change is applied only if the request confirms each item by its name"`
+
+	Risks *risk.Change `json:"risks,omitempty" doc:"the risks that the change adds and removes; only in a dry run with changes, and if there are business services"`
 
 	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"what change review demands; absent if the change is not subject to review"`
 	Pending      uint64                  `json:"pending,omitempty" doc:"the ID under which the change waits for approval from a second user"`

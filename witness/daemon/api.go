@@ -60,6 +60,7 @@ func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 		Baselines:        p.learner.Report,
 		ClusterBackups:   p.serviceChecker.Backups,
 		HostHardware:     p.hardwareMonitor.Host,
+		Risks:            p.risks,
 		ConfigChecks:     drivers.ManifestChecks(p.fencer.CheckSettings),
 		FenceWarnings:    p.fenceChecker.Warnings,
 		TestHostFencing:  newHostFenceTester(p.node, p.fencer, p.fenceChecker),

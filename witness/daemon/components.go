@@ -39,6 +39,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery/runner"
 	"github.com/quorate/quorate/witness/secret/seal"
 	"github.com/quorate/quorate/witness/service/availability/recorder"
+	"github.com/quorate/quorate/witness/service/risk"
 	"github.com/quorate/quorate/witness/zone/dnssec"
 	"github.com/quorate/quorate/witness/zone/view"
 )
@@ -73,6 +74,7 @@ type components struct {
 	memberReports   *memberdrift.Store
 	traffic         *traffic.Meter
 	learner         *learner.Learner
+	risks           *risk.Runner
 	statusCollector *condition.Collector
 	evaluator       *condition.Evaluator
 	watcher         *watch.Watcher
@@ -101,7 +103,7 @@ func (p *components) open() error {
 	p.supervisor.RecordStart()
 	for _, step := range []func() error{
 		p.openSecurity, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openAlerts, p.openEtcd, p.openQnetd,
-		p.openDNS, p.openHTTP,
+		p.openDNS, p.openRisks, p.openHTTP,
 	} {
 		if err := step(); err != nil {
 			if p.etcd != nil {

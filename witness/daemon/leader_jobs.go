@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/leader"
 	"github.com/quorate/quorate/witness/recovery/runner"
 	"github.com/quorate/quorate/witness/service/availability/recorder"
+	"github.com/quorate/quorate/witness/service/risk"
 	"github.com/quorate/quorate/witness/zone/dnssec"
 	"github.com/quorate/quorate/witness/zone/external"
 )
@@ -32,6 +33,7 @@ func (p *components) leaderJobs() []leader.Job {
 		leader.CompactionJob(p.node, etcdapi.DefaultQuota),
 		{Name: "zone keys", Interval: time.Minute, Reconcile: p.zoneKeys.Reseal},
 		{Name: "parent zones", Interval: dnssec.ParentPollInterval, Reconcile: p.zoneKeys.PollParents},
+		{Name: "risks", Interval: risk.RecordInterval, Reconcile: p.risks.Reconcile},
 		{Name: "signatures", Interval: time.Minute, Reconcile: p.zoneKeys.RefreshSignatures},
 		{
 			Name:        "external records",

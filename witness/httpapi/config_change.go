@@ -101,6 +101,11 @@ func (a *API) tryChangeConfig(
 	if len(out.Changes) > 0 {
 		out.Requirements = apiconv.ChangeRequirements(s.ReviewRequirements(cfg, review.InactiveFreezes))
 	}
+	if in.DryRun && len(out.Changes) > 0 {
+		if out.Risks, err = a.previewRisks(ctx, s, cfg); err != nil {
+			return adminapi.ConfigApplyResponse{}, err
+		}
+	}
 	// If no configuration was ever applied (version 0), even a change without differences is
 	// committed.
 	if in.DryRun || len(out.Changes) == 0 && s.ConfigVersion != 0 {

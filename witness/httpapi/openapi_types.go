@@ -35,6 +35,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/service/runbook") {
 		return "Runbook" + name
 	}
+	if strings.HasSuffix(t.PkgPath(), "/service/risk") {
+		return "Risk" + name
+	}
 	if strings.HasSuffix(t.PkgPath(), "/alert/baseline") {
 		return "Baseline" + name
 	}

@@ -796,6 +796,22 @@ func (a *API) operationTable() map[string][]operation {
 				summary:     "Get the signed service level report of a month",
 			},
 			{
+				id:          "list-risks",
+				route:       "GET /v1/risks",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true, // An analysis after every change of the state would take too much CPU time.
+				register:    serveState(a.listRisks),
+				summary:     "List the risks to the business services, ranked by impact",
+			},
+			{
+				id:         "list-risk-history",
+				route:      "GET /v1/risks/history",
+				permission: access.PermissionRead,
+				register:   serveState(listRiskHistory),
+				summary:    "List when each risk was opened and closed",
+			},
+			{
 				id:         "list-services",
 				route:      "GET /v1/services",
 				permission: access.PermissionRead,

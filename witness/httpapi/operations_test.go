@@ -210,6 +210,8 @@ var calls = map[string]struct {
 	"get-host-hardware":     {"/v1/hosts/db1/hardware", "", readers},
 	"list-contracts":        {"/v1/contracts", "", readers},
 	"report-backup":         {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
+	"list-risks":            {"/v1/risks", "", everybody},
+	"list-risk-history":     {"/v1/risks/history", "", readers},
 	"list-services":         {"/v1/services", "", everybody},
 	"get-service":           {"/v1/services/shop", "", everybody},
 	"whatif":                {"/v1/whatif?lose=witness:w1", "", everybody},

@@ -31,6 +31,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
 	"github.com/quorate/quorate/witness/recovery/report"
+	"github.com/quorate/quorate/witness/service/risk"
 	"github.com/quorate/quorate/witness/topology"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -138,6 +139,8 @@ type Options struct {
 	// Baselines returns the normal values that were measured for the objects with a name, as far as
 	// the filter allows the caller to read them.
 	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report
+	// Risks runs the risk analysis. If it is nil, the analysis uses only the replicated state.
+	Risks *risk.Runner
 	// Authenticator identifies callers. If it is nil, every caller may do everything.
 	Authenticator Authenticator
 	// Sessions signs browsers in and out. It requires Authenticator.
@@ -243,6 +246,9 @@ func New(opts Options) *API {
 	}
 	if a.opts.Conditions == nil {
 		a.opts.Conditions = a.defaultConditions
+	}
+	if a.opts.Risks == nil {
+		a.opts.Risks = risk.NewRunner(risk.Sources{})
 	}
 	a.etags.seed, a.csrfSecret = maphash.MakeSeed(), rand.Text()
 	a.entryLimiter.Rate = entriesPerSecond

@@ -116,6 +116,7 @@ var changeEffects = map[string]string{
 	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
 		"A check's own `max_age` takes precedence",
 	"tiers.backup_retention": "the backups in this tier must reach back at least this far",
+	"tiers.max_commit_delay": "the risk analysis reports a synchronous standby behind a slower link",
 
 	"+third_parties":      "services and hosts can depend on this third party",
 	"-third_parties":      "services and hosts can no longer depend on this third party",

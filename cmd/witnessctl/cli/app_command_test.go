@@ -33,6 +33,7 @@ var readOnlyCommands = []string{
 	"help", "init", "join", "plan", "plan list", "plan show", "qnetd", "qnetd status", "report",
 	"change", "change list", "change show",
 	"service", "service list", "service report", "service runbook", "service show",
+	"risk", "risk history",
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
 	"whatif",
 }

@@ -27,7 +27,7 @@ func commandGroups(a *app) []commandGroup {
 			a.planCommand(), a.executionCommand(), a.drillCommand(), a.reportCommand(),
 		}},
 		{"monitoring", "Monitoring:", []command{
-			a.checkCommand(), a.hardwareCommand(), a.topologyCommand(), a.qnetdCommand(),
+			a.checkCommand(), a.riskCommand(), a.hardwareCommand(), a.topologyCommand(), a.qnetdCommand(),
 		}},
 		{
 			"witnesses",

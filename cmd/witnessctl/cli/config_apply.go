@@ -268,7 +268,7 @@ func (a *app) confirmByName(name string) bool {
 }
 
 // writeConfigChanges prints each configuration change with its effect. It then lists what running
-// clusters and zones would lose, such as fencing or DNS names.
+// clusters and zones would lose, such as fencing or DNS names, and the effect on the risks.
 func writeConfigChanges(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 	for i, c := range plan.Changes {
 		fmt.Fprintln(w, c)
@@ -284,6 +284,7 @@ func writeConfigChanges(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 		}
 		fmt.Fprintf(w, "    - %s\n", l.Text)
 	}
+	writeRiskChange(w, plan.Risks)
 }
 
 // locateErrorsInFiles returns err. If err has configuration errors that a witness found in the

@@ -766,6 +766,10 @@
   text: How far into the past a restore must be possible. It cannot be shorter than `max_backup_age`.
   default_text: no requirement
   example: 35d
+- key: tiers[].max_commit_delay
+  text: The longest acceptable round-trip time between the sites of a primary and its synchronous standby. `witnessctl risk` reports a slower link. This key does not affect failovers.
+  default_text: "`10ms`"
+  example: 30ms
 - key: tiers[].fence_roles
   text: "The roles that can fence hosts and confirm a power-off in this tier: `fencer` or `admin`. Users with the `admin` role always have this permission."
   default_text: all roles with the permission

@@ -76,6 +76,9 @@ func (s *State) Open(id string) *Record {
 	return record
 }
 
+// HasOpen reports whether any risk is open.
+func (s *State) HasOpen() bool { return s.open.Len() > 0 }
+
 // Between returns the records of the risks that were open at some time in the period from start
 // (inclusive) to end (exclusive), in the order in which they were opened. Both times are Unix
 // milliseconds.

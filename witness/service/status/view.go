@@ -66,7 +66,7 @@ func (e *Evaluator) View(spec *service.Spec) View {
 		RPO:             (*api.Duration)(objectives.RPO),
 		MaxBackupAge:    api.Duration(objectives.MaxBackupAge),
 		BackupRetention: api.Duration(objectives.BackupRetention),
-		Drill:           e.assessDrills(spec.Name, objectives.DrillInterval),
+		Drill:           e.AssessDrills(spec.Name, objectives.DrillInterval),
 	}
 }
 
@@ -83,8 +83,8 @@ func (e *Evaluator) Dependencies(spec *service.Spec) []Dependency {
 	return out
 }
 
-// assessDrills checks that every cluster of a service has been drilled within the interval.
-func (e *Evaluator) assessDrills(name string, interval time.Duration) Drill {
+// AssessDrills checks that every cluster of a service has been drilled within the interval.
+func (e *Evaluator) AssessDrills(name string, interval time.Duration) Drill {
 	out := Drill{Status: DrillNotRequired, Interval: api.Duration(interval)}
 	clusters := e.graph.ClustersOf(name)
 	for i, cluster := range clusters {

@@ -1,0 +1,230 @@
+package risk
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/service"
+	"github.com/quorate/quorate/witness/service/whatif"
+)
+
+// Sources provides the observations that are not in the replicated state. If a function is nil, its
+// observations are unknown. The state that a function receives may contain a configuration that has
+// not been applied.
+type Sources struct {
+	// StandbyLags returns the replication lag that was measured in a cluster's database.
+	StandbyLags func(cluster string) []recovery.StandbyLag
+	// Witnesses returns the witnesses with the round-trip times between them.
+	Witnesses func() []membership.WitnessInfo
+	// Backups returns what is known about the backups of each cluster, by name.
+	Backups func(*witness.State) map[string]api.ClusterBackups
+	// LogicalSlots returns the logical replication slots of a cluster's primary.
+	LogicalSlots func(*witness.State, *cluster.Cluster) api.LogicalSlots
+	// Drift compares the configuration of a cluster's members.
+	Drift func(cluster string) api.ClusterDrift
+	// Hardware returns the health of a host's power supplies and storage.
+	Hardware func(s *witness.State, host string) api.HostHardware
+}
+
+// Analysis is the result of one run. It is immutable.
+type Analysis struct {
+	StartedAt time.Time
+	Duration  time.Duration
+
+	config          *witness.Config
+	risks, unknowns []finding
+	unusedClusters  []string
+	importance      map[string]importance // importance is indexed by the name of the service.
+	fullReport      Report
+
+	// undecidedIDs holds the risks that the run could neither confirm nor rule out. For the clusters
+	// in undecidedClusters, that applies to all risks.
+	undecidedIDs, undecidedClusters map[string]bool
+}
+
+// isUndecided reports whether a risk to the given clusters may exist although it was not found.
+func (a *Analysis) isUndecided(id string, clusters ...string) bool {
+	return a.undecidedIDs[id] || slices.ContainsFunc(clusters, func(name string) bool {
+		return a.undecidedClusters[name]
+	})
+}
+
+// analyzer holds what the rules need during one run.
+type analyzer struct {
+	*Analysis
+	view    witness.View
+	graph   *service.Graph
+	sources Sources
+	whatif  *whatif.Analyzer
+	pacer   pacer
+
+	quorumComponents []service.Component
+	roundTrips       map[sitePair]time.Duration
+	backups          map[string]api.ClusterBackups
+
+	// These fields are reused for every cluster, because garbage collection delays lease renewals.
+	scenarios         map[service.Component]*whatif.Scenario
+	stops, recoveries []failure
+}
+
+// usedCluster is a cluster on which at least one service depends.
+type usedCluster struct {
+	*cluster.Cluster
+	component service.Component
+	// services lists the services that stop without the cluster.
+	services []string
+	// dataOwners lists the services that name the cluster in depends_on. Only their objectives for
+	// data, such as the RPO, apply to the cluster.
+	dataOwners []string
+}
+
+// Analyze runs all rules on a view. It pauses regularly, so that it does not delay lease renewals.
+// It returns an error only if ctx ends first.
+func Analyze(ctx context.Context, v witness.View, sources Sources) (*Analysis, error) {
+	cfg := v.State.Config
+	a := &analyzer{
+		Analysis: &Analysis{
+			StartedAt:         time.Now(),
+			config:            cfg,
+			importance:        rankServices(cfg),
+			undecidedIDs:      map[string]bool{},
+			undecidedClusters: map[string]bool{},
+		},
+		view:    v,
+		graph:   cfg.ServiceGraph(),
+		sources: sources,
+		whatif:  whatif.NewAnalyzer(v, whatif.Options{StandbyLags: sources.StandbyLags}),
+		pacer:   pacer{ctx: ctx, resumedAt: time.Now()},
+
+		scenarios: map[service.Component]*whatif.Scenario{},
+	}
+	a.quorumComponents = a.whatif.QuorumComponents()
+	a.roundTrips = a.measureSiteRoundTrips()
+	if sources.Backups != nil {
+		a.backups = sources.Backups(v.State)
+	}
+	for i := 0; i < len(cfg.Clusters) && a.pacer.mayContinue(); i++ {
+		a.assessCluster(cfg.Clusters[i].Name)
+	}
+	for i := 0; i < len(cfg.ThirdParties) && a.pacer.mayContinue(); i++ {
+		a.assessThirdParty(&cfg.ThirdParties[i])
+	}
+	a.assessServices()
+	a.assessWitnessPlacement()
+	a.assessContracts()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	a.fullReport = a.buildReport(Filter{})
+	a.Duration = time.Since(a.StartedAt)
+	return a.Analysis, nil
+}
+
+// assessCluster runs the rules about one configured cluster.
+func (a *analyzer) assessCluster(name string) {
+	c := &usedCluster{Cluster: a.view.State.Cluster(name), component: service.KindCluster.Named(name)}
+	stopped, uncertain := a.findServicesNeeding(c.component)
+	c.services = slices.Concat(stopped, uncertain)
+	if len(c.services) == 0 {
+		a.unusedClusters = append(a.unusedClusters, name)
+		return
+	}
+	c.dataOwners = service.NamesOf(service.KindService, a.graph.DirectDependents(c.component))
+	a.assessFailures(c)
+	a.assessHostPlacement(c)
+	a.assessSynchronousLinks(c)
+	a.assessBackups(c)
+	a.assessLogicalSlots(c)
+	a.assessDrift(c)
+	a.assessResidency(c)
+	a.assessHardware(c)
+}
+
+// findServicesNeeding returns the services that stop without a cluster, a service or a third party.
+// For the services in uncertain, that depends on which host is serving.
+func (a *analyzer) findServicesNeeding(c service.Component) (stopped, uncertain []string) {
+	dependents := a.graph.Dependents(c)
+	services := service.NamesOf(service.KindService, dependents)
+	// Only a path through a host leaves it open whether the dependent stops.
+	if !slices.ContainsFunc(dependents, func(d service.Component) bool { return d.Kind() == service.KindHost }) {
+		return services, nil
+	}
+	scenario := a.whatif.Lose(c)
+	for i := 0; i < len(services) && a.pacer.mayContinue(); i++ {
+		switch scenario.Impact(service.KindService.Named(services[i])).Outcome {
+		case forecast.OutcomeStops:
+			stopped = append(stopped, services[i])
+		case forecast.OutcomeUnknown, forecast.OutcomeAlreadyDown:
+			uncertain = append(uncertain, services[i])
+		}
+	}
+	return stopped, uncertain
+}
+
+// addRisk records a risk, unless it affects no service.
+func (a *analyzer) addRisk(f finding) {
+	if len(f.services) > 0 {
+		a.risks = append(a.risks, f)
+	}
+}
+
+// addUnknown records something that could not be assessed, unless it affects no service.
+// Unknowns are grouped by their subject, because one reason often applies to many components.
+func (a *analyzer) addUnknown(f finding) {
+	f.component = ""
+	if len(f.services) > 0 {
+		a.unknowns = append(a.unknowns, f)
+	}
+}
+
+// markUndecided records that risks of the given kinds could be neither confirmed nor ruled out.
+func (a *analyzer) markUndecided(cause service.Component, kinds ...string) {
+	for _, kind := range kinds {
+		a.undecidedIDs[riskID(kind, cause)] = true
+	}
+}
+
+// filterServices returns a new list of the services whose objectives match a condition.
+func (a *analyzer) filterServices(names []string, matches func(service.Objectives) bool) (out []string) {
+	for _, name := range names {
+		if matches(a.graph.Objectives(name)) {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// servicesWithRTOBelow returns those of the named services that must recover in less than outage.
+func (a *analyzer) servicesWithRTOBelow(names []string, outage time.Duration) []string {
+	return a.filterServices(names, func(o service.Objectives) bool { return o.RTO > 0 && o.RTO < outage })
+}
+
+const (
+	// workSlice is the time after which the analysis pauses.
+	workSlice = 2 * time.Millisecond
+	// workPause is the length of that pause. Unlike runtime.Gosched, a pause lets the Go scheduler
+	// poll the network, and lets the kernel run another process.
+	workPause = 500 * time.Microsecond
+)
+
+// pacer interrupts a long computation, so that other work does not have to wait for the CPU.
+type pacer struct {
+	ctx       context.Context
+	resumedAt time.Time
+}
+
+// mayContinue pauses if that is due, and reports false once the context has ended.
+func (p *pacer) mayContinue() bool {
+	if time.Since(p.resumedAt) >= workSlice {
+		time.Sleep(workPause)
+		p.resumedAt = time.Now()
+	}
+	return p.ctx.Err() == nil
+}

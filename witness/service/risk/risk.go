@@ -1,0 +1,120 @@
+// Package risk finds everything whose loss stops a business service, or keeps the service from
+// meeting its objectives. It changes nothing, and no failover depends on it.
+//
+// The package has no failover rules of its own. For each cluster, it asks package whatif about the
+// loss of each component that the cluster depends on. It adds what other features have observed,
+// such as the age of backups. The rules produce findings about single clusters, which a [Report]
+// groups by their root cause.
+//
+// Start reading at [Analyze] and [Runner]. The user guide is docs/guides/risk-analysis.md.
+package risk
+
+import (
+	"time"
+
+	"github.com/quorate/quorate/witness/service"
+)
+
+// These are the kinds of risks. The guide describes each of them.
+const (
+	KindSinglePoint    = "single-point"
+	KindWitnessQuorum  = "witness-quorum"
+	KindNoFailover     = "no-failover"
+	KindNoFencing      = "no-fencing"
+	KindNoStandby      = "no-standby"
+	KindSplitBrain     = "split-brain"
+	KindSlowRecovery   = "slow-recovery"
+	KindSlowDependency = "slow-dependency"
+	KindDataLoss       = "data-loss"
+	KindSlowLink       = "slow-link"
+	KindOldBackup      = "old-backup"
+	KindUntestedBackup = "untested-backup"
+	KindShortRetention = "short-retention"
+	KindLogicalSlot    = "logical-slot"
+	KindOverdueDrill   = "overdue-drill"
+	KindDrift          = "drift"
+	KindResidency      = "residency"
+	KindPowerSupply    = "power-supply"
+	KindStorage        = "storage"
+	KindContract       = "expired-contract"
+)
+
+// Kinds lists all kinds of risks.
+var Kinds = []string{
+	KindSinglePoint, KindWitnessQuorum, KindNoFailover, KindNoFencing, KindNoStandby, KindSplitBrain,
+	KindSlowRecovery, KindSlowDependency, KindDataLoss, KindSlowLink, KindOldBackup, KindUntestedBackup,
+	KindShortRetention, KindLogicalSlot, KindOverdueDrill, KindDrift, KindResidency, KindPowerSupply, KindStorage,
+	KindContract,
+}
+
+// Item is one root cause with everything that it affects. It is either a risk, or something that
+// could not be assessed.
+type Item struct {
+	ID   string `json:"id" doc:"identifies the root cause in every analysis, such as single-point/feed:a1"`
+	Kind string `json:"kind" doc:"the kind of risk, as listed in docs/guides/risk-analysis.md"`
+	// Component is absent for an unknown, and for a slow link.
+	Component service.Component `json:"component,omitempty" doc:"the component that causes the risk, as KIND:NAME"`
+
+	Text    string   `json:"text" doc:"one sentence that explains the item"`
+	Details []string `json:"details,omitempty" doc:"up to five observations on which the item is based"`
+	Remedy  string   `json:"remedy" doc:"how to remove the risk, or how to make an assessment possible"`
+	Command string   `json:"command,omitempty" doc:"a command that shows more, or that helps with the remedy"`
+
+	Related []service.Component `json:"related,omitempty" doc:"other components whose loss has the same effect for the same reason, such as the site of a shared power feed"`
+
+	Tier        string             `json:"tier,omitempty" doc:"the tier of the most important affected service"`
+	CostPerHour map[string]float64 `json:"cost_per_hour,omitempty" doc:"the total cost of one hour of downtime of the affected services, by currency; services without a configured cost are omitted"`
+	Services    []string           `json:"services" doc:"the affected services, the most important first"`
+	Clusters    []string           `json:"clusters,omitempty" doc:"the affected clusters"`
+}
+
+// Report is the result of an analysis, limited to what one user may view.
+type Report struct {
+	AnalyzedAt time.Time `json:"analyzed_at"`
+	// Services is the number of services that the report covers.
+	Services int    `json:"analyzed_services" doc:"the number of services that the report covers"`
+	Risks    []Item `json:"risks" doc:"ordered by impact, the highest first"`
+	Unknown  []Item `json:"unknown" doc:"what could not be assessed, in the same order"`
+
+	UnusedClusters []string `json:"unused_clusters" doc:"the clusters that were not analyzed, because no service depends on them"`
+}
+
+// Change is the effect of a configuration change on the risks. If the change only adds services to
+// an existing risk, or removes some from it, the item lists only those services.
+type Change struct {
+	Added   []Item `json:"added"`
+	Removed []Item `json:"removed"`
+	Unknown []Item `json:"unknown" doc:"what could no longer be assessed after the change, or not yet"`
+}
+
+// finding is what one rule has found out about one cluster or dependency. Findings with the same ID
+// form one [Item].
+type finding struct {
+	kind string
+	// subject completes the ID. It is normally the component, which is then its default.
+	subject   string
+	component service.Component
+	related   []service.Component
+
+	// text is one sentence. It may contain {clusters} and {services}, which are replaced by the
+	// names that a user may view. It must name no other service or cluster of a different tenant.
+	text                    string
+	detail, remedy, command string
+
+	cluster  string   // cluster is "" if the finding concerns no cluster.
+	services []string // services is shared, and must not be modified.
+
+	// isImplied is true if another finding has the same root cause. A report omits this finding.
+	isImplied bool
+	// needsFullAccess is true if only a user who may view everything may see the cause.
+	needsFullAccess bool
+}
+
+func (f *finding) id() string {
+	if f.subject == "" {
+		return riskID(f.kind, f.component)
+	}
+	return f.kind + "/" + f.subject
+}
+
+func riskID(kind string, cause service.Component) string { return kind + "/" + string(cause) }

@@ -1,0 +1,269 @@
+package risk
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/service"
+	"github.com/quorate/quorate/witness/service/whatif"
+)
+
+// breadth orders the kinds of infrastructure by how much they contain. A hypervisor is connected to
+// a power feed and to an uplink, and all three are at a site.
+var breadth = map[service.Kind]int{
+	service.KindWitness:    0,
+	service.KindHost:       1,
+	service.KindHypervisor: 2,
+	service.KindFeed:       3,
+	service.KindUplink:     3,
+	service.KindSite:       4,
+}
+
+// failoverKinds lists the risks that are visible only if a cluster can fail over.
+var failoverKinds = []string{KindNoFencing, KindNoStandby, KindSplitBrain, KindSlowRecovery, KindDataLoss}
+
+// failure is the effect on one cluster of losing one component.
+type failure struct {
+	lost service.Component
+	forecast.Effect
+}
+
+// assessFailures predicts the loss of each component that can affect a cluster alone.
+func (a *analyzer) assessFailures(c *usedCluster) {
+	components := a.whatif.HostComponents(c.Spec)
+	for _, lost := range a.quorumComponents {
+		if !slices.Contains(components, lost) {
+			components = append(components, lost)
+		}
+	}
+	slices.SortStableFunc(components, func(x, y service.Component) int { return breadth[x.Kind()] - breadth[y.Kind()] })
+
+	stops, recoveries := a.stops[:0], a.recoveries[:0]
+	for _, lost := range components {
+		scenario := a.scenarios[lost]
+		if scenario == nil {
+			scenario = a.whatif.Lose(lost)
+			a.scenarios[lost] = scenario
+		}
+		switch f := (failure{lost, scenario.ClusterEffect(c.Cluster)}); {
+		case f.Outcome == forecast.OutcomeStops:
+			stops = append(stops, f)
+		case f.Outcome.RecoversAutomatically():
+			recoveries = append(recoveries, f)
+		case f.Outcome == forecast.OutcomeUnknown || f.Outcome == forecast.OutcomeAlreadyDown:
+			a.addUnknownFailure(c, &f)
+		}
+	}
+	a.stops, a.recoveries = stops, recoveries
+	a.addStops(c, stops)
+	if !slices.ContainsFunc(recoveries, func(f failure) bool { return f.Outcome == forecast.OutcomeFailsOver }) {
+		a.markUndecided(c.component, failoverKinds...)
+	}
+	a.assessRecoveryTime(c, recoveries)
+	a.assessEvidence(c, recoveries)
+	// If a failure leaves no successor, the data loss is unknown, but that failure is a risk anyway.
+	hasNoEstimate := func(f failure) bool { return f.DataLoss.Kind != forecast.LossPossible }
+	a.assessDataLoss(c, append(recoveries, slices.DeleteFunc(stops, hasNoEstimate)...))
+}
+
+// addUnknownFailure records that the effect of a failure cannot be predicted.
+func (a *analyzer) addUnknownFailure(c *usedCluster, f *failure) {
+	unknown := finding{cluster: c.Name, services: c.services, detail: c.Name + ": " + f.Reason}
+	switch f.Cause {
+	case forecast.CauseUnknownSite: // The rules about placement report the missing sites.
+		a.markUndecided(f.lost, KindSinglePoint, KindWitnessQuorum)
+		return
+	case forecast.CauseUnknownFencing:
+		a.markUndecided(c.component, failoverKinds...)
+		unknown.kind = KindNoFencing
+		unknown.subject = "not-visible"
+		unknown.text = "It is unknown whether a failed member of {clusters} could be fenced."
+		unknown.remedy = "Follow the next steps in the status of the cluster."
+	default:
+		a.undecidedClusters[c.Name] = true
+		unknown.kind = KindNoFailover
+		unknown.subject = "not-running"
+		unknown.text = "The effect of a failure is unknown for {clusters}, because there is no stable primary."
+		unknown.remedy = "Start the cluster, or wait until its failover, switchover or maintenance has ended."
+	}
+	unknown.command = "witnessctl status"
+	a.addUnknown(unknown)
+}
+
+// addStops records the failures that stop a cluster, which must be ordered by breadth. If several
+// failures stop the cluster for the same reason, the narrowest one is the risk, and implies the
+// others. For example, two members on one hypervisor also share its power feed and its site.
+func (a *analyzer) addStops(c *usedCluster, stops []failure) {
+	findings := make([]finding, len(stops))
+	for i := range stops {
+		findings[i] = describeStop(c, &stops[i])
+		for j := range i {
+			if !findings[j].isImplied && impliesStop(&stops[j], &stops[i], &findings[j], &findings[i]) {
+				findings[i].isImplied = true
+				findings[j].related = append(findings[j].related, stops[i].lost)
+				break
+			}
+		}
+	}
+	for _, f := range findings {
+		a.addRisk(f)
+	}
+}
+
+// impliesStop reports whether a failure has the same root cause as a later, at least as broad one.
+func impliesStop(first, later *failure, firstFinding, laterFinding *finding) bool {
+	if firstFinding.id() == laterFinding.id() {
+		return true
+	}
+	isNarrower := breadth[first.lost.Kind()] < breadth[later.lost.Kind()]
+	if firstFinding.kind == KindWitnessQuorum && laterFinding.kind == KindWitnessQuorum {
+		// If the quorum needs one witness, it needs each of the remaining witnesses.
+		return isNarrower || first.lost.Kind() == service.KindWitness
+	}
+	return isNarrower && first.Cause == later.Cause
+}
+
+// describeStop returns the finding for a failure that stops a cluster. The root cause is the lost
+// component if too much depends on that component, and otherwise the setup of the cluster.
+func describeStop(c *usedCluster, f *failure) finding {
+	out := finding{
+		component: c.component,
+		cluster:   c.Name,
+		services:  c.services,
+		detail:    c.Name + ": " + f.Reason,
+		command:   "witnessctl cluster show " + c.Name,
+	}
+	var consequence string
+	isSharedByCandidates := f.Cause == forecast.CauseNoSuccessor && f.lost.Kind() != service.KindHost
+	switch {
+	case f.Cause == forecast.CauseAllMembersLost || isSharedByCandidates:
+		out.kind = KindSinglePoint
+		consequence = "no member of {clusters} is left to take over"
+		out.remedy = singlePointRemedies[f.lost.Kind()]
+		if !isSharedByCandidates {
+			out.detail = "" // The detail would only repeat the text.
+		}
+	case f.Cause == forecast.CauseWitnessQuorum || f.Cause == forecast.CauseNoDNS:
+		out.kind = KindWitnessQuorum
+		out.needsFullAccess = true
+		out.detail = f.Reason // Most clusters have the same reason.
+		consequence = "the witnesses lose their quorum"
+		out.remedy = "Move a witness, so that most witnesses do not depend on " + f.lost.Describe() + "."
+		if f.lost.Kind() == service.KindWitness {
+			out.remedy = "Keep at least three healthy witnesses running, each at a different site."
+		}
+	case f.Cause == forecast.CauseNoFencing:
+		out.kind = KindNoFencing
+		consequence = "the primary of {clusters} cannot be fenced"
+		out.remedy = "Set up synchronous replication, a watchdog, or a fence device that survives this failure."
+	case f.Cause == forecast.CauseNoStandby:
+		out.kind = KindNoStandby
+		consequence = "{clusters} lacks the standby that its commits require"
+		out.remedy = "Add a standby that survives this failure, or turn off synchronous_mode_strict."
+	default:
+		out.kind = KindNoFailover
+		consequence = "{clusters} does not fail over"
+		out.remedy = "Make a replica eligible for promotion, and end maintenance mode if it is on."
+	}
+	if out.kind == KindSinglePoint || out.kind == KindWitnessQuorum {
+		out.component = f.lost
+		out.command = whatifCommand(f.lost)
+	}
+	out.text = "If " + f.lost.Describe() + " fails, " + consequence + ", which stops {services}."
+	return out
+}
+
+var singlePointRemedies = map[service.Kind]string{
+	service.KindHost:       "Add a replica on a host at another site.",
+	service.KindHypervisor: "Move a member to another hypervisor, preferably at another site.",
+	service.KindFeed:       "Give the hosts a second power feed, or move a member to another site.",
+	service.KindUplink:     "Give the hosts a second uplink, or move a member to another site.",
+	service.KindSite:       "Run a member that can be promoted at another site.",
+}
+
+func whatifCommand(lost service.Component) string {
+	return "witnessctl whatif --lose " + quoteArgument(string(lost))
+}
+
+// assessRecoveryTime compares the longest automatic recovery of a cluster with the RTOs.
+func (a *analyzer) assessRecoveryTime(c *usedCluster, recoveries []failure) {
+	if len(recoveries) == 0 {
+		return
+	}
+	slowest := slices.MaxFunc(recoveries, func(x, y failure) int { return cmp.Compare(x.Seconds, y.Seconds) })
+	outage := time.Duration(slowest.Seconds * float64(time.Second))
+	services := a.servicesWithRTOBelow(c.services, outage)
+	if len(services) == 0 {
+		return
+	}
+	a.addRisk(finding{
+		kind:      KindSlowRecovery,
+		component: c.component,
+		text: fmt.Sprintf("If %s fails, {clusters} is unavailable for about %s, which exceeds the RTO of {services}.",
+			slowest.lost.Describe(), textutil.FormatAge(outage)),
+		detail:   slowest.Reason,
+		remedy:   "Shorten the TTL of the cluster, test its fence devices, or agree on a longer RTO.",
+		command:  whatifCommand(slowest.lost),
+		cluster:  c.Name,
+		services: services,
+	})
+}
+
+// assessEvidence reports failovers that would not rely on verified evidence.
+func (a *analyzer) assessEvidence(c *usedCluster, recoveries []failure) {
+	if i := slices.IndexFunc(recoveries, func(f failure) bool { return f.Assumption }); i >= 0 {
+		a.addRisk(finding{
+			kind:      KindSplitBrain,
+			component: c.component,
+			text: "If " + recoveries[i].lost.Describe() + " fails, {clusters} fails over without fencing, " +
+				"which risks split-brain for {services}.",
+			remedy:   "Require fencing, and set up synchronous replication, a watchdog or a fence device.",
+			command:  "witnessctl cluster show " + c.Name,
+			cluster:  c.Name,
+			services: c.services,
+		})
+	}
+	if slices.ContainsFunc(recoveries, func(f failure) bool { return f.Untested }) {
+		a.addUnknown(finding{
+			kind:     KindNoFencing,
+			subject:  "untested",
+			text:     "It is unknown whether fencing works for {clusters}, because a fence device is untested.",
+			remedy:   "Test the fence devices of each cluster with `witnessctl cluster test-fencing`.",
+			cluster:  c.Name,
+			services: c.services,
+		})
+	}
+}
+
+// assessDataLoss compares the data loss of each failure with the RPOs.
+func (a *analyzer) assessDataLoss(c *usedCluster, failures []failure) {
+	for i, name := range c.dataOwners {
+		rpo := a.graph.Objectives(name).RPO
+		findVerdict := func(verdict string) int {
+			return slices.IndexFunc(failures, func(f failure) bool {
+				return whatif.CheckRPO(f.DataLoss, rpo).Verdict == verdict
+			})
+		}
+		f := finding{kind: KindDataLoss, cluster: c.Name, services: c.dataOwners[i : i+1]}
+		if missed := findVerdict(whatif.VerdictMissed); missed >= 0 {
+			worst := &failures[missed]
+			f.component = c.component
+			f.text = "Cluster {clusters} replicates asynchronously, " +
+				"so a failover can lose more writes than the RPO of {services} allows."
+			f.detail = "expected loss if " + worst.lost.Describe() + " fails: " + worst.DataLoss.Text
+			f.remedy = "Turn on synchronous replication, or agree on a longer RPO."
+			f.command = whatifCommand(worst.lost)
+			a.addRisk(f)
+		} else if findVerdict(whatif.VerdictUnknown) >= 0 {
+			a.markUndecided(c.component, KindDataLoss)
+			f.subject = "not-measured"
+			f.text = "It is unknown whether {clusters} can meet the RPO, because the replication lag is not measured."
+			f.remedy = "Measure the lag as described in docs/guides/measuring.md, or use synchronous replication."
+			a.addUnknown(f)
+		}
+	}
+}
