@@ -82,6 +82,7 @@ nav:
           - guides/data-residency.md
           - guides/change-review.md
           - guides/service-runbooks.md
+          - guides/risk-analysis.md
           - guides/maintenance.md
           - guides/replace-witness.md
           - guides/backup.md
