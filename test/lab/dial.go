@@ -27,6 +27,17 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 	return conn, err
 }
 
+// DialFrom is like [Host.DialTCP] for a host with several IP addresses. It connects from local.
+func (h *Host) DialFrom(ctx context.Context, local, address string) (net.Conn, error) {
+	var conn net.Conn
+	err := h.runInNetwork(address, func() (err error) {
+		dialer := net.Dialer{FallbackDelay: -1, LocalAddr: &net.TCPAddr{IP: net.ParseIP(local)}}
+		conn, err = dialer.DialContext(ctx, "tcp", address)
+		return err
+	})
+	return conn, err
+}
+
 // DialTCP is [Host.DialContext] for libraries whose dial function takes no network argument.
 func (h *Host) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return h.DialContext(ctx, "tcp", address)
