@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -55,7 +54,7 @@ func (a *app) showRisks(c *cobra.Command) action {
 func writeRisks(w io.Writer, body *adminapi.RisksBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	if body.Services == 0 {
-		fmt.Fprintln(w, "There are no services that you may view. To define a service, see docs/guides/services.md.")
+		fmt.Fprintln(w, "No service is defined, or you may not view any. To define one, see docs/guides/services.md.")
 		return
 	}
 	fmt.Fprintf(w, "Found %s in %s.", formatCount(len(body.Risks), "risk"), formatCount(body.Services, "service"))
@@ -103,7 +102,10 @@ func writeRiskItem(w io.Writer, marker string, item *risk.Item) {
 
 // describeRiskImpact returns the values by which a risk is ranked.
 func describeRiskImpact(item *risk.Item) string {
-	parts := []string{"tier " + cmp.Or(item.Tier, "none")}
+	parts := []string{"no tier"}
+	if item.Tier != "" {
+		parts[0] = "tier " + item.Tier
+	}
 	for _, currency := range textutil.SortedKeys(item.CostPerHour) {
 		parts = append(parts, strconv.FormatFloat(item.CostPerHour[currency], 'f', 0, 64)+" "+currency+" per hour")
 	}

@@ -33,21 +33,21 @@ type plantedRisk struct {
 
 // plantedRisks is in the order of the expected ranking.
 var plantedRisks = []plantedRisk{
-	{"witness-quorum/uplink:carrier-one", 40, "the witnesses lose their quorum", true},
+	{"witness-quorum/uplink:carrier-one", 40, "breaks the witness quorum", true},
 	{"slow-dependency/third-party:cloud-sso", 3, "may take 4 hours to recover", true},
-	{"logical-slot/cluster:orders", 7, "logical replication slot debezium", false},
-	{"single-point/feed:ams-a", 3, "power feed ams-a fails, no member of inventory", true},
+	{"logical-slot/cluster:orders", 7, "logical slot debezium", false},
+	{"single-point/feed:ams-a", 3, "power feed ams-a stops inventory", true},
 	{"data-loss/cluster:payments", 2, "payments replicates asynchronously", false},
 	{"old-backup/cluster:catalog", 2, "catalog is 3 days old", false},
 	{"slow-link/amsterdam+toronto", 1, "Each commit on ledger waits", true},
-	{"overdue-drill/cluster:accounts", 1, "no drill within the drill interval of statements", false},
-	{"single-point/uplink:utr-sw7", 3, "no member of shipping", true},
-	{"single-point/site:utrecht", 2, "no member of billing", true},
+	{"overdue-drill/cluster:accounts", 1, "switchover drill required for statements", false},
+	{"single-point/uplink:utr-sw7", 3, "stops shipping", true},
+	{"single-point/site:utrecht", 2, "stops billing", true},
 	{"slow-dependency/service:tax-rates", 1, "exceeds the RTO of invoicing", true},
 	{"single-point/third-party:office-dns", 1, "stops site-search", true},
-	{"single-point/hypervisor:kvm4", 3, "no member of crm", true},
-	{"untested-backup/cluster:hr", 3, "No backup of hr has been restored", false},
-	{"single-point/host:wiki-1", 2, "stops handbook and intranet", true},
+	{"single-point/hypervisor:kvm4", 3, "stops crm", true},
+	{"untested-backup/cluster:hr", 3, "No backup of hr has been tested", false},
+	{"single-point/host:wiki-1", 2, "therefore handbook and intranet", true},
 }
 
 // oneSentence matches a text with a capital letter at the start, and its only period at the end.

@@ -144,8 +144,8 @@ func (f *fixture) analyze() *risk.Analysis {
 func formatItems(t testing.TB, prefix string, items []risk.Item) (out []string) {
 	for _, item := range items {
 		isSentence := strings.Index(item.Text, ".") == len(item.Text)-1 && !strings.Contains(item.Text, "{")
-		if !isSentence || item.Remedy == "" || !slices.Contains(risk.Kinds, item.Kind) {
-			t.Errorf("the item is incomplete: %+v", item)
+		if !isSentence || len(item.Text) > 100 || item.Remedy == "" || !slices.Contains(risk.Kinds, item.Kind) {
+			t.Errorf("the item is incomplete, or its text is too long: %+v", item)
 		}
 		if item.ID != "drift/not-compared" {
 			out = append(out, fmt.Sprint(prefix, item.ID, item.Services))
@@ -250,6 +250,20 @@ func TestRules(t *testing.T) {
   - {name: shop, tier: gold, depends_on: [cluster:orders, service:tax]}
   - {name: tax, tier: bronze, depends_on: [service:forum]}`,
 			want: "slow-dependency/service:tax[shop]",
+		},
+		{
+			name: "a slow service behind a service without an RTO",
+			changes: `services:
+  - {name: shop, tier: gold, depends_on: [cluster:orders, service:tax]}
+  - {name: tax, depends_on: [service:forum]}`,
+			want: "slow-dependency/service:forum[shop] ?slow-recovery/no-objectives[tax]",
+		},
+		{
+			name: "a slow service that a cluster without a primary may need",
+			changes: "hosts: [{name: o2, site: south, addresses: [10.0.0.2], power_feeds: [b], uplinks: [y], " +
+				"depends_on: [service:forum]}]",
+			prepare: func(f *fixture) { f.node.Must(f.t, cluster.LeaseRevoke{ID: 1}, cluster.LeaseRevoke{ID: 2}) },
+			want:    "?no-failover/not-running[shop] ?slow-dependency/service:forum[shop]",
 		},
 		{
 			name: "third parties",

@@ -53,14 +53,14 @@ func (a *analyzer) assessBackups(c *usedCluster) {
 		return limit > 0 && age > limit
 	})
 	old.text = "The newest backup of {clusters} is " + textutil.FormatDays(age) +
-		" old, so a restore would lose too much data for {services}."
-	old.remedy = "Make backups more often. If replication meets the RPO, set `max_backup_age` for the tier instead."
+		" old, which is too old for {services}."
+	old.remedy = "Back up more often. If you rely on replication for the RPO, set `max_backup_age` for the tier."
 	old.command = command
 	a.addRisk(old)
 
 	if backups.RestoreTestedAt.IsZero() {
 		untested := newClusterFinding(KindUntestedBackup, c)
-		untested.text = "No backup of {clusters} has been restored in a drill, so a restore for {services} may fail."
+		untested.text = "No backup of {clusters} has been tested, so a restore for {services} may fail."
 		untested.remedy = "Run a restore drill for the cluster, as described in docs/guides/drills.md."
 		untested.command = command
 		a.addRisk(untested)
@@ -109,8 +109,8 @@ func (a *analyzer) assessLogicalSlots(c *usedCluster) {
 	}
 	switch {
 	case len(lost) > 0:
-		f.text = fmt.Sprintf("A failover of {clusters} would lose logical replication slot %s, "+
-			"which stops change data capture for {services}.", joinNames(lost))
+		f.text = fmt.Sprintf("A failover of {clusters} would lose logical slot %s and stop CDC for {services}.",
+			joinNames(lost))
 		f.command = "witnessctl cluster slots " + c.Name
 		a.addRisk(f)
 	case doubt != "":
@@ -150,7 +150,7 @@ func (a *analyzer) assessDrift(c *usedCluster) {
 	default:
 		a.markUndecided(c.component, KindDrift)
 		f.subject = "not-compared"
-		f.text = "It is unknown whether the members of {clusters} are configured alike."
+		f.text = "It is unknown whether the members of {clusters} have the same configuration."
 		f.remedy = "Turn on drift detection and run an agent on each member, as described in docs/guides/drift.md."
 		a.addUnknown(f)
 	}
@@ -160,9 +160,9 @@ func (a *analyzer) assessDrift(c *usedCluster) {
 func (a *analyzer) assessResidency(c *usedCluster) {
 	for _, violation := range c.ResidencyViolations() {
 		f := newClusterFinding(KindResidency, c)
-		f.text = "A member of {clusters} runs at a location that data residency does not allow for {services}."
+		f.text = "A member of {clusters} violates the data residency rules that apply to {services}."
 		f.detail = violation.Text
-		f.remedy = "Keep the primary in an allowed jurisdiction, and configure or remove all other members."
+		f.remedy = "Run members only in allowed jurisdictions, and list every member in the configuration."
 		f.command = violation.Remedy.Command
 		a.addRisk(f)
 	}

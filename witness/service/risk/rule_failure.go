@@ -82,12 +82,12 @@ func (a *analyzer) addUnknownFailure(c *usedCluster, f *failure) {
 		unknown.kind = KindNoFencing
 		unknown.subject = "not-visible"
 		unknown.text = "It is unknown whether a failed member of {clusters} could be fenced."
-		unknown.remedy = "Follow the next steps in the status of the cluster."
+		unknown.remedy = "Run `witnessctl status`, and follow the steps that it shows for the cluster."
 	default:
 		a.undecidedClusters[c.Name] = true
 		unknown.kind = KindNoFailover
 		unknown.subject = "not-running"
-		unknown.text = "The effect of a failure is unknown for {clusters}, because there is no stable primary."
+		unknown.text = "Failures of {clusters} cannot be simulated, because there is no stable primary."
 		unknown.remedy = "Start the cluster, or wait until its failover, switchover or maintenance has ended."
 	}
 	unknown.command = "witnessctl status"
@@ -137,43 +137,43 @@ func describeStop(c *usedCluster, f *failure) finding {
 		detail:    c.Name + ": " + f.Reason,
 		command:   "witnessctl cluster show " + c.Name,
 	}
-	var consequence string
+	var effect string
 	isSharedByCandidates := f.Cause == forecast.CauseNoSuccessor && f.lost.Kind() != service.KindHost
 	switch {
 	case f.Cause == forecast.CauseAllMembersLost || isSharedByCandidates:
 		out.kind = KindSinglePoint
-		consequence = "no member of {clusters} is left to take over"
+		effect = "stops {clusters}, and therefore {services}"
 		out.remedy = singlePointRemedies[f.lost.Kind()]
 		if !isSharedByCandidates {
-			out.detail = "" // The detail would only repeat the text.
+			out.detail = "no member is left to take over" // All clusters have the same reason.
 		}
 	case f.Cause == forecast.CauseWitnessQuorum || f.Cause == forecast.CauseNoDNS:
 		out.kind = KindWitnessQuorum
 		out.needsFullAccess = true
 		out.detail = f.Reason // Most clusters have the same reason.
-		consequence = "the witnesses lose their quorum"
-		out.remedy = "Move a witness, so that most witnesses do not depend on " + f.lost.Describe() + "."
+		effect = "breaks the witness quorum and stops {services}"
+		out.remedy = "Move a witness, so that a majority survives the loss of " + f.lost.Describe() + "."
 		if f.lost.Kind() == service.KindWitness {
 			out.remedy = "Keep at least three healthy witnesses running, each at a different site."
 		}
 	case f.Cause == forecast.CauseNoFencing:
 		out.kind = KindNoFencing
-		consequence = "the primary of {clusters} cannot be fenced"
+		effect = "stops {services}, because the primary of {clusters} cannot be fenced"
 		out.remedy = "Set up synchronous replication, a watchdog, or a fence device that survives this failure."
 	case f.Cause == forecast.CauseNoStandby:
 		out.kind = KindNoStandby
-		consequence = "{clusters} lacks the standby that its commits require"
+		effect = "stops {services}, because commits on {clusters} wait for a standby"
 		out.remedy = "Add a standby that survives this failure, or turn off synchronous_mode_strict."
 	default:
 		out.kind = KindNoFailover
-		consequence = "{clusters} does not fail over"
-		out.remedy = "Make a replica eligible for promotion, and end maintenance mode if it is on."
+		effect = "stops {services}, because {clusters} cannot fail over"
+		out.remedy = "Make sure that a replica is running and can be promoted, and that maintenance mode is off."
 	}
 	if out.kind == KindSinglePoint || out.kind == KindWitnessQuorum {
 		out.component = f.lost
 		out.command = whatifCommand(f.lost)
 	}
-	out.text = "If " + f.lost.Describe() + " fails, " + consequence + ", which stops {services}."
+	out.text = "Losing " + f.lost.Describe() + " " + effect + "."
 	return out
 }
 
@@ -203,7 +203,7 @@ func (a *analyzer) assessRecoveryTime(c *usedCluster, recoveries []failure) {
 	a.addRisk(finding{
 		kind:      KindSlowRecovery,
 		component: c.component,
-		text: fmt.Sprintf("If %s fails, {clusters} is unavailable for about %s, which exceeds the RTO of {services}.",
+		text: fmt.Sprintf("Losing %s stops {clusters} for about %s, which exceeds the RTO of {services}.",
 			slowest.lost.Describe(), textutil.FormatAge(outage)),
 		detail:   slowest.Reason,
 		remedy:   "Shorten the TTL of the cluster, test its fence devices, or agree on a longer RTO.",
@@ -219,12 +219,12 @@ func (a *analyzer) assessEvidence(c *usedCluster, recoveries []failure) {
 		a.addRisk(finding{
 			kind:      KindSplitBrain,
 			component: c.component,
-			text: "If " + recoveries[i].lost.Describe() + " fails, {clusters} fails over without fencing, " +
-				"which risks split-brain for {services}.",
-			remedy:   "Require fencing, and set up synchronous replication, a watchdog or a fence device.",
-			command:  "witnessctl cluster show " + c.Name,
-			cluster:  c.Name,
-			services: c.services,
+			text:      "Cluster {clusters} fails over without fencing, which risks split-brain for {services}.",
+			detail:    "if " + recoveries[i].lost.Describe() + " fails, nothing confirms that the old primary has stopped",
+			remedy:    "Require fencing, and set up synchronous replication, a watchdog or a fence device.",
+			command:   "witnessctl cluster show " + c.Name,
+			cluster:   c.Name,
+			services:  c.services,
 		})
 	}
 	if slices.ContainsFunc(recoveries, func(f failure) bool { return f.Untested }) {
@@ -252,8 +252,7 @@ func (a *analyzer) assessDataLoss(c *usedCluster, failures []failure) {
 		if missed := findVerdict(whatif.VerdictMissed); missed >= 0 {
 			worst := &failures[missed]
 			f.component = c.component
-			f.text = "Cluster {clusters} replicates asynchronously, " +
-				"so a failover can lose more writes than the RPO of {services} allows."
+			f.text = "Cluster {clusters} replicates asynchronously, so a failover can miss the RPO of {services}."
 			f.detail = "expected loss if " + worst.lost.Describe() + " fails: " + worst.DataLoss.Text
 			f.remedy = "Turn on synchronous replication, or agree on a longer RPO."
 			f.command = whatifCommand(worst.lost)
@@ -261,7 +260,7 @@ func (a *analyzer) assessDataLoss(c *usedCluster, failures []failure) {
 		} else if findVerdict(whatif.VerdictUnknown) >= 0 {
 			a.markUndecided(c.component, KindDataLoss)
 			f.subject = "not-measured"
-			f.text = "It is unknown whether {clusters} can meet the RPO, because the replication lag is not measured."
+			f.text = "It is unknown whether {clusters} can meet the RPO, because replication lag is not measured."
 			f.remedy = "Measure the lag as described in docs/guides/measuring.md, or use synchronous replication."
 			a.addUnknown(f)
 		}

@@ -38,7 +38,7 @@ func (a *analyzer) assessHardwareArea(c *usedCluster, hostName, kind string, are
 	default:
 		a.markUndecided(f.component, kind)
 		f.subject = "not-read"
-		f.text = "The health of the " + parts + " is unknown for hosts of {clusters}."
+		f.text = "The health of the " + parts + " is unknown for some hosts of {clusters}."
 		f.remedy = "Let the witnesses read the BMCs through Redfish, as described in docs/guides/hardware.md."
 		f.command = "witnessctl hardware health"
 		a.addUnknown(f)
@@ -63,7 +63,7 @@ func (a *analyzer) assessContracts() {
 		a.addRisk(finding{
 			kind:    KindContract,
 			subject: contract.Name,
-			text: fmt.Sprintf("Contract %s (%s) ended on %s, so a repair for {services} may take longer.",
+			text: fmt.Sprintf("Contract %s (%s) ended on %s, which may delay repairs for {services}.",
 				contract.Name, contract.Kind, contract.Ends),
 			remedy:          "Renew the contract and update `ends`, or replace what it covered.",
 			command:         "witnessctl hardware lifecycle",

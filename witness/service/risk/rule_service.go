@@ -30,15 +30,20 @@ func (a *analyzer) assessThirdParty(t *service.ThirdParty) {
 		uncertain = a.servicesWithRTOBelow(uncertain, rto)
 	}
 	a.addRisk(f)
+	a.addUncertainDependency(f.kind, component, uncertain)
+}
+
+// addUncertainDependency records that the loss of a service or a third party may stop some services.
+func (a *analyzer) addUncertainDependency(kind string, component service.Component, uncertain []string) {
 	if len(uncertain) > 0 {
-		a.markUndecided(component, f.kind)
+		a.markUndecided(component, kind)
 	}
 	a.addUnknown(finding{
-		kind:     f.kind,
+		kind:     kind,
 		subject:  string(component),
 		text:     "It is unknown whether the loss of " + component.Describe() + " stops {services}.",
-		remedy:   "Check whether the hosts that serve these services depend on the third party.",
-		command:  f.command,
+		remedy:   "Check whether the hosts that run these services need " + component.Describe() + ".",
+		command:  whatifCommand(component),
 		services: uncertain,
 	})
 }
@@ -70,20 +75,20 @@ func (a *analyzer) assessServices() {
 func (a *analyzer) assessServiceRTO(name string, rto time.Duration) {
 	component := service.KindService.Named(name)
 	isMoreDemanding := func(dependent service.Component) bool {
-		// A host has no RTO, but the services that run on it may have one.
-		limit := a.graph.Objectives(dependent.Name()).RTO
-		return dependent.Kind() == service.KindHost || limit > 0 && limit < rto
+		// If a dependent has no RTO, the services that depend on it may still have one.
+		return dependent.Kind() == service.KindHost || a.graph.Objectives(dependent.Name()).RTO < rto
 	}
 	if rto == 0 || !slices.ContainsFunc(a.graph.DirectDependents(component), isMoreDemanding) {
 		return
 	}
-	stopped, _ := a.findServicesNeeding(component)
+	stopped, uncertain := a.findServicesNeeding(component)
+	a.addUncertainDependency(KindSlowDependency, component, a.servicesWithRTOBelow(uncertain, rto))
 	a.addRisk(finding{
 		kind:      KindSlowDependency,
 		component: component,
 		text: fmt.Sprintf("Service %s may take %s to recover, which exceeds the RTO of {services}.",
 			name, formatObjective(rto)),
-		remedy:   "Give " + name + " an RTO as short as that of its dependents, or remove the dependency.",
+		remedy:   "Make " + name + " recover faster and shorten its RTO, or remove the dependency on it.",
 		command:  "witnessctl service show " + name,
 		services: a.servicesWithRTOBelow(stopped, rto),
 	})
@@ -95,7 +100,7 @@ func (a *analyzer) addOverdueDrills(serviceName string, clusters []string) {
 		a.addRisk(finding{
 			kind:      KindOverdueDrill,
 			component: service.KindCluster.Named(name),
-			text:      "Cluster {clusters} has completed no drill within the drill interval of {services}.",
+			text:      "Cluster {clusters} is overdue for the switchover drill required for {services}.",
 			remedy:    "Run a switchover drill for the cluster, and schedule it as described in docs/guides/drills.md.",
 			command:   "witnessctl drill list",
 			cluster:   name,
