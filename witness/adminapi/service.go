@@ -21,3 +21,9 @@ type ServiceBody struct {
 	Dependencies []status.Dependency `json:"dependencies" doc:"all direct and indirect dependencies, in the order in which they must start"`
 	Dependents   []string            `json:"dependents" doc:"the services that depend on this service, directly or indirectly; includes only services that the caller may view"`
 }
+
+// ServiceReportsBody lists the months for which a service level report exists.
+type ServiceReportsBody struct {
+	api.Meta
+	Months []string `json:"months" doc:"oldest first, such as 2027-03"`
+}

@@ -2,6 +2,7 @@ package adminapi
 
 import (
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/service/whatif"
 )
 
@@ -10,4 +11,10 @@ import (
 type WhatIfBody struct {
 	api.Meta
 	whatif.Result
+}
+
+// WhatIfComponentsBody lists the components whose loss the caller may simulate.
+type WhatIfComponentsBody struct {
+	api.Meta
+	Components []service.Component `json:"components" doc:"sorted, as KIND:NAME"`
 }

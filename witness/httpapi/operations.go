@@ -787,6 +787,13 @@ func (a *API) operationTable() map[string][]operation {
 		},
 		"services": {
 			{
+				id:         "list-service-reports",
+				route:      "GET /v1/service-reports",
+				permission: access.PermissionRead,
+				register:   serveState(listServiceReports),
+				summary:    "List the months that have a service level report",
+			},
+			{
 				id:          "get-service-report",
 				route:       "GET /v1/service-reports/{month}",
 				permission:  access.PermissionRead,
@@ -861,6 +868,14 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				register:   serveJSON(a.signOffRunbook),
 				summary:    "Sign off the current revision of a business service's runbook",
+			},
+			{
+				id:         "list-components",
+				route:      "GET /v1/whatif/components",
+				permission: access.PermissionRead,
+				partial:    true,
+				register:   serveState(a.listWhatIfComponents),
+				summary:    "List the components whose loss can be simulated",
 			},
 		},
 		"drills": {

@@ -214,6 +214,7 @@ var calls = map[string]struct {
 	"list-risk-history":     {"/v1/risks/history", "", readers},
 	"list-services":         {"/v1/services", "", everybody},
 	"get-service":           {"/v1/services/shop", "", everybody},
+	"list-components":       {"/v1/whatif/components", "", everybody},
 	"whatif":                {"/v1/whatif?lose=witness:w1", "", everybody},
 	"list-drills":           {"/v1/drills", "", everybody},
 	"overview":              {"/v1/overview", "", everybody},
@@ -228,6 +229,7 @@ var calls = map[string]struct {
 	"run-drill":             {"/v1/drills/check/run", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"skip-drill":            {"/v1/drills/check/skip", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"get-report":            {"/v1/reports/1", "", readers},
+	"list-service-reports":  {"/v1/service-reports", "", readers},
 	"get-service-report":    {"/v1/service-reports/2027-03", "", readers},
 	"get-year-report":       {"/v1/annual-reports/2027", "", readers},
 	"add-note": {

@@ -3,6 +3,8 @@ package httpapi
 import (
 	"context"
 
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/recovery/report"
 )
 
@@ -15,4 +17,9 @@ type serviceReportInput struct {
 // services, so the operation requires a role without a scope.
 func (a *API) getServiceReport(ctx context.Context, in *serviceReportInput) (*file, error) {
 	return a.renderSignedReport(ctx, report.Options{Month: in.Month}, in.Format)
+}
+
+// listServiceReports returns the months for which availability has been recorded.
+func listServiceReports(_ context.Context, s *witness.State, _ *ReadInput) (adminapi.ServiceReportsBody, error) {
+	return adminapi.ServiceReportsBody{Months: cloneNonNil(s.Availability.Months())}, nil
 }

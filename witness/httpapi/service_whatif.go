@@ -33,6 +33,14 @@ func (a *API) getWhatIf(ctx context.Context, s *witness.State, in *whatIfInput) 
 	return adminapi.WhatIfBody{Result: result}, err
 }
 
+// listWhatIfComponents returns the components that [API.getWhatIf] accepts from the caller.
+func (a *API) listWhatIfComponents(
+	ctx context.Context, s *witness.State, _ *ReadInput,
+) (adminapi.WhatIfComponentsBody, error) {
+	components := whatif.NewAnalyzer(a.viewOf(s), whatif.Options{}).Components(a.newReadFilter(ctx, s))
+	return adminapi.WhatIfComponentsBody{Components: cloneNonNil(components)}, nil
+}
+
 // findComponents parses the names of components, all of which must be among the known ones. The
 // error is the same for a component that does not exist and for one that the caller may not view.
 func findComponents(texts []string, known []service.Component) ([]service.Component, error) {

@@ -26,6 +26,10 @@ services:
 	text := d.expectStatus(http.StatusOK, "GET", "/v1/whatif?lose=cluster:demo", "", "Who", "bot")
 	must.Contain(t, text, "Of 1 service, 1 would stop.")
 	must.Equal(t, strings.Contains(text, "other"), false, text)
+	must.Contain(t, d.expectStatus(http.StatusOK, "GET", "/v1/whatif/components", "", "Who", "viewer"), "feed:other,a")
+	text = d.expectStatus(http.StatusOK, "GET", "/v1/whatif/components", "", "Who", "bot")
+	must.Contain(t, text, "cluster:demo", "service:shop")
+	must.Equal(t, strings.Contains(text, "other"), false, text)
 	for _, lost := range []string{"host:other1", "feed:other,a", "cluster:other", "service:other-payroll", "host:no"} {
 		text = d.expectStatus(http.StatusNotFound, "GET", "/v1/whatif?lose="+lost, "", "Who", "bot")
 		must.Equal(t, strings.Contains(strings.ReplaceAll(text, lost, ""), "other"), false, text)

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/service/whatif"
 )
 
@@ -37,9 +38,16 @@ cluster, service or third-party. A host that loses its uplinks keeps running.`,
 func (a *app) showWhatIf(c *cobra.Command) action {
 	lost := c.Flags().StringArray("lose", nil, "a lost component as `KIND:NAME` (can be repeated)")
 	_ = c.MarkFlagRequired("lose")
+	_ = c.RegisterFlagCompletionFunc("lose", a.completeFirstArg(a.componentNames))
 	return func(ctx context.Context, _ []string) error {
 		return sendAndPrint(ctx, a, getCall("/v1/whatif", url.Values{"lose": *lost}), writeWhatIf)
 	}
+}
+
+// componentNames returns the components whose loss the user may simulate.
+func (a *app) componentNames(ctx context.Context) ([]string, error) {
+	body, err := fetchJSON[adminapi.WhatIfComponentsBody](ctx, a, "/v1/whatif/components")
+	return mapSlice(body.Components, func(c service.Component) string { return string(c) }), err
 }
 
 // writeWhatIf prints the summary, a table each for the clusters and the services, and the reasons.
