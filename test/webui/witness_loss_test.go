@@ -44,7 +44,10 @@ func TestWitnessFailureMarksDataStale(t *testing.T) {
 
 	l.Partition(t, []*lab.Host{viewed.Host}, lab.Map(w.Others(viewed), func(n *lab.Node) *lab.Host { return n.Host }))
 	expectStale("w1 cannot reach a quorum")
-	for _, screen := range []string{"/timeline", "/topology", "/dns", "/audit", "/access", "/"} {
+	for _, screen := range []string{
+		"/services", "/risks", "/whatif", "/timeline", "/topology", "/hardware", "/dns", "/audit", "/changes",
+		"/access", "/",
+	} {
 		b.visitScreen(screen, "No quorum")
 		b.reportProblems(b.findGarbledText())
 	}

@@ -3,31 +3,59 @@
 import { render } from './lib/preact.js'
 import { useErrorBoundary, useLayoutEffect, useReducer } from './lib/hooks.js'
 import { Dialog } from './action.js'
+import { Change, Changes } from './change.js'
 import { Cluster, Drawing } from './cluster.js'
+import { Hardware, HostHardware } from './hardware.js'
 import { Alert, Now } from './now.js'
 import { html, joined, link, Mark, moment, span, Title } from './parts.js'
 import { Drills } from './plan.js'
 import { Access, Audit, DNS } from './records.js'
+import { Risks, WhatIf } from './risk.js'
+import { Service, Services } from './service.js'
 import { SignIn } from './signin.js'
 import { Execution, Run, Timelines } from './timeline.js'
 import { askWho, call, known, learn, may, signedIn } from './witness.js'
 
 // screens maps the URL fragment to a component. A screen with a name appears in the menu. If "all"
-// is set, the menu entry is shown only to users who may read all clusters.
+// is set, the menu entry is shown only to users who may read all clusters. If "under" is set, the
+// screen appears in a second menu instead, together with the screen that has that URL.
 const screens = [
   { path: /^\/?$/, show: Now, name: 'Overview', to: '/' },
+  { path: /^\/services$/, show: Services, name: 'Services', to: '/services' },
+  { path: /^\/risks$/, show: Risks, name: 'Risks', to: '/risks', under: '/services' },
+  { path: /^\/whatif$/, show: WhatIf, name: 'What-if', to: '/whatif', under: '/services' },
   { path: /^\/timeline$/, show: Timelines, name: 'Timeline', to: '/timeline' },
   { path: /^\/topology$/, show: Drawing, name: 'Topology', to: '/topology' },
+  { path: /^\/hardware$/, show: Hardware, name: 'Hardware', to: '/hardware', under: '/topology' },
   { path: /^\/dns$/, show: DNS, name: 'DNS', to: '/dns', all: true },
   { path: /^\/drills$/, show: Drills, name: 'Drills', to: '/drills' },
   { path: /^\/audit$/, show: Audit, name: 'Audit log', to: '/audit' },
+  { path: /^\/changes$/, show: Changes, name: 'Changes', to: '/changes', under: '/audit', all: true },
   { path: /^\/access$/, show: Access, name: 'Access', to: '/access', all: true },
   { path: /^\/clusters\/([\w.-]+)$/, show: Cluster },
   { path: /^\/clusters\/([\w.-]+)\/runs\/(\d+)$/, show: Run },
+  { path: /^\/services\/([\w.-]+)$/, show: Service, under: '/services' },
+  { path: /^\/hardware\/([\w.-]+)$/, show: HostHardware, under: '/topology' },
+  { path: /^\/changes\/(\d+)$/, show: Change, under: '/audit' },
   { path: /^\/executions\/(\d+)$/, show: Execution },
   { path: /^\/alerts\/(\d+)$/, show: Alert },
   { path: /^/, show: () => html`<${Title} text="Page not found" /><p>${link('#/', 'Go to the overview')}</p>` },
 ]
+
+const menuEntries = () => screens.filter(s => s.name && (!s.all || may('read')))
+
+// menuLink renders the menu entry of a screen. The entry is marked if its screen is shown, or one of
+// the screens under it when isMainMenu is set.
+const menuLink = (entry, shown, isMainMenu) =>
+  html`<a href=${'#' + entry.to} aria-current=${
+    entry == shown ? 'page' : isMainMenu && entry.to == shown.under ? 'true' : null
+  }>${entry.name}</a>`
+
+// RelatedScreens is the second menu. It is omitted if it would have only one entry.
+function RelatedScreens({ shown }) {
+  const entries = menuEntries().filter(s => (s.under ?? s.to) == (shown.under ?? shown.to))
+  return entries.length > 1 && html`<nav aria-label="Related pages">${entries.map(s => menuLink(s, shown))}</nav>`
+}
 
 // Banner warns that the displayed data may be out of date. The age of the data is outside the
 // element with role="alert", because a screen reader would otherwise announce it every second.
@@ -103,14 +131,13 @@ function App() {
       <b class="brand">Quorate</b>
       ${
         isSignedIn &&
-        html`<nav aria-label="Main">${screens
-          .filter(s => s.name && (!s.all || may('read')))
-          .map(
-            s => html`<a href=${'#' + s.to} aria-current=${s == screen ? 'page' : null}>${s.name}</a>`,
-          )}</nav><${CurrentUser} />`
+        html`<nav aria-label="Main">${menuEntries()
+          .filter(s => !s.under)
+          .map(s => menuLink(s, screen, true))}</nav><${CurrentUser} />`
       }
     </header>
     <main class=${!isSignedIn ? 'narrow' : known.lost && 'stale'}>
+      ${isSignedIn && html`<${RelatedScreens} shown=${screen} />`}
       <${Banner} />
       <div role="status" class=${known.news ? 'banner busy' : 'unseen'}>${known.news}</div>
       ${

@@ -20,9 +20,10 @@ import {
   Title,
   toneOf,
 } from './parts.js'
+import { ClusterData, Traffic } from './data.js'
 import { startPlan } from './plan.js'
 import { runs } from './timeline.js'
-import { can, got, query, url, useLive } from './witness.js'
+import { can, got, query, url, useLive, usePolled } from './witness.js'
 
 export function Cluster({ names: [name] }) {
   const clusterPath = url`/v1/clusters/${name}`
@@ -125,7 +126,8 @@ export function Cluster({ names: [name] }) {
             Value: n => `${n.type} ${n.values.join(', ') || '(empty)'}`,
             TTL: n => span(n.ttl),
           }} />`}<//>
-      </div>`
+      </div>
+      <${ClusterData} name=${name} kind=${cluster.kind} />`
     }
     <${Section} title="Failovers and switchovers" of=${history} command=${shell('cluster', 'history', name)}>${({
       runs: pastRuns,
@@ -189,6 +191,7 @@ export function Drawing({ params }) {
   const cluster = params.get('cluster')
   const site = params.get('site')
   const { map: topology } = useLive({ map: query('/v1/topology', { cluster, site }) })
+  const { traffic } = usePolled({ traffic: '/v1/replication-traffic' })
   return html`
     <${Title} text=${cluster || site ? `Topology of ${cluster || site}` : 'Topology'}>
       ${(cluster || site) && link('#/topology', 'Show all')}${got(topology)
@@ -222,5 +225,6 @@ export function Drawing({ params }) {
               .map(clusterLink)
               .concat(p.clusters.length > 12 ? '…' : []),
           ),
-      }} />`}<//>`
+      }} />`}<//>
+    <${Traffic} of=${traffic} cluster=${cluster} site=${site} />`
 }

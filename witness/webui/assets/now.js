@@ -112,14 +112,14 @@ const renderCondition = c => html`<li key=${c.kind + c.subject}>
         ? link('#/alerts/' + c.alert, mark(c.severity))
         : mark(c.severity)
   }
-  ${' ' + c.text}
+  ${' ' + c.text} ${c.kind.startsWith('change-') && link('#/changes', 'Show the changes')}
   <div><small>${c.since && `Started ${ago(c.since)} ago. `}${
     c.if_ignored && `If no action is taken: ${c.if_ignored}.`
   }</small></div>
   ${remedies(c.next_steps)}
 </li>`
 
-const formatObjectives = ({ rto, rpo }) =>
+export const formatObjectives = ({ rto, rpo }) =>
   [rto != null && `RTO ${span(rto)}`, rpo != null && `RPO ${span(rpo)}`]
     .filter(Boolean)
     .map(text => text.replaceAll(' ', '\xa0'))

@@ -1,7 +1,7 @@
 // This module has the building blocks of all screens: status icons, sections, tables, and the
 // functions that format times and sizes.
 import { h } from './lib/preact.js'
-import { useLayoutEffect } from './lib/hooks.js'
+import { useLayoutEffect, useState } from './lib/hooks.js'
 import htm from './lib/htm.js'
 import { got, known, tame, url } from './witness.js'
 
@@ -14,15 +14,17 @@ const circlePath = 'M8 1.5a6.5 6.5 0 1 0 .01 0'
 const tones = {
   good: [
     circlePath + 'M5 8.2l2.2 2.2L11 6',
-    'protected automatic completed done passed tested met yes up ready alive resolved signed',
+    'protected automatic completed done passed tested met yes up ready alive resolved signed ' +
+      'ok redundant in-sync current applied reviewed unaffected',
   ],
   warn: [
     'M8 1.8 15 14H1zM8 6.5v3M8 11.8v.01',
-    'partial manual assumed untested not-measured unprotected suspect warning warn passive wait waiting paused overridden aborted rolled-back missed ineligible disabled',
+    'partial manual assumed untested not-measured unprotected suspect warning warn passive wait waiting paused overridden aborted rolled-back missed ineligible disabled ' +
+      'degraded not-redundant drifted expiring overdue unsigned changed unreviewed pauses fails-over',
   ],
   bad: [
     'M2 2h12v12H2zM5.5 5.5l5 5m0-5-5 5',
-    'failover down critical alert failed stopped blocked refused wrong unreachable none fenced lost',
+    'failover down critical alert failed stopped blocked refused wrong unreachable none fenced lost stops already-down',
   ],
   busy: ['M3 2.5 13.5 8 3 13.5z', 'switchover running undoing'],
   idle: [circlePath, ''],
@@ -34,11 +36,32 @@ export const Mark = ({ word, tone = toneOf(word), children }) =>
   html`<span class="mark ${tone}"><svg viewBox="0 0 16 16" aria-hidden="true"><path d=${tones[tone][0]} /></svg>${children ?? word}</span>`
 export const mark = word => html`<${Mark} word=${word} />`
 
+// worstFirst returns the rows sorted by the worst tone of the statuses that statusesOf returns for
+// each row. An unknown status comes before a good one.
+export function worstFirst(rows, statusesOf) {
+  const rank = row => Math.min(...statusesOf(row).map(s => ['bad', 'warn', 'busy', 'idle', 'good'].indexOf(toneOf(s))))
+  return rows.map(row => [rank(row), row]).sort(([a], [b]) => a - b).map(([, row]) => row)
+}
+
 export const link = (to, text) => html`<a href=${to}>${text}</a>`
 export const clusterLink = name => link(url`#/clusters/${name}`, name)
+export const serviceLink = name => link(url`#/services/${name}`, name)
+
+// splitComponent returns the kind and the name of a component that is written as KIND:NAME.
+export const splitComponent = component => component.split(/:(.*)/s, 2)
+
+// componentLink renders the kind and the name of a component. Clusters and services are links.
+export function componentLink(component) {
+  const [kind, name] = splitComponent(component)
+  return html`${kind} ${kind == 'cluster' ? clusterLink(name) : kind == 'service' ? serviceLink(name) : name}`
+}
 
 // joined puts commas between rendered items.
 export const joined = items => items?.flatMap((item, i) => (i ? [', ', item] : [item]))
+
+// joinedFirst renders the first items of a list, followed by the number of the remaining items.
+export const joinedFirst = (items, render, limit = 8) =>
+  items?.length > 0 && joined([...items.slice(0, limit).map(render), ...(items.length > limit ? [`${items.length - limit} more`] : [])])
 
 // quoteArgument quotes an argument for a POSIX shell. It also replaces control characters, because
 // an argument may come from the URL of a link, and a terminal acts on a pasted ^C even inside quotes.
@@ -52,7 +75,7 @@ export const shell = (...args) => ['witnessctl', ...args.flat().filter(Boolean)]
 export const Command = ({ on, children }) => html`<code class="command" data-on=${on}>${children}</code>`
 
 // Title renders the heading of a screen with an optional status, and sets the title of the tab.
-export function Title({ text, word: status, children }) {
+export function Title({ text, word: status, tone, children }) {
   // A hidden tab receives no updates, so its title must not keep showing a healthy status.
   const title = [!document.hidden && (known.lost ? 'connection lost' : status), text, 'Quorate']
     .filter(Boolean)
@@ -60,7 +83,7 @@ export function Title({ text, word: status, children }) {
   useLayoutEffect(() => {
     document.title = title
   }, [title])
-  return html`<div class="row"><h1 tabindex="-1">${text}</h1><span class="lead" role="status">${status && mark(status)}</span>${children}</div>`
+  return html`<div class="row"><h1 tabindex="-1">${text}</h1><span class="lead" role="status">${status && html`<${Mark} word=${status} tone=${tone} />`}</span>${children}</div>`
 }
 
 // Section renders the response in the property "of" by passing its body to the child function. If
@@ -99,6 +122,16 @@ export function Table({ rows, columns, empty, id = (_, i) => i }) {
         )}</tr>`,
     )}</tbody>
   </table>`
+}
+
+// Shortened passes the first rows to its child function, and has a button to show all of them.
+export function Shortened({ rows, limit = 50, children }) {
+  const [showsAll, setShowsAll] = useState(false)
+  return html`${children(showsAll ? rows : rows.slice(0, limit))}${
+    rows.length > limit &&
+    html`<div class="row">${!showsAll && `Showing ${limit} of ${rows.length}.`}
+      <button type="button" onClick=${() => setShowsAll(!showsAll)}>${showsAll ? 'Show fewer' : 'Show all'}</button></div>`
+  }`
 }
 
 // facts renders an object as a list of labels and values, and omits the empty values.
@@ -141,6 +174,10 @@ export function amount(n, unit) {
   const power = Math.min(4, Math.floor(Math.log10(n || 1) / 3))
   return `${+(n / 1000 ** power).toPrecision(3)} ${['B', 'kB', 'MB', 'GB', 'TB'][power]}`
 }
+
+// money formats an amount of money. An absent amount is unknown.
+export const money = (n, currency) =>
+  n == null ? 'unknown' : `${n.toLocaleString('en', { maximumFractionDigits: 2 })} ${currency}`
 
 // moment formats a time in UTC, as the log and witnessctl do.
 export const moment = time => (time ? new Date(time).toISOString().slice(0, 19).replace('T', ' ') + ' UTC' : '')

@@ -1,7 +1,7 @@
 // This module has the actions for plans, executions and approval steps, and the screen that lists
 // drills and their reports.
 import { action, simple } from './action.js'
-import { Section, Table, Title, amount, clusterLink, html, joined, link, mark, moment, shell, span } from './parts.js'
+import { Section, Table, Title, amount, clusterLink, html, joinedFirst, link, mark, moment, shell, span } from './parts.js'
 import { can, got, known, may, url, useLive } from './witness.js'
 
 // gateActions returns the Approve and Deny buttons of an approval step or a fence request. Any
@@ -114,15 +114,25 @@ const wasExecuted = r => ['passed', 'not-measured', 'failed', 'aborted'].include
 const renderVerdict = r =>
   r && html`${wasExecuted(r) ? link('#/executions/' + r.id, mark(r.verdict)) : mark(r.verdict)} ${r.reason}`
 
+// These kinds of drills can lead to a power-off, so they also require the fence permission. The text
+// is shown before such a drill starts.
+const powerOffWarnings = {
+  'fence-test': 'It powers a host off.',
+  partition: 'It isolates hosts from the other members and the witnesses, which can cause a failover and a power-off.',
+  delay: 'It delays the network traffic of hosts, which can cause a failover and a power-off.',
+}
+
 function drillActions({ name, kind, clusters, from, running }) {
   const path = url`/v1/drills/${name}`
+  const warning = powerOffWarnings[kind]
+  const mayRun = kind == 'witness-loss' ? may('witnesses') : !warning || may('fence', ...clusters)
   return (
     !running &&
     can('switchover', ...clusters) &&
     html`<div class="row">
-    ${action(kind != 'witness-loss' || may('witnesses'), 'Run', {
+    ${action(mayRun, 'Run', {
       title: `Run drill ${name}`,
-      text: `The ${kind} drill starts immediately and runs against the live system.`,
+      text: `The ${kind} drill starts immediately and runs against the live system. ${warning ?? ''}`,
       command: () => ['drill', 'run', name],
       send: async (_, post) => '#/executions/' + (await post(path + '/run')).id,
     })}
@@ -144,14 +154,7 @@ export function Drills() {
     history: may('read') && '/v1/drills/history',
     plans: '/v1/plans?configured=true',
   })
-  const clusterLinks = names =>
-    names.length > 0 &&
-    joined(
-      names
-        .slice(0, 8)
-        .map(clusterLink)
-        .concat(names.length > 8 ? `${names.length - 8} more` : []),
-    )
+  const clusterLinks = names => joinedFirst(names, clusterLink)
   return html`
     <${Title} text="Drills and reports" />
     <${Section} title="Schedule" of=${drills} command="witnessctl drill list">${body => html`

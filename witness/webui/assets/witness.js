@@ -153,5 +153,54 @@ export function useLive(reads) {
   return responses
 }
 
-// got returns the body of a successful response from useLive, or undefined for any other response.
+// fetchResponse returns {status, body} for a GET request. The status is 0 if the witness has not
+// responded within a minute, which is enough for the slowest analysis.
+async function fetchResponse(path, signal) {
+  try {
+    const res = await fetch(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(60000)]) })
+    return { status: res.status, body: parseAndSanitize(await res.text()) }
+  } catch {
+    return { status: 0, body: { message: 'Not loaded, because the witness did not respond.' } }
+  }
+}
+
+// usePolled is like useLive, for the requests that the event stream does not accept or that could
+// delay it. It repeats them after the given number of seconds, and after each operation. A failed
+// request replaces the previous response, so that old data never appears to be current.
+//
+// The screen must also call useLive, which notices a lost connection and the end of the session.
+export function usePolled(reads, seconds = 10) {
+  const [responsesByPath, setResponsesByPath] = useState({})
+  const paths = Object.values(reads).filter(Boolean)
+  const isPaused = known.lost || document.hidden
+  // Responses from before a pause, or from an earlier use of the same path, may be very old.
+  useLayoutEffect(() => {
+    if (!isPaused) setResponsesByPath({})
+  }, [paths.join(' '), isPaused])
+  useLayoutEffect(() => {
+    if (isPaused) return
+    const controller = new AbortController()
+    let timer
+    // The requests are sent one at a time, so that they occupy only one connection.
+    async function poll(duePaths) {
+      const allowedPaths = []
+      for (const path of duePaths) {
+        const response = await fetchResponse(path, controller.signal)
+        if (controller.signal.aborted) return
+        setResponsesByPath(old => ({ ...old, [path]: response }))
+        // A denied request is not repeated, because the witness counts each denial against the user.
+        if (response.status != 401 && response.status != 403) allowedPaths.push(path)
+      }
+      timer = setTimeout(poll, seconds * 1000, allowedPaths)
+    }
+    poll(paths)
+    return () => {
+      controller.abort()
+      clearTimeout(timer)
+    }
+  }, [paths.join(' '), isPaused, known.news])
+  return Object.fromEntries(Object.entries(reads).map(([name, path]) => [name, responsesByPath[path]]))
+}
+
+// got returns the body of a successful response, or undefined for any other response.
 export const got = response => (response?.status == 200 ? response.body : undefined)

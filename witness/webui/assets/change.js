@@ -1,0 +1,91 @@
+// This module has the two screens of change review. Changes lists the configuration changes. Change
+// shows the differences of one change, with the buttons to approve, reject or review it.
+import { action, simple } from './action.js'
+import { count, facts, html, link, Mark, mark, moment, person, Section, shell, Table, Title, toneOf } from './parts.js'
+import { can, got, known, useLive } from './witness.js'
+
+// A pending change needs attention, unlike a pending step of a plan.
+const toneOfChange = change => (change?.status == 'pending' ? 'warn' : toneOf(change?.status))
+
+export function Changes() {
+  const { changes } = useLive({ changes: '/v1/changes' })
+  return html`
+    <${Title} text="Changes" />
+    <${Section} title="Configuration changes" of=${changes} command="witnessctl change list">${body => html`
+      ${!body.enabled && html`<p>Change review is off. To turn it on, see docs/guides/change-review.md.</p>`}
+      <${Table} rows=${body.changes} id=${c => c.id} empty=${body.enabled && 'No change has been submitted for review yet.'} columns=${{
+        Change: c => link('#/changes/' + c.id, `change ${c.id}`),
+        Status: c => html`<${Mark} word=${c.status} tone=${toneOfChange(c)} /> ${c.emergency && 'emergency'}`,
+        Submitted: c => moment(c.submitted),
+        'Author and reason': person,
+        'Decided by': c => c.decision?.by,
+      }} />`}<//>`
+}
+
+export function Change({ names: [id] }) {
+  const { one: response } = useLive({ one: '/v1/changes/' + id })
+  const { change, losses, requirements } = got(response) ?? {}
+  const freezes = requirements?.freezes ?? []
+  return html`
+    <${Title} text="Change ${id}" word=${change?.status} tone=${toneOfChange(change)} />
+    <${Section} title=${change?.emergency ? 'Emergency change' : 'Request'} of=${response} command=${shell('change', 'show', id)}>${() =>
+      facts({
+        Author: change.by,
+        Reason: change.reason,
+        Ticket: change.ticket,
+        Submitted: moment(change.submitted),
+        Expires: moment(change.expires),
+        Decided: moment(change.decision?.at),
+        'Decided by': person(change.decision),
+        'Created configuration version': change.version,
+      })}<//>
+    ${
+      change &&
+      html`<section><h2>Differences</h2>
+      ${renderDifferences(response.body)}
+      ${losses.map(l => html`<p>${mark('warning')} ${l.kind} ${l.name} is in use: ${l.current_state}. If this change is applied: ${l.text}</p>`)}
+      ${freezes.length > 0 && html`<p>${mark('blocked')} This change cannot take effect during the current change freeze (${freezes.join(', ')}).</p>`}
+      ${renderDecisions(change, freezes.length > 0)}
+    </section>`
+    }`
+}
+
+function renderDifferences({ change, changes, summary }) {
+  if (change.restored_from) {
+    return html`<p>The witnesses were restored from ${change.restored_from}. Later changes are lost, and their content is unknown.
+      ${' '}Compare <code>witnessctl config show</code> with your configuration files.</p>`
+  }
+  if (change.status == 'pending') {
+    // The list is never shortened, because an approval applies all of it.
+    const value = (c, text) => (text || c.op == 'changed') && html`<code class="lines">${text ?? '(default)'}</code>`
+    return html`<${Table} rows=${changes} columns=${{
+      Setting: c => c.what,
+      Change: c => c.op,
+      Before: c => value(c, c.old),
+      After: c => value(c, c.new),
+      Effect: c => c.effect,
+    }} />`
+  }
+  const omitted = change.differences - summary.length
+  return html`<pre>${summary.join('\n')}</pre>
+    ${omitted > 0 && html`<p>This list omits ${count(omitted, 'difference')}, because the change is too large to store.</p>`}`
+}
+
+// renderDecisions returns the buttons for an open change. The author may only reject the change. The
+// witness also refuses a user whose credential comes from the author, which the web UI cannot know.
+function renderDecisions({ id, status, principal }, isFrozen) {
+  const isPending = status == 'pending'
+  const isUnreviewed = status == 'unreviewed'
+  const isAuthor = !!principal && principal == known.session.name
+  const decision = (isPossible, label, text) => {
+    const verb = label.toLowerCase()
+    return action(isPossible && can('approve'), label, simple(`${label} change ${id}`, text, `/v1/changes/${id}/${verb}`, 'change', verb, id))
+  }
+  return html`
+    ${isAuthor && (isPending || isUnreviewed) && html`<p>You are the author, so a second user must ${isPending ? 'approve' : 'review'} this change.</p>`}
+    <div class="row">
+      ${decision(isPending && !isAuthor && !isFrozen, 'Approve', 'The change takes effect immediately.')}
+      ${decision(isPending, 'Reject', 'The change is discarded, and the configuration stays as it is.')}
+      ${decision(isUnreviewed && !isAuthor, 'Review', 'You confirm that you have checked this emergency change. The configuration stays as it is.')}
+    </div>`
+}
