@@ -144,7 +144,8 @@ func (f *fixture) analyze() *risk.Analysis {
 func formatItems(t testing.TB, prefix string, items []risk.Item) (out []string) {
 	for _, item := range items {
 		isSentence := strings.Index(item.Text, ".") == len(item.Text)-1 && !strings.Contains(item.Text, "{")
-		if !isSentence || len(item.Text) > 100 || item.Remedy == "" || !slices.Contains(risk.Kinds, item.Kind) {
+		isComplete := item.Remedy != "" && slices.Contains(risk.Kinds, item.Kind)
+		if !isSentence || len(item.Text) > 100 || !isComplete {
 			t.Errorf("the item is incomplete, or its text is too long: %+v", item)
 		}
 		if item.ID != "drift/not-compared" {

@@ -220,11 +220,12 @@ func (a *analyzer) assessEvidence(c *usedCluster, recoveries []failure) {
 			kind:      KindSplitBrain,
 			component: c.component,
 			text:      "Cluster {clusters} fails over without fencing, which risks split-brain for {services}.",
-			detail:    "if " + recoveries[i].lost.Describe() + " fails, nothing confirms that the old primary has stopped",
-			remedy:    "Require fencing, and set up synchronous replication, a watchdog or a fence device.",
-			command:   "witnessctl cluster show " + c.Name,
-			cluster:   c.Name,
-			services:  c.services,
+			detail: "if " + recoveries[i].lost.Describe() + " fails, " +
+				"nothing confirms that the old primary has stopped",
+			remedy:   "Require fencing, and set up synchronous replication, a watchdog or a fence device.",
+			command:  "witnessctl cluster show " + c.Name,
+			cluster:  c.Name,
+			services: c.services,
 		})
 	}
 	if slices.ContainsFunc(recoveries, func(f failure) bool { return f.Untested }) {

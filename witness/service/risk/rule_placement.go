@@ -134,7 +134,8 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 		if standby := a.findAwaitedStandby(c, slow); standby != "" {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
-			f.text = fmt.Sprintf("Each commit on {clusters} waits %s between %s and %s, which is too long for {services}.",
+			f.text = fmt.Sprintf(
+				"Each commit on {clusters} waits %s between %s and %s, which is too long for {services}.",
 				a.roundTrips[link].Round(time.Millisecond), link[0], link[1])
 			f.detail = fmt.Sprintf("%s: the synchronous standby is on %s, and the limit is %s", c.Name, standby, limit)
 			f.remedy = "Move the synchronous standby to a nearer site, or raise `max_commit_delay` of the tier."

@@ -186,7 +186,7 @@ func (p *clusterProcedures) addMaintenance() {
 		"If maintenance mode is blocking a failover that you need, run only the last step.")
 	p.addStep("Start maintenance mode before you stop or restart the database."+note, pause)
 	p.addDangerousStep("End maintenance mode.",
-		"The maintenance is finished, and nobody has promoted a replica manually. If the primary is still down, "+
+		"The maintenance is finished, and no replica was promoted manually. If the primary is still down, "+
 			"a failover starts, which can power off its host and lose the writes that no replica has received.", resume)
 }
 
