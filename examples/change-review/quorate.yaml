@@ -3,4 +3,4 @@ change_review:
   approval: two-person
   approval_timeout: 24h
 freezes:
-  - {name: year-end, during: ["2026-12-20..2027-01-05"], reason: Annual closing}
+  - {name: year-end, during: ["2040-12-20..2041-01-05"], reason: Annual closing}

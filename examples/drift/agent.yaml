@@ -9,6 +9,6 @@ tasks:
       postgresql: {socket_dir: /var/run/postgresql}
       nftables: true
       files:
-        - path: /etc/postgresql/15/main/pg_hba.conf
+        - path: /var/lib/postgresql/demo/pg_hba.conf
         - path: /etc/patroni/config.yml
           ignore_lines: ['^name:', 'listen:', 'connect_address:']

@@ -47,7 +47,7 @@ func TestChangeReview(t *testing.T) {
 	ben := w.AddPrincipal(t, "ben", "approver")
 	// The freeze of the example is moved into the past, so that the test passes on any date.
 	example := lab.ReadExample(t, "change-review/quorate.yaml")
-	w.Apply(t, strings.ReplaceAll(example, "2026-12-20..2027", "2000-12-20..2001"))
+	w.Apply(t, strings.ReplaceAll(example, "2040-12-20..2041", "2000-12-20..2001"))
 
 	const device = "devices: [{name: bmc, driver: ipmi, settings: {address: 10.9.0.1, user: u, password: hunter2}}]"
 	apply := func(flags ...string) []string { return append([]string{"apply", "-f", "-"}, flags...) }
