@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/service/status"
 )
@@ -158,5 +159,6 @@ func formatLimit(prefix string, limit api.Duration) string {
 	if limit == 0 {
 		return ""
 	}
-	return prefix + textutil.FormatDays(limit.Std())
+	text, _ := entry.Duration(limit).MarshalText() // MarshalText never fails.
+	return prefix + string(text)
 }

@@ -25,9 +25,9 @@ func (a *analyzer) assessHostPlacement(c *usedCluster) {
 		a.addUnknown(finding{
 			kind:     KindSinglePoint,
 			subject:  "host-placement",
-			text:     "It is unknown whether the members of {clusters} share a site, a power feed or an uplink.",
-			detail:   "host " + h.Name + " has no " + missing,
-			remedy:   "Set `site`, `power_feeds` and `uplinks` for each host, and `hypervisor` for each VM.",
+			text:     "It is unknown whether the members of {clusters} share a single point of failure.",
+			detail:   "host " + h.Name + " has no " + missing + " configured",
+			remedy:   "Set each host's missing keys (`power_feeds`, `uplinks` or `site`), and each VM's `hypervisor`.",
 			cluster:  c.Name,
 			services: c.services,
 		})
@@ -46,9 +46,9 @@ func (a *analyzer) assessWitnessPlacement() {
 		a.addUnknown(finding{
 			kind:            KindWitnessQuorum,
 			subject:         "witness-placement",
-			text:            "It is unknown whether the witnesses share a site, a power feed or an uplink.",
-			detail:          "witness " + name + " has no " + missing,
-			remedy:          "Set `site`, `power_feed` and `uplink` for each entry of `witnesses`.",
+			text:            "It is unknown whether the witnesses share a single point of failure.",
+			detail:          "witness " + name + " has no " + missing + " configured",
+			remedy:          "Set the missing keys (`power_feed`, `uplink` or `site`) in `witnesses`.",
 			services:        textutil.SortedKeys(a.importance),
 			needsFullAccess: true,
 		})

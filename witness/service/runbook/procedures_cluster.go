@@ -197,7 +197,8 @@ func (p *clusterProcedures) addRollback() {
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically. " +
 			"The host can then discard the writes that never reached the new primary. " +
-			"To keep it off, run the witnessctl command \"fence off\" for that host before the repair.")
+			"To keep it off, fence that host manually before the repair. " +
+			"The section \"fence off\" in docs/reference/cli.md has the command.")
 	}
 	const precondition = "The fault is repaired. When the host rejoins, it can discard writes that never " +
 		"reached the new primary. If you need those writes, copy the host's disk first. " +

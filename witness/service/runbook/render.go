@@ -40,19 +40,19 @@ func (d *Document) HTML() ([]byte, error) {
 func (d *Document) Markdown(withDiagram bool) []byte {
 	var out bytes.Buffer
 	var diagram *topology.Shape
-	fmt.Fprintf(&out, "# Runbook for %s\n", escape.Markdown(d.Service))
+	fmt.Fprintf(&out, "# Runbook for %s\n", markdownText(d.Service))
 	for _, section := range d.Sections {
 		marker := "##"
 		if section.Subsection {
 			marker = "###"
 		}
-		fmt.Fprintf(&out, "\n%s %s\n", marker, escape.Markdown(section.Heading))
+		fmt.Fprintf(&out, "\n%s %s\n", marker, markdownText(section.Heading))
 		for _, block := range section.Blocks {
 			switch {
 			case block.Text != "":
-				fmt.Fprintf(&out, "\n%s\n", escape.Markdown(block.Text))
+				fmt.Fprintf(&out, "\n%s\n", markdownText(block.Text))
 			case block.Warning != "":
-				fmt.Fprintf(&out, "\n> **Warning:** %s\n", escape.Markdown(block.Warning))
+				fmt.Fprintf(&out, "\n> **Warning:** %s\n", markdownText(block.Warning))
 			case block.Table != nil:
 				block.Table.writeMarkdown(&out)
 			case withDiagram:
@@ -76,7 +76,7 @@ func (d *Document) Markdown(withDiagram bool) []byte {
 func (t *Table) writeMarkdown(out *bytes.Buffer) {
 	writeRow := func(cells []string) {
 		for _, cell := range cells {
-			fmt.Fprintf(out, "| %s ", escape.Markdown(cell))
+			fmt.Fprintf(out, "| %s ", markdownText(cell))
 		}
 		out.WriteString("|\n")
 	}
@@ -91,14 +91,20 @@ func (t *Table) writeMarkdown(out *bytes.Buffer) {
 // writeMarkdown writes a step. A command is a single line that starts with the name of a program, so
 // it cannot end its code block.
 func (s *Step) writeMarkdown(out *bytes.Buffer, number int) {
-	fmt.Fprintf(out, "\n**Step %d.** %s\n", number, escape.Markdown(s.Text))
+	fmt.Fprintf(out, "\n**Step %d.** %s\n", number, markdownText(s.Text))
 	if s.Precondition != "" {
-		fmt.Fprintf(out, "\n> **Precondition:** %s\n", escape.Markdown(s.Precondition))
+		fmt.Fprintf(out, "\n> **Precondition:** %s\n", markdownText(s.Precondition))
 	}
 	for _, command := range s.Commands {
 		if command.When != "" {
-			fmt.Fprintf(out, "\n%s:\n", escape.Markdown(command.When))
+			fmt.Fprintf(out, "\n%s:\n", markdownText(command.When))
 		}
 		fmt.Fprintf(out, "\n```sh\n%s\n```\n", command.Line)
 	}
+}
+
+// markdownText escapes text for Markdown. It keeps quotation marks readable, which is safe because
+// the text is never part of an HTML attribute.
+func markdownText(text string) string {
+	return strings.ReplaceAll(escape.Markdown(text), "&quot;", `"`)
 }
