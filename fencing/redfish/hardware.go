@@ -39,8 +39,9 @@ var _ fencing.HardwareReader = (*Device)(nil)
 // rejected login, because further attempts could lock the account.
 func (d *Device) ReadHardware(ctx context.Context) (fencing.Hardware, error) {
 	if d.config.Auth != AuthBasic {
-		return fencing.Hardware{}, fmt.Errorf("%w: the fence device has `auth: session`, and Quorate keeps "+
-			"the BMC's sessions free for fencing. Use `auth: basic` to monitor the hardware", fencing.ErrPermanent)
+		return fencing.Hardware{}, fmt.Errorf("%w: hardware monitoring needs `auth: basic` on the fence device. "+
+			"It does not use `auth: session`, to keep the BMC's few login sessions free for fencing",
+			fencing.ErrPermanent)
 	}
 	config := d.config
 	config.CallTimeout = max(config.CallTimeout, hardwareCallTimeout)
@@ -129,7 +130,8 @@ func (w *walker) fetch(link string) jsonObject {
 		return nil
 	}
 	if w.stopReason == nil && w.requests == maxHardwareRequests {
-		w.stopReason = fmt.Errorf("the BMC lists more than %d resources", maxHardwareRequests)
+		w.stopReason = fmt.Errorf("some hardware was not checked, because the BMC lists more than %d resources",
+			maxHardwareRequests)
 	}
 	if w.stopReason != nil {
 		w.addError(w.stopReason.Error())
@@ -192,7 +194,7 @@ func (w *walker) fetchMembers(link string) []jsonObject {
 	var links []string
 	for page := 0; link != ""; page++ {
 		if page == maxPages {
-			w.addError("the BMC returned too many pages for the list " + link)
+			w.addError("some hardware was not checked, because the BMC returned too many pages for the list " + link)
 			break
 		}
 		collection := w.fetch(link)
@@ -206,7 +208,8 @@ func (w *walker) fetchMembers(link string) []jsonObject {
 func (w *walker) inlineObjects(resource jsonObject, name string) []jsonObject {
 	objects := resource.getObjects(name)
 	if len(objects) > maxInlineParts {
-		w.addError(fmt.Sprintf("the BMC lists more than %d entries in %s", maxInlineParts, name))
+		w.addError(fmt.Sprintf("some hardware was not checked, because the BMC lists more than %d entries in %s",
+			maxInlineParts, name))
 		return objects[:maxInlineParts]
 	}
 	return objects

@@ -75,7 +75,7 @@ func parseSupplies(resources []jsonObject) (supplies []fencing.Part) {
 		case isHealthy && reportsVoltages && !hasVoltage(resource):
 			// A Supermicro BMC can report OK for a bay from which it has no readings at all.
 			part.Health = fencing.PartUnknown
-			addDetail(&part, "no input voltage is reported")
+			addDetail(&part, "the BMC reports no voltage reading for this power supply")
 		}
 		supplies = append(supplies, part)
 	}

@@ -79,7 +79,8 @@ func (w *walker) readController(storage jsonObject, all *storageParts) {
 		return p.Health >= fencing.PartWarning
 	})
 	if !isExplained && parseHealth(rollup) > max(controller.Health, fencing.PartOK) {
-		addProblem(&controller, parseHealth(rollup), "a part of the controller has the health status "+rollup)
+		addProblem(&controller, parseHealth(rollup),
+			"the BMC does not name the faulty part, but rates the controller's overall health as "+rollup)
 	}
 	all.addController(controller)
 	all.volumes = append(all.volumes, volumes...)

@@ -16,17 +16,17 @@ type RisksBody struct {
 // RiskHistoryBody lists when risks were opened and closed.
 type RiskHistoryBody struct {
 	api.Meta
-	Complete bool         `json:"complete" doc:"false if risks may be missing, because recording started later than the requested period or a size limit was reached"`
-	Periods  []RiskPeriod `json:"periods" doc:"in the order in which the risks were opened"`
+	Complete bool         `json:"complete" doc:"whether the list is complete; false if recording began after the start of the requested period, or if the history reached its size limit"`
+	Periods  []RiskPeriod `json:"periods" doc:"the periods during which each risk existed, ordered by their start"`
 }
 
 // RiskPeriod is one period during which a risk existed.
 type RiskPeriod struct {
 	ID       string    `json:"id"`
 	Kind     string    `json:"kind"`
-	Text     string    `json:"text" doc:"the explanation at the time when the risk was opened"`
+	Text     string    `json:"text" doc:"the description of the risk, as it was when the risk appeared"`
 	Tier     string    `json:"tier,omitempty"`
-	Services []string  `json:"services" doc:"up to 50 of the services that were affected at that time"`
+	Services []string  `json:"services" doc:"the services that the risk affected when it appeared (at most 50)"`
 	OpenedAt time.Time `json:"opened_at"`
-	ClosedAt time.Time `json:"closed_at,omitzero" doc:"absent while the risk is open"`
+	ClosedAt time.Time `json:"closed_at,omitzero" doc:"when the risk was resolved; absent if the risk still exists"`
 }

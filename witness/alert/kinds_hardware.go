@@ -17,7 +17,7 @@ var hardwareKinds = []Kind{
 		Title:     "a host has a power supply problem",
 		IfIgnored: "the failure of another power supply or power feed may stop the host",
 		Impact: "The host is running, but it may stop if another power supply or power feed fails. " +
-			"Its BMC would then lose power too, and could not confirm that the host is off.",
+			"Fencing through the host's BMC would then fail, because the BMC would lose power too.",
 		LikelyCauses: "A power supply has failed or was removed, its cable is unplugged, or its power feed is down.",
 		Clears:       "after the repair, when a witness next reads all hardware data from the BMC",
 		Steps: "Run `witnessctl hardware health HOST` to see which power supply is affected.\n" +

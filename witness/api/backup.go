@@ -41,5 +41,5 @@ type ClusterBackups struct {
 	Retention         string   `json:"retention" enum:"not-required,met,young,expires-early,short,unknown"`
 	RetentionReason   string   `json:"retention_reason"`
 
-	RestoreTestedAt time.Time `json:"restore_tested_at,omitzero" doc:"start of the last successful restore drill"`
+	RestoreTestedAt time.Time `json:"restore_tested_at,omitzero" doc:"time at which the last successful restore drill (a test restore of a backup) started"`
 }

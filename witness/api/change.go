@@ -6,7 +6,7 @@ import "time"
 type ConfigChange struct {
 	ID        uint64    `json:"id"`
 	Status    string    `json:"status" doc:"the status of the change; 'pending' means that it waits for approval, and 'unreviewed' that it was applied in an emergency and waits for a review"`
-	Emergency bool      `json:"emergency,omitempty" doc:"true for an emergency change, which skips the ticket, approval and freezes; a second user reviews it afterwards"`
+	Emergency bool      `json:"emergency,omitempty" doc:"true for an emergency change. Such a change needs no ticket or approval, and is applied even during a change freeze. A second user reviews it afterwards"`
 	By        string    `json:"by" doc:"the author"`
 	Principal string    `json:"principal,omitempty" doc:"the account with which the author authenticated"`
 	Reason    string    `json:"reason,omitempty"`
@@ -16,10 +16,10 @@ type ConfigChange struct {
 
 	BaseVersion  uint64 `json:"base_version" doc:"the configuration version that the change modifies"`
 	Version      uint64 `json:"version,omitempty" doc:"the configuration version that the change created; absent if it was not applied"`
-	Differences  int    `json:"differences" doc:"the number of differences from the base version; 0 for a restore of the witnesses, whose differences are unknown"`
-	RestoredFrom string `json:"restored_from,omitempty" doc:"what the witnesses were restored from; present only if the change is a restore"`
+	Differences  int    `json:"differences" doc:"the number of differences between the proposed configuration and the version in base_version. It is 0 if the change restores the witnesses, because the differences are then unknown"`
+	RestoredFrom string `json:"restored_from,omitempty" doc:"the source from which the witnesses' data was restored. The field is present only if the change records such a restore"`
 
-	Decision *ChangeDecision `json:"decision,omitempty" doc:"the approval, rejection or review; absent if there was none"`
+	Decision *ChangeDecision `json:"decision,omitempty" doc:"who approved, rejected or reviewed the change, when and why; absent if no user has done so"`
 }
 
 // ChangeDecision records who approved, rejected or reviewed a change.
@@ -33,7 +33,7 @@ type ChangeDecision struct {
 type ChangeRequirements struct {
 	Ticket   bool     `json:"ticket" doc:"true if the change must name a ticket"`
 	Approval bool     `json:"approval" doc:"true if a second user must approve the change"`
-	Freezes  []string `json:"freezes" doc:"the change freezes that keep the change from taking effect now"`
+	Freezes  []string `json:"freezes" doc:"the active change freezes (periods in which changes are not allowed) that block this change"`
 }
 
 // ChangesBody lists the open changes and the most recent closed ones, newest first.

@@ -31,7 +31,7 @@ type HostHardware struct {
 	Device  string    `json:"device,omitempty" doc:"fence device through which the BMC is read"`
 	Model   string    `json:"model,omitempty"`
 	Witness string    `json:"witness,omitempty" doc:"witness that made the latest attempt to read the BMC"`
-	ReadAt  time.Time `json:"read_at,omitzero" doc:"time at which that attempt ended"`
+	ReadAt  time.Time `json:"read_at,omitzero" doc:"time at which the latest attempt to read the host's BMC ended"`
 
 	Power   HardwareArea `json:"power"`
 	Storage HardwareArea `json:"storage"`
@@ -39,9 +39,9 @@ type HostHardware struct {
 
 // HardwareArea describes either the power supplies or the storage of a host.
 type HardwareArea struct {
-	Health     string `json:"health" enum:"ok,degraded,unknown" doc:"degraded means that a part has a problem"`
+	Health     string `json:"health" enum:"ok,degraded,unknown" doc:"health of the host's power supplies or storage; 'degraded' means that at least one part has a problem"`
 	Redundancy string `json:"redundancy" enum:"redundant,not-redundant,unknown"`
-	Reason     string `json:"reason" doc:"why the health and the redundancy have these values"`
+	Reason     string `json:"reason" doc:"explanation of the values in the fields 'health' and 'redundancy'"`
 
 	Parts []HardwarePart `json:"parts,omitempty"`
 }
@@ -51,7 +51,7 @@ type HardwarePart struct {
 	Kind    string `json:"kind" enum:"supply,supply-group,controller,volume,drive"`
 	Name    string `json:"name"`
 	Health  string `json:"health" enum:"ok,warning,critical,absent,unknown"`
-	Details string `json:"details,omitempty" doc:"state and RAID type, as the BMC reports them"`
+	Details string `json:"details,omitempty" doc:"state of the hardware part and its RAID type, if any, as the BMC reports them"`
 }
 
 // These are the values of [ContractStatus.Status].

@@ -94,7 +94,7 @@ type MemberReport struct {
 	// includes the current positions of its replicas.
 	HasAllWrites bool `json:"has_all_writes,omitempty"`
 
-	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"the member's status in failsafe mode, in which the primary keeps running without the witnesses. witness-agent sends this field. A client that omits it does not take part in failsafe mode"`
+	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"the member's status in failsafe mode, in which the primary keeps running without the witnesses. This field is sent by witness-agent. A client that omits it does not take part in failsafe mode"`
 
 	// Mode is the primary's replication mode. sync: every acknowledged write is also on another
 	// member. alone: the primary no longer waits for replicas, and no other member may be promoted.

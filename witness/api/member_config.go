@@ -36,7 +36,7 @@ const HashedValuePrefix = "hmac:"
 // in the Raft log.
 type MemberConfigReport struct {
 	Host     string          `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
-	Digest   string          `json:"digest" minLength:"1" maxLength:"64" doc:"a fingerprint of the member's configuration; it changes whenever the content of the field sources changes"`
+	Digest   string          `json:"digest" minLength:"1" maxLength:"64" doc:"a fingerprint of the member's configuration; it changes whenever the content of the 'sources' field changes"`
 	KeyID    string          `json:"key_id,omitempty" maxLength:"64" doc:"the ID of the key with which the agent hashes configuration values. Hashed values are compared only between members that use the same key"`
 	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The list may be omitted if the witness has already received it with the same digest"`
 	Postgres *PostgresReport `json:"postgres,omitempty" doc:"the logical replication slots of the member's PostgreSQL server; absent if the agent has not queried PostgreSQL successfully"`
@@ -77,7 +77,7 @@ type ReportedSlot struct {
 // MemberConfigResponse is the response to a [MemberConfigReport].
 type MemberConfigResponse struct {
 	Meta
-	NeedsSources bool `json:"needs_sources" doc:"true if the witness ignored the report because it needs the full configuration. Send the report again, and include the field sources"`
+	NeedsSources bool `json:"needs_sources" doc:"true if the agent must send its report again with the 'sources' field. The witness ignored this report, because it does not have the member's full configuration"`
 }
 
 // These are the values of [ClusterDrift.Status].
@@ -96,7 +96,7 @@ type ClusterDrift struct {
 	Sources     []string           `json:"sources" doc:"the configuration sources (such as postgresql or a file) that were compared between at least two members"`
 	Differences []MemberDifference `json:"differences" doc:"the unexpected differences between the members' configurations (drift)"`
 	Expected    []MemberDifference `json:"expected" doc:"the differences between members that the cluster's configuration lists as expected"`
-	Unknown     []string           `json:"unknown" doc:"the gaps in the comparison, with one message for each member or configuration source that was not compared"`
+	Unknown     []string           `json:"unknown" doc:"one message for each member or configuration source (such as a file) that could not be compared, with the reason"`
 }
 
 // MemberDifference is one item whose value differs between members.
@@ -135,7 +135,7 @@ const (
 type LogicalSlots struct {
 	Cluster string        `json:"cluster"`
 	Primary string        `json:"primary,omitempty"`
-	Unknown string        `json:"unknown,omitempty" doc:"why the primary's replication slots could not be determined. If this field is present, slots may exist even if the list is empty"`
+	Unknown string        `json:"unknown,omitempty" doc:"the reason why the primary's replication slots could not be listed. If this field is present, an empty list does not mean that the primary has no slots"`
 	Slots   []LogicalSlot `json:"slots"`
 }
 

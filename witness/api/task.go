@@ -12,7 +12,7 @@ type BackupReport struct {
 
 	OldestLabel string  `json:"oldest_label,omitempty" maxLength:"100" doc:"the label of the oldest backup that can be restored"`
 	OldestAge   float64 `json:"oldest_age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the oldest backup finished, by the host's clock"`
-	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"expired if an older backup has existed, complete if none has; absent if unknown"`
+	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether any backup was made before the oldest restorable backup: expired (yes, but it can no longer be restored) or complete (no); absent if unknown"`
 }
 
 // These are the values in a [Task] that an agent has to recognize.

@@ -28,7 +28,7 @@ type ClusterTraffic struct {
 type TrafficVolume struct {
 	Bytes       int64     `json:"bytes" doc:"the bytes of WAL that the replicas have received, without protocol overhead"`
 	Since       time.Time `json:"since" doc:"the start of the measurement"`
-	Cost        *float64  `json:"cost,omitempty" doc:"the cost of these bytes at the current egress price; absent without a price"`
+	Cost        *float64  `json:"cost,omitempty" doc:"the cost of this replication traffic at the sending site's current price for outgoing data (egress); absent if no price is configured"`
 	MonthlyCost *float64  `json:"monthly_cost,omitempty" doc:"the projected cost for 30 days at the average traffic rate. It is absent if no egress price is configured, or if less than one hour has been measured"`
 }
 

@@ -143,7 +143,7 @@ func (s *State) WithStatus(status string) (out []*Change) {
 // Load restores the result of [State.All] from a snapshot.
 func (s *State) Load(changes []*Change) error {
 	if slices.Contains(changes, nil) {
-		return errors.New("the data is damaged (one change record is empty)")
+		return errors.New("the saved history of configuration changes is damaged, because one change record is empty")
 	}
 	s.changes = changes
 	return nil

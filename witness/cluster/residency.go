@@ -47,7 +47,7 @@ func (r *Residency) Check(member string) error {
 	}
 	jurisdiction := r.Jurisdictions[member]
 	if jurisdiction == "" {
-		return errors.New("data residency excludes it, because its jurisdiction is unknown")
+		return errors.New("its jurisdiction is unknown, so the data residency rules do not allow it to be the primary")
 	}
 	return fmt.Errorf("it is in %s, and data residency allows the primary only in %s",
 		jurisdiction, strings.Join(r.Allowed, " or "))
@@ -131,7 +131,7 @@ func (c *Cluster) ResidencyViolations() (out []ResidencyViolation) {
 			out = append(out, ResidencyViolation{
 				Member:    m.Name,
 				IsPrimary: m.Name == c.Primary,
-				Text: fmt.Sprintf("%s is not a configured member of %s, so it may keep the data in any jurisdiction",
+				Text: fmt.Sprintf("%s is not a configured member of %s, so its data residency cannot be checked",
 					m.Name, c.Name),
 				Remedy: api.Remedy{Text: "add " + m.Name + " to `members`, or stop it and delete its data"},
 			})
@@ -156,7 +156,7 @@ func withResidency(c *Cluster, h health.Health) health.Health {
 // data residency excludes a running member.
 func (w *RemediationBuilder) AddResidencyStep(spec *MemberSpec) {
 	w.AddStep(fmt.Sprintf("data residency excludes %s from promotion. Start or add a replica in %s. "+
-		"To allow %[1]s instead, change `residency` of the services that depend on %[3]s",
+		"Alternatively, allow the jurisdiction of %[1]s in `residency` of the services that depend on %[3]s",
 		spec.Name, strings.Join(w.Cluster.residency.Allowed, " or "), w.Cluster.Name), "", "")
 }
 

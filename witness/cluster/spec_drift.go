@@ -64,7 +64,8 @@ var driftItemPrefixes = []string{
 // validateDrift checks the drift section of the cluster at the given path.
 func validateDrift(v *host.Validator, path string, spec *ClusterSpec) {
 	if spec.Drift.Enabled && len(spec.Members) == 1 {
-		v.Add(path+".drift.enabled", "cluster %q has only one member, so there is nothing to compare", spec.Name)
+		v.Add(path+".drift.enabled", "cluster %q has only one member, "+
+			"so the drift check has nothing to compare", spec.Name)
 	}
 	if count := len(spec.Drift.Expected); count > maxExpectedDifferences {
 		v.Add(path+".drift.expected", "the list has %d entries, but the limit is %d", count, maxExpectedDifferences)
@@ -75,7 +76,8 @@ func validateDrift(v *host.Validator, path string, spec *ClusterSpec) {
 			return strings.HasPrefix(e.Item, prefix) && e.Item != prefix
 		})
 		if !hasSource {
-			v.Add(at+".item", "`item` must be a source and a name, such as postgresql:work_mem. The sources are %s",
+			v.Add(at+".item", "`item` must have the form SOURCE:NAME, such as postgresql:work_mem. "+
+				"SOURCE is one of %s",
 				strings.ReplaceAll(strings.Join(driftItemPrefixes, ", "), ":", ""))
 		} else if len(e.Item) > api.MaxConfigNameBytes {
 			v.Add(at+".item", "`item` is longer than %d bytes", api.MaxConfigNameBytes)

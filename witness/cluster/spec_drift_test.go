@@ -31,5 +31,6 @@ func TestDriftAndPriceErrorsAreReportedTogether(t *testing.T) {
 	cfg.Clusters[0].Drift.Expected = []cluster.ExpectedDifference{{Item: "work_mem", Members: []string{"pg9"}}}
 	cfg.Clusters[1].Drift.Enabled = true
 	memlog.ExpectValidationErrors(t, cfg, "`per_gib` must be greater than 0", "three-letter code",
-		"`item` must be a source and a name", "`reason` must explain", `"pg9" is not a member`, "nothing to compare")
+		"`item` must have the form SOURCE:NAME", "`reason` must explain",
+		`"pg9" is not a member`, "nothing to compare")
 }

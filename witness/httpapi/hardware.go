@@ -65,7 +65,7 @@ func (a *API) getHostHardware(
 }
 
 type listContractsInput struct {
-	WithinDays int `query:"within_days" minimum:"1" maximum:"65535" doc:"return only the contracts that have ended or end within this number of days, and include all of them in the totals of contracts due for renewal"`
+	WithinDays int `query:"within_days" minimum:"1" maximum:"65535" doc:"return only the contracts that have expired or will expire within this number of days. The renewal cost totals then cover exactly these contracts"`
 	ReadInput
 }
 

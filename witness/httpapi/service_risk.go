@@ -15,8 +15,8 @@ const riskMaxAge = 10 * time.Second
 
 type listRisksInput struct {
 	ReadInput
-	Service string `query:"service" maxLength:"63" doc:"only the risks to this service"`
-	Refresh bool   `query:"refresh" doc:"run a new analysis. By default, an analysis of the same configuration is reused for 10 seconds"`
+	Service string `query:"service" maxLength:"63" doc:"return only the risks that affect this service"`
+	Refresh bool   `query:"refresh" doc:"run a new risk analysis instead of returning a cached result. By default, a result is cached for 10 seconds, or until the configuration changes"`
 }
 
 // listRisks returns the risks to the services that the caller may view.

@@ -91,8 +91,8 @@ func (a *API) signOffRunbook(ctx context.Context, in *signOffInput) (api.CommitR
 	}
 	if in.Body.Revision != runbook.RevisionOf(content) {
 		return api.CommitResponse{}, errorf(entry.CodeConflict, "the runbook was not signed off, because %q is not "+
-			"its current revision. Run `witnessctl service runbook %s`, review the changes, and use the command "+
-			"in the section Sign-off", in.Body.Revision, spec.Name)
+			"its current revision. Run `witnessctl service runbook %s`, review the changes, and then run the command "+
+			"shown in the runbook's Sign-off section", in.Body.Revision, spec.Name)
 	}
 	command := signoff.Sign{Service: spec.Name, Revision: in.Body.Revision}
 	command.Who, _ = resolveAttribution(ctx, in.Body.By, in.Body.Reason)
@@ -114,7 +114,8 @@ func (a *API) checkCanSignOff(ctx context.Context, s *witness.State, content sig
 		if len(subject.Clusters) > 0 && !canReadAllClusters(canRead, subject.Clusters) {
 			return a.denyAccess(callerOf(ctx), access.Decision{
 				Rule: "access.scope",
-				Reason: "you cannot sign off this runbook, because it includes a plan that you may not view. " +
+				Reason: "you cannot sign off this runbook, because it includes a recovery plan " +
+					"that you may not view. " +
 					"Ask an approver who may view all clusters",
 			})
 		}

@@ -14,7 +14,7 @@ import (
 
 type whatIfInput struct {
 	ReadInput
-	Lose []string `query:"lose,explode" required:"true" minItems:"1" maxItems:"100" doc:"the lost components as KIND:NAME, where KIND is site, host, feed, uplink, hypervisor, witness, cluster, service or third-party"`
+	Lose []string `query:"lose,explode" required:"true" minItems:"1" maxItems:"100" doc:"the components whose failure to simulate, each as KIND:NAME, where KIND is site, host, feed, uplink, hypervisor, witness, cluster, service or third-party"`
 }
 
 // getWhatIf predicts the impact of lost components on everything that the caller may view. Only one
@@ -50,7 +50,7 @@ func findComponents(texts []string, known []service.Component) ([]service.Compon
 		c, err := service.ParseComponent(text)
 		switch {
 		case err != nil:
-			return nil, errorf(entry.CodeInvalid, "a lost component is invalid: %v", err)
+			return nil, errorf(entry.CodeInvalid, "cannot simulate the failure: %v", err)
 		case !slices.Contains(known, c):
 			unknown = append(unknown, textutil.TruncateName(text))
 			for _, name := range service.NamesOf(c.Kind(), known) {

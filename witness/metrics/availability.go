@@ -12,10 +12,10 @@ import (
 func NewAvailabilityCollector(state func() *witness.State) prometheus.Collector {
 	return newTableCollector("quorate_service_", map[string]metric{
 		"month_seconds": newGauge("Time in the current month (UTC) that the service has spent in each state: "+
-			"available, down or unobserved.", "service", "state"),
+			"available, down or unobserved (not measured).", "service", "state"),
 		"month_incidents": newGauge("Number of outages of the service in the current month (UTC).", "service"),
-		"availability_recorded_timestamp_seconds": newGauge("Time up to which the availability of the services " +
-			"has been recorded, as a Unix timestamp. Absent until a service is configured."),
+		"availability_recorded_timestamp_seconds": newGauge("Unix timestamp of the end of the recorded " +
+			"service availability data. Absent until a service is configured."),
 	}, func(put sink) {
 		s := state()
 		until := s.Availability.Until

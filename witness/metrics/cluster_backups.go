@@ -15,8 +15,10 @@ func NewClusterBackupCollector(
 	return newTableCollector("quorate_cluster_backup_", map[string]metric{
 		"oldest_timestamp_seconds": newGauge(
 			"Time at which the oldest restorable backup of the cluster finished, as a Unix timestamp.", "cluster"),
-		"retention": newGauge("1 for the current status of the backup retention: met, young, expires-early, "+
-			"short or unknown. Absent if the tier requires no retention.", "cluster", "status"),
+		"retention": newGauge("Whether the backups reach back as far as the cluster's tier requires. "+
+			"The series with the value 1 has the current status: met, young (not yet, but no backup has expired), "+
+			"expires-early (backups expire too soon), short (not met, cause unknown) or unknown. "+
+			"Absent if the tier requires no retention.", "cluster", "status"),
 		"restore_test_timestamp_seconds": newGauge(
 			"Start of the last successful restore drill of the cluster, as a Unix timestamp.", "cluster"),
 	}, func(put sink) {

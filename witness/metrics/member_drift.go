@@ -21,9 +21,10 @@ type MemberReports interface {
 func NewMemberDriftCollector(state func() *witness.State, reports MemberReports) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"member_drift_differences": newGauge("Number of unexpected configuration differences between the members. "+
-			"An incomplete comparison that found no difference gives no value instead of 0.", "cluster"),
+			"Absent if no difference was found but the comparison is incomplete.", "cluster"),
 		"member_drift_complete": newGauge(
-			"1 if the configuration drift check has compared all of its configured sources on every member. "+
+			"1 if the configuration drift check could compare everything that it is set to check "+
+				"on every member. "+
 				"Absent unless the cluster sets drift.enabled.", "cluster",
 		),
 		"logical_slots": newGauge("Number of logical replication slots on the primary, by whether they would "+
@@ -61,11 +62,13 @@ type TrafficMeter interface {
 // NewTrafficCollector returns a collector for the replication volume between sites and its cost.
 func NewTrafficCollector(state func() *witness.State, meter TrafficMeter) prometheus.Collector {
 	return newTableCollector("quorate_replication_", map[string]metric{
-		"traffic_bytes_total": newCounter("WAL that the replicas at one site have received from another site. "+
-			"Every witness measures the same traffic, so do not add up the witnesses.",
+		"traffic_bytes_total": newCounter("Bytes of WAL that the replicas at one site "+
+			"have received from another site. "+
+			"Every witness measures the same traffic, so do not sum the values of several witnesses.",
 			"cluster", "from_site", "to_site"),
 		"egress_cost": newGauge("Cost of the replication traffic since this witness started, at the current "+
-			"egress price of the sending site. Absent without a price.", "cluster", "from_site", "to_site", "currency"),
+			"egress price of the sending site. Absent if that site has no egress price.",
+			"cluster", "from_site", "to_site", "currency"),
 	}, func(put sink) {
 		for _, link := range meter.Report(state(), time.Now(), func(string) bool { return true }).Links {
 			for _, c := range link.Clusters {

@@ -7,12 +7,13 @@ import (
 )
 
 var riskMetrics = map[string]metric{
-	"risks": newGauge("Number of risks of this kind to business services. "+
+	"risks": newGauge("Number of risks to business services, by kind of risk. "+
 		"Only the Raft leader exports the results of the risk analysis.", "kind"),
-	"risk_unknowns": newGauge("Number of items of this kind that the risk analysis could not assess.", "kind"),
+	"risk_unknowns": newGauge("Number of possible risks that the risk analysis could neither confirm "+
+		"nor rule out, by kind.", "kind"),
 	"service_risks": newGauge("Number of risks that affect the service. Absent if there are none.", "service"),
 
-	"risk_analysis_duration_seconds":  newGauge("Duration of the latest risk analysis, including its pauses."),
+	"risk_analysis_duration_seconds":  newGauge("Total time from start to end of the latest risk analysis."),
 	"risk_analysis_timestamp_seconds": newGauge("Unix time at which the latest risk analysis started."),
 }
 

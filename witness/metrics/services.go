@@ -12,19 +12,20 @@ import (
 )
 
 var serviceMetrics = map[string]metric{
-	"service_status": newGauge("Current status of the business service, "+
-		"given in the status label of the series with the value 1. "+
+	"service_status": newGauge("Current status of the business service. "+
+		"The series with the value 1 has the current status in its label. "+
 		"A service has the worst status of its dependencies.", "service", "tier", "environment", "status"),
 	"service_rto_seconds": newGauge("Recovery time objective of the service. Absent if it has none.", "service"),
 	"service_rpo_seconds": newGauge("Recovery point objective of the service. Absent if it has none.", "service"),
 	"service_drill_overdue": newGauge("1 if a cluster of the service has had no drill within the "+
 		"drill interval of the service's tier. Absent if no drill is required.", "service"),
-	"service_runbook_status": newGauge("1 for the current status of the service's runbook: unsigned, current, "+
-		"or changed since its last sign-off.", "service", "status"),
+	"service_runbook_status": newGauge("Sign-off status of the service's runbook. "+
+		"The series with the value 1 has the status in its label: unsigned, current, "+
+		"or changed (since the last sign-off).", "service", "status"),
 	"service_runbook_sign_off_timestamp_seconds": newGauge("Time of the last sign-off of the service's runbook, "+
 		"as a Unix timestamp. Absent if the runbook was never signed off.", "service"),
-	"third_party_status": newGauge("Current status of the third party, "+
-		"given in the status label of the series with the value 1: up, unknown, suspect or down.",
+	"third_party_status": newGauge("Current status of the third party (an external dependency). "+
+		"The series with the value 1 has the status in its label: up, unknown, suspect or down.",
 		"third_party", "status"),
 }
 

@@ -193,7 +193,7 @@ func (c *residencyValidator) checkCluster(
 	}
 	if r.CountAllowed(spec) == 0 {
 		c.Add(path+".members", "no member of cluster %q could become its primary. "+
-			"Its services (%s) allow the primary only in %s. Add a member there, or change `residency`",
+			"The services that use it (%s) allow the primary only in %s. Add a member there, or change `residency`",
 			spec.Name, c.serviceNames(c.primaries[spec.Name]), strings.Join(r.Allowed, " or "))
 		return false
 	}
@@ -201,7 +201,8 @@ func (c *residencyValidator) checkCluster(
 	if at := slices.IndexFunc(c.specs.Sites, isPreferred); at >= 0 {
 		if name := c.excludedBy(c.primaries[spec.Name], c.specs.Sites[at].Jurisdiction); name != "" {
 			c.Add(path+".preferred_site", "cluster %q prefers site %q, where service %q allows no primary. "+
-				"Choose a site in %s", spec.Name, spec.PreferredSite, name, strings.Join(r.Allowed, " or "))
+				"Set `preferred_site` to a site in %s",
+				spec.Name, spec.PreferredSite, name, strings.Join(r.Allowed, " or "))
 		}
 	}
 	return true
@@ -215,7 +216,7 @@ func (c *residencyValidator) checkCommonJurisdiction(name, key string, limits []
 			continue
 		}
 		c.Add(fmt.Sprintf("services[%d].residency.%s", limits[i].service, key),
-			"no jurisdiction is allowed for the %s of cluster %q. "+
+			"no jurisdiction is allowed for the %s of cluster %q, because `residency` rules conflict. "+
 				"Service %q allows %s, but other services of that cluster (%s) allow only %s",
 			key, name, c.specs.Services[limits[i].service].Name, strings.Join(limits[i].allowed, ", "),
 			c.serviceNames(limits[:i]), strings.Join(intersectLimits(limits[:i]), ", "))
@@ -233,7 +234,7 @@ func (c *residencyValidator) checkMember(
 	forbidsPrimary := c.excludedBy(c.primaries[spec.Name], jurisdiction)
 	switch {
 	case jurisdiction == "":
-		c.Add(path, "member %q of cluster %q has no jurisdiction, which the `residency` of service %q requires. "+
+		c.Add(path, "member %q of cluster %q has no jurisdiction, but service %q needs one to enforce `residency`. "+
 			"Assign host %q to a site that has a `jurisdiction`", m.Name, spec.Name, forbidsPrimary, m.Host)
 	case forbidsReplica != "":
 		c.Add(path, "member %q of cluster %q is in %s, where service %q allows no replica. "+
@@ -266,7 +267,8 @@ func (c *residencyValidator) checkColocationGroups(residencies map[string]*clust
 		if len(hosts) == 0 {
 			c.Add(fmt.Sprintf("clusters[%d].colocation_group", i),
 				"data residency allows no host to run all primaries of colocation group %q. "+
-					"Cluster %q needs a host in %s, but the other clusters of the group allow only %s",
+					"The primaries of a group must share one host. "+
+					"Cluster %q needs a host in %s, but the other clusters of the group can use only %s",
 				spec.ColocationGroup, spec.Name, strings.Join(r.Allowed, " or "), textutil.JoinFirst(earlier, 5))
 			continue
 		}

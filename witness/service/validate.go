@@ -171,7 +171,7 @@ func (c *validator) checkEscalation(path string, steps []EscalationStep) {
 			c.Add(stepPath+".after", "`after` must not be negative")
 		case i > 0 && step.After < steps[i-1].After:
 			c.Add(stepPath+".after", "this escalation step is due before the previous step. "+
-				"`after` counts from the start of the outage, so list the steps in that order")
+				"`after` counts from the start of the outage, so sort the steps by `after`, shortest first")
 		}
 	}
 }

@@ -47,8 +47,8 @@ example, an account with --member pg1 can connect to the witnesses as pg1, but n
 A compromised node then cannot impersonate the other nodes.
 
 You can omit --member if the account has the same name as the node. Otherwise, an account
-without --member can connect as any node of the cluster. To allow that for an account that
-is named after a node, pass --shared.
+without --member can connect as any node of the cluster. To let an account connect as any
+node even though it is named after one node, pass --shared.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,

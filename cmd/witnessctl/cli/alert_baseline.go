@@ -34,7 +34,7 @@ The main columns are:
 In the chart, each bar covers six hours, and a taller bar means a higher value (on a
 logarithmic scale). A dot means that there is no data yet.
 
-The output also helps you choose a cluster's failover timeout, the lease TTL. A primary must
+The output also helps you choose a cluster's lease TTL (its failover timeout). A primary must
 check in with the witnesses (renew its lease) within that time, or the cluster fails over.
 If the TTL is too short, a brief delay causes an unnecessary failover. For several TTLs, the
 output shows how many such failovers the delays measured so far would have caused.`,

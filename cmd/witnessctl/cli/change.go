@@ -30,7 +30,7 @@ func (a *app) changeCommand() command {
 	return command{
 		use:   "change",
 		short: "List, approve and review configuration changes",
-		long: `The section change_review of the configuration can require a ticket and the approval of a
+		long: `The change_review section of the configuration can require a ticket and the approval of a
 second user for each change. "witnessctl apply" then submits the change instead of applying
 it. A change that was applied with --emergency must be reviewed afterwards.`,
 		example: "  witnessctl change list\n  witnessctl change approve 4711 --reason 'matches the ticket'",
@@ -166,7 +166,7 @@ func writeChangeContent(w io.Writer, body *adminapi.ChangeBody) {
 	switch c := &body.Change; {
 	case c.RestoredFrom != "":
 		fmt.Fprintf(w, "The witnesses were restored from %s. "+
-			"Configuration changes made after that copy was taken are lost and cannot be listed.\n"+
+			"All later configuration changes are lost, and Quorate cannot list them.\n"+
 			"Compare `witnessctl config show` with your configuration files.\n", c.RestoredFrom)
 	case c.Status == change.StatusPending:
 		writeConfigChanges(w, &adminapi.ConfigApplyResponse{Changes: body.Changes, Losses: body.Losses})
@@ -206,7 +206,7 @@ func writeFreezes(w io.Writer, needs *api.ChangeRequirements) {
 // addEmergencyFlag defines --emergency for a command that changes the configuration.
 func (a *app) addEmergencyFlag(c *cobra.Command) {
 	c.Flags().BoolVar(&a.emergency, "emergency", false,
-		"skip the ticket, approval and freezes of change review; a second user must review the change afterwards")
+		"apply now without a ticket or approval, even in a change freeze; a second user must review it afterwards")
 }
 
 // markEmergency adds the parameter for --emergency to the query of a configuration change.

@@ -75,7 +75,7 @@ func writeClusterDrift(w io.Writer, body *api.ClusterDriftBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	switch body.Status {
 	case api.DriftDisabled:
-		fmt.Fprintf(w, "The members of %s are not compared. To turn the comparison on, see docs/guides/drift.md.\n",
+		fmt.Fprintf(w, "Configuration drift detection is off for %s. To turn it on, see docs/guides/drift.md.\n",
 			body.Cluster)
 		return
 	case api.DriftFound:
@@ -84,7 +84,7 @@ func writeClusterDrift(w io.Writer, body *api.ClusterDriftBody) {
 	case api.DriftNone:
 		fmt.Fprintf(w, "The members of %s have no unexpected differences.\n", body.Cluster)
 	default:
-		fmt.Fprintf(w, "It is unknown whether the members of %s differ.\n", body.Cluster)
+		fmt.Fprintf(w, "It is unknown whether the members of %s have the same configuration.\n", body.Cluster)
 	}
 	if len(body.Differences) > 0 {
 		t := &table{head: []string{"Item", "Member", "Value"}}
@@ -138,7 +138,7 @@ func listDifferingLines(values []api.MemberValue) [][]string {
 		case len(v.Lines) == 1 && v.Lines[0] == "":
 			shown[i] = []string{"(empty)"}
 		case len(shown[i]) == 0:
-			shown[i] = []string{"(no extra lines on this member)"}
+			shown[i] = []string{"(only the lines that all members have)"}
 		}
 	}
 	return shown

@@ -10,10 +10,10 @@ import (
 
 func TestDriftShowsOnlyTheLinesThatDiffer(t *testing.T) {
 	for want, values := range map[string][]api.MemberValue{
-		"[[1] [2]]":                               {{Lines: []string{"1"}}, {Lines: []string{"2"}}},
-		"[[(empty)] [(does not exist)]]":          {{Lines: []string{""}}, {}},
-		"[[a b] [b a]]":                           {{Lines: []string{"a", "b"}}, {Lines: []string{"b", "a"}}},
-		"[[(no extra lines on this member)] [b]]": {{Lines: []string{"a"}}, {Lines: []string{"a", "b"}}},
+		"[[1] [2]]":                      {{Lines: []string{"1"}}, {Lines: []string{"2"}}},
+		"[[(empty)] [(does not exist)]]": {{Lines: []string{""}}, {}},
+		"[[a b] [b a]]":                  {{Lines: []string{"a", "b"}}, {Lines: []string{"b", "a"}}},
+		"[[(only the lines that all members have)] [b]]": {{Lines: []string{"a"}}, {Lines: []string{"a", "b"}}},
 	} {
 		must.Equal(t, fmt.Sprint(listDifferingLines(values)), want)
 	}

@@ -13,7 +13,7 @@ func (a *app) clusterTrafficCommand() command {
 		run:   showPath(a, "/v1/replication-traffic", writeReplicationTraffic),
 		short: "Show the replication volume between sites and its egress cost",
 		long: `Show how much WAL the replicas at each site have received from other sites. The witness
-that responds has measured the volume since it started. Only Patroni clusters are measured.
+that responds counts the volume from its own last start. Only Patroni clusters are measured.
 
 A cost is shown if the sending site has an egress_price. After one hour, the cost of 30 days
 is projected from the average rate.`,

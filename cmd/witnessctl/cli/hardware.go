@@ -146,7 +146,7 @@ func writeContracts(w io.Writer, body *api.ContractsBody) {
 	t.write(w)
 	due := body.Due
 	if due.Count == 0 {
-		fmt.Fprintln(w, "\nNo contract is due.")
+		fmt.Fprintln(w, "\nNo contract is due for renewal.")
 		return
 	}
 	fmt.Fprintf(w, "\n%s %s due.", formatCount(due.Count, "contract"), textutil.IsOrAre(due.Count))
@@ -154,7 +154,7 @@ func writeContracts(w io.Writer, body *api.ContractsBody) {
 		fmt.Fprintf(w, " Renewal costs %s.", strings.Join(mapSlice(due.Costs, formatContractCost), " and "))
 	}
 	if due.WithoutCost > 0 {
-		fmt.Fprintf(w, " The cost of %s is unknown.", formatCount(due.WithoutCost, "contract"))
+		fmt.Fprintf(w, " No renewal cost is configured for %s.", formatCount(due.WithoutCost, "contract"))
 	}
 	fmt.Fprintln(w)
 }

@@ -116,7 +116,7 @@ func writeService(w io.Writer, body *adminapi.ServiceBody) {
 	field("replicas in", strings.Join(spec.Residency.Replicas, ", "))
 	field("needed by", strings.Join(body.Dependents, ", "))
 
-	fmt.Fprintln(w, "\nDependencies, in start order:")
+	fmt.Fprintln(w, "\nDependencies, in the order in which they must start:")
 	t := &table{head: []string{"Dependency", "Direct", "Status", "Reason"}}
 	for _, d := range body.Dependencies {
 		t.add(string(d.Component), yesNo(d.Direct), string(d.Status), d.Reason)
@@ -149,7 +149,7 @@ func describeServiceDrill(d *status.Drill) string {
 		return fmt.Sprintf("overdue (in the last %s, no drill was completed for "+
 			"%s)", interval, textutil.JoinFirst(d.Overdue, 5))
 	case status.DrillCurrent:
-		return fmt.Sprintf("current (the next drill is due by %s)", formatTime(d.Last.Add(d.Interval.Std())))
+		return fmt.Sprintf("up to date (the next drill is due by %s)", formatTime(d.Last.Add(d.Interval.Std())))
 	}
 	return "not required"
 }

@@ -27,14 +27,14 @@ func (a *app) riskCommand() command {
 		long: `Finds the risks to the business services that you may view, such as single points of
 failure, slow dependencies and untested backups. Each root cause is listed once, with a
 remedy. The risks are ranked by tier, then by the cost of downtime, and then by the number
-of services. What could not be assessed is listed as unknown.
+of services. Checks that lack data are listed under "Unknown".
 
 To see which risks a change would add or remove, run "witnessctl apply --dry-run".`,
 		example: "  witnessctl risk\n  witnessctl risk --service checkout -o json\n  witnessctl risk history",
 		sub: []command{{
 			use:   "history",
 			run:   showPath(a, "/v1/risks/history", writeRiskHistory),
-			short: "List when each risk was opened and closed",
+			short: "List when each risk appeared and when it was resolved",
 		}},
 	}
 }
@@ -148,6 +148,6 @@ func writeRiskHistory(w io.Writer, body *adminapi.RiskHistoryBody) {
 	}
 	t.write(w)
 	if !body.Complete {
-		fmt.Fprintln(w, "Some risks are missing, because the record has reached its size limit.")
+		fmt.Fprintln(w, "Some risks are missing from this list, because the risk history has reached its size limit.")
 	}
 }

@@ -29,14 +29,15 @@ recover, how much data they would lose, and whether they would meet their RTO an
 The witnesses simulate the failure with their real failover rules. Nothing is changed.
 
 Write each component as KIND:NAME. KIND is site, host, feed, uplink, hypervisor, witness,
-cluster, service or third-party. A host that loses its uplinks keeps running.`,
+cluster, service or third-party. A feed is a power feed, and an uplink is a network link.
+A host that loses its uplinks keeps running.`,
 		example: "  witnessctl whatif --lose site:dublin\n  witnessctl whatif --lose feed:dublin-a --lose witness:w3",
 	}
 }
 
 // showWhatIf defines the flags of `witnessctl whatif` and returns its action.
 func (a *app) showWhatIf(c *cobra.Command) action {
-	lost := c.Flags().StringArray("lose", nil, "a lost component as `KIND:NAME` (can be repeated)")
+	lost := c.Flags().StringArray("lose", nil, "simulate the loss of the component `KIND:NAME` (can be repeated)")
 	_ = c.MarkFlagRequired("lose")
 	_ = c.RegisterFlagCompletionFunc("lose", a.completeFirstArg(a.componentNames))
 	return func(ctx context.Context, _ []string) error {

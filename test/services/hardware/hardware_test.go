@@ -126,8 +126,8 @@ func TestHealthOfFourVendors(t *testing.T) {
 		"db1 power ok redundant", "db1 storage ok redundant 1 redundant volume on 4 drives",
 		"db2 power ok redundant", "db2 storage ok redundant 1 redundant volume on 2 drives",
 		"db3 power ok redundant 4 working power supplies", "db3 storage ok redundant",
-		"db4 power ok redundant", "db4 storage ok unknown no hardware RAID",
-		"vm power unknown unknown the host has no fence device")
+		"db4 power ok redundant", "db4 storage ok unknown the host has", "without hardware RAID",
+		"vm power unknown unknown the BMC cannot be read, because the host has no fence device")
 
 	const failed = `{"Health": "Critical", "State": "UnavailableOffline"}`
 	f.dell.Set(redfishtree.DellPower, "PowerSupplies/0/Status", failed)
@@ -235,13 +235,14 @@ func TestContracts(t *testing.T) {
 `
 	wc.Apply(t, fmt.Sprintf(contracts, inDays(30), inDays(-3), inDays(200)))
 	waitCtl(t, wc, "hardware lifecycle",
-		"2 contracts are due. Renewal costs 2400.00 EUR. The cost of 1 contract is unknown.", "expired", "expiring")
+		"2 contracts are due. Renewal costs 2400.00 EUR. No renewal cost is configured for 1 contract.",
+		"expired", "expiring")
 	waitCtl(t, wc, "hardware lifecycle --within 365d", "3 contracts are due. Renewal costs 2700.50 EUR.")
 	waitCtl(t, wc, "alert list -o json", "contract-expiring", "contract-expired", "It covers host db1")
 	waitMetrics(t, wc, `quorate_contract_cost{contract="ilo",currency="EUR"} 300.5`,
 		`quorate_contract_end_timestamp_seconds{contract="ilo",kind="license"}`)
 	wc.Apply(t, fmt.Sprintf(contracts, inDays(400), inDays(400), inDays(400)))
-	waitCtl(t, wc, "hardware lifecycle", "No contract is due.")
+	waitCtl(t, wc, "hardware lifecycle", "No contract is due for renewal.")
 	waitNoAlert(t, wc, "contract-")
 
 	bad := lab.WriteFile(t, t.TempDir(), "bad.yaml",

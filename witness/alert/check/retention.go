@@ -118,9 +118,9 @@ func (r retention) describe(now time.Time) string {
 	case api.RetentionYoung:
 		return text + ". This is expected, because the repository is new and no backup has expired yet"
 	case api.RetentionExpiresEarly:
-		return text + ". Older backups have expired too early"
+		return text + ". Older backups have expired too early, so check the backup tool's retention policy"
 	case api.RetentionShort:
-		return text + ". It is not known whether the repository is new or older backups have expired"
+		return text + ". The cause is unknown: either the backup repository is new, or older backups have expired"
 	}
 	return text
 }

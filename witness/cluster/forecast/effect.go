@@ -12,13 +12,13 @@ import (
 // Its slices and pointers are shared, and must not be modified.
 type Effect struct {
 	Outcome Outcome `json:"outcome" enum:"unaffected,degraded,pauses,fails-over,unknown,already-down,stops"`
-	Cause   string  `json:"cause,omitempty" doc:"a fixed code for the cause of the outcome, for use in scripts; absent if the outcome is 'unaffected'"`
+	Cause   string  `json:"cause,omitempty" doc:"a machine-readable code that says why the simulated failure would have this outcome; absent if the outcome is 'unaffected'"`
 	Reason  string  `json:"reason,omitempty" doc:"a short explanation of the outcome"`
 
 	// Seconds is absent if there is no outage, or if its end is unknown.
 	Seconds float64 `json:"seconds,omitempty" doc:"the estimated duration of the outage in seconds. The real outage can be longer. The field is absent if there is no outage or its end is unknown"`
 	// MeasuredFailovers is the number of past failovers on which Seconds is based.
-	MeasuredFailovers int      `json:"measured,omitempty" doc:"the number of past failovers on which the duration is based"`
+	MeasuredFailovers int      `json:"measured,omitempty" doc:"the number of past failovers that were used to estimate the duration of the outage"`
 	DataLoss          DataLoss `json:"data_loss"`
 
 	Candidates []string      `json:"candidates,omitempty" doc:"the members that could be promoted. For a corosync cluster, the nodes that would keep the cluster running"`
@@ -87,14 +87,14 @@ const (
 
 // DataLoss describes the acknowledged writes that would be lost.
 type DataLoss struct {
-	Kind string `json:"kind" enum:"none,possible,unknown" doc:"'possible' means that replication is asynchronous"`
+	Kind string `json:"kind" enum:"none,possible,unknown" doc:"whether the failure would lose committed writes. 'possible' means that it could, because replication is asynchronous"`
 	Text string `json:"text" doc:"the expected data loss in words"`
 	// The remaining fields are set only for LossPossible.
-	Seconds *float64 `json:"seconds,omitempty" doc:"the expected loss in seconds of writes; absent unless the replication lag is measured"`
+	Seconds *float64 `json:"seconds,omitempty" doc:"how many seconds of recent writes would probably be lost; present only if the replication lag is measured"`
 	Lag     *int64   `json:"lag,omitempty" doc:"the current replication lag. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 	// IsolatedSeconds is included in Seconds and in MaxSeconds.
-	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"the longest time for which an isolated primary would keep accepting writes that no replica receives"`
-	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the maximum data loss that the promotion rules allow, in seconds of writes; absent if they set no limit"`
+	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"the maximum number of seconds for which a primary that is cut off from the network would keep accepting writes. Those writes would be lost in the failover"`
+	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the worst-case data loss, in seconds of writes. It follows from how far a replica may lag and still be promoted, and is absent if there is no such limit"`
 }
 
 // These are the values of [DataLoss.Kind], from best to worst.

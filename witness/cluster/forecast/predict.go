@@ -141,11 +141,12 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 	}
 	if f.Host != "" {
 		return unknownEffect(CauseUnknownFencing, noQuorum+". The remaining nodes would have enough votes, "+
-			"but Pacemaker would have to fence "+f.Host+" without the witnesses")
+			"but Pacemaker would have to fence "+f.Host+" without the witnesses, and that may not succeed")
 	}
 	if p.model.commitPause(p, f) > 0 {
 		return newEffect(OutcomeStops, CauseWitnessQuorum,
-			"%s. Without a quorum, the primary cannot drop its failed synchronous standby, so commits would hang",
+			"%s. Commits would hang, because the primary needs a witness quorum "+
+				"to stop waiting for its failed synchronous standby",
 			noQuorum)
 	}
 	whenStale := c.Spec.PrimaryDNSPolicy.WhenStale

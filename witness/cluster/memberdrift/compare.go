@@ -123,8 +123,8 @@ func (c *comparison) compareSource(name string, members []memberSource) {
 		}
 	}
 	if skippedHashes {
-		c.addUnknown("the hashed values of %s were not compared, because the members' agents use different key "+
-			"files for hashing", name)
+		c.addUnknown("some values of %s were not compared, because the agents hash them with different key files. "+
+			"Copy the same key file to all members", name)
 	}
 }
 

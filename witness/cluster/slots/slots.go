@@ -61,13 +61,14 @@ func findPrimary(c *cluster.Cluster, reports map[string]*api.PostgresReport) (st
 	case !c.Traits().SinglePrimary && len(writable) == 1: // Only the resource manager knows the primary.
 		return writable[0], nil
 	case !c.Traits().SinglePrimary:
-		return "", fmt.Errorf("%d members have recently reported that PostgreSQL runs as a primary", len(writable))
+		return "", fmt.Errorf("the primary is unknown, because %d members have recently reported being the primary",
+			len(writable))
 	case c.LacksLivePrimary():
 		return "", errors.New("the cluster has no primary")
 	case reports[c.Primary] == nil:
 		return "", fmt.Errorf("no agent has recently reported the slots of the primary %s", c.Primary)
 	case !slices.Contains(writable, c.Primary):
-		return "", fmt.Errorf("PostgreSQL on %s was in recovery at its last report", c.Primary)
+		return "", fmt.Errorf("%s should be the primary, but its agent last reported it as a standby", c.Primary)
 	}
 	return c.Primary, nil
 }
@@ -128,13 +129,14 @@ func (e *evaluator) evaluateSlot(slot api.ReportedSlot) api.LogicalSlot {
 	}
 	switch {
 	case slot.Invalidated != "":
-		out.Reason = fmt.Sprintf("%s is already invalidated on the primary (%s)", slot.Name, slot.Invalidated)
+		out.Reason = fmt.Sprintf("%s is already invalidated on the primary (%s) and can no longer be used",
+			slot.Name, slot.Invalidated)
 		out.Remedy = "Create the slot again, and resynchronize its consumer"
 	case slot.Failover || e.isPermanent(slot):
 		e.evaluateCopies(slot, &out)
 	case e.isPatroni:
 		out.Reason = slot.Name + " is not copied to the replicas, " +
-			"because it is neither a permanent slot of Patroni nor a failover slot"
+			"because it is neither a permanent slot in Patroni's configuration nor a PostgreSQL failover slot"
 		out.Remedy = fmt.Sprintf("Run `patronictl edit-config`, keep `postgresql.use_slots` on, and add "+
 			"`%s: {type: logical, database: %s, plugin: %s}` under `slots`", slot.Name, slot.Database, slot.Plugin)
 	default:
@@ -167,7 +169,7 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 		}
 		if !report.HotStandbyFeedback {
 			out.Reason = fmt.Sprintf("hot_standby_feedback is off on %s, "+
-				"so the primary can remove catalog rows that the copy of %s needs", member, slot.Name)
+				"so VACUUM on the primary can invalidate that replica's copy of %s", member, slot.Name)
 			out.Remedy = "Turn on hot_standby_feedback on " + member
 			return
 		}
@@ -195,7 +197,7 @@ func checkPermanentCopy(name string, onReplica []api.ReportedSlot) error {
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
 	case onReplica[i].Temporary:
-		return errors.New(name + " is a temporary slot, and not a copy that Patroni has made")
+		return errors.New(name + " is a temporary slot that Patroni did not create, and would be lost in a promotion")
 	}
 	return nil
 }
@@ -209,8 +211,9 @@ func CheckSyncedCopy(name string, onReplica []api.ReportedSlot) error {
 	case i < 0:
 		return errors.New(name + " is missing (check sync_replication_slots)")
 	case !onReplica[i].Synced:
-		return errors.New(name + " is left over from when this member was primary. The slot cannot be synchronized, " +
-			"and would deliver changes twice after a promotion (drop the slot on this member)")
+		return errors.New(name + " is left over from when this member was primary. " +
+			"After a promotion, this outdated slot would send its consumer the same changes again. " +
+			"Drop the slot on this member, so that PostgreSQL can synchronize it from the current primary")
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
 	case onReplica[i].Temporary:

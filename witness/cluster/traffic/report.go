@@ -63,7 +63,7 @@ func checkMeasured(s *witness.State, c *cluster.Cluster, meter *clusterMeter) er
 	for _, member := range members {
 		site := siteOf(s, c, member.Name)
 		if site == "" {
-			return fmt.Errorf("host %s has no site", member.Host)
+			return fmt.Errorf("host %s has no site in the configuration", member.Host)
 		}
 		spansSites = spansSites || site != siteOf(s, c, members[0].Name)
 	}
@@ -71,14 +71,14 @@ func checkMeasured(s *witness.State, c *cluster.Cluster, meter *clusterMeter) er
 	case !spansSites:
 		return nil
 	case !c.Traits().WALPositions:
-		return fmt.Errorf("the volume cannot be measured, because %s clusters report no replication "+
-			"positions in bytes", c.Spec.Kind)
+		return fmt.Errorf("the traffic cannot be measured, because %s clusters do not report "+
+			"how many bytes they replicate", c.Spec.Kind)
 	case meter == nil:
 		return errors.New("the measurement has not started yet")
 	}
 	for _, member := range members {
 		if _, wasSeen := meter.replicas[member.Name]; !wasSeen && member.Name != c.Primary {
-			return fmt.Errorf("%s has not reported its position as a replica", member.Name)
+			return fmt.Errorf("%s has not yet reported how much WAL it has received as a replica", member.Name)
 		}
 	}
 	return nil

@@ -87,7 +87,7 @@ func assessHealth(noun string, parts []fencing.Part, errs []string) area {
 		out.Health = api.HardwareDegraded
 		out.Reason = "the BMC reports a problem with " + describeParts(problems)
 	case len(errs) > 0:
-		out.Reason = "some data could not be read: " + errs[0]
+		out.Reason = "some data could not be read from the BMC: " + errs[0]
 	case len(parts) == 0:
 		out.Reason = "the BMC reports no " + noun
 	case len(unknown) > 0:
@@ -163,10 +163,11 @@ func assessStorage(h *fencing.Hardware) area {
 		out.setRedundancy(api.HardwareUnknown, "the BMC does not report the RAID level of %s",
 			describeParts(undetermined))
 	case len(passThrough) > 0:
-		out.setRedundancy(api.HardwareUnknown, "no hardware RAID protects %s, and the BMC cannot see software RAID",
+		out.setRedundancy(api.HardwareUnknown, "the host has %s without hardware RAID. "+
+			"Software RAID may be in use, but the BMC cannot detect it",
 			textutil.FormatCount(len(passThrough), "drive"))
 	case len(h.Volumes) == 0:
-		out.setRedundancy(api.HardwareUnknown, "the BMC reports no volume")
+		out.setRedundancy(api.HardwareUnknown, "the BMC reports no RAID volume")
 	case slices.ContainsFunc(h.Drives, func(p fencing.Part) bool { return p.Health == fencing.PartCritical }):
 		// The failed drive may belong to a volume whose health the BMC has not updated yet.
 	default:

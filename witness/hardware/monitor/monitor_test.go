@@ -228,7 +228,7 @@ func TestWitnessWithoutQuorumDoesNotRead(t *testing.T) {
 		synctest.Wait()
 		must.Equal(t, len(tc.running), 0)
 		time.Sleep(10 * time.Minute)
-		tc.expectPower("unknown unknown: the last reading is too old")
+		tc.expectPower("unknown unknown: the last BMC reading is too old")
 	})
 }
 

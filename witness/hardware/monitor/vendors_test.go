@@ -64,7 +64,7 @@ var powerCases = map[string]vendorCase{
 	"Supermicro": {
 		tree:    redfishtree.Supermicro(),
 		power:   "ok redundant: 2 working power supplies",
-		storage: "ok unknown: no hardware RAID protects 2 drives",
+		storage: "ok unknown: the host has 2 drives without hardware RAID",
 	},
 	"iDRAC drops the group when a supply is pulled": {
 		tree: redfishtree.Dell(),
@@ -111,7 +111,7 @@ var powerCases = map[string]vendorCase{
 	"an unreadable supply": {
 		tree:        redfishtree.Lenovo(),
 		refusedPath: "PSU2",
-		power:       "unknown unknown: some data could not be read: the BMC returned HTTP 403",
+		power:       "unknown unknown: some data could not be read from the BMC: the BMC returned HTTP 403",
 		storage:     healthy,
 	},
 	"Supermicro reports OK without readings": {
@@ -177,12 +177,12 @@ var storageCases = map[string]vendorCase{
 			{redfishtree.DellVolume, "RAIDType", "null"},
 			{redfishtree.DellVolume, "VolumeType", `"RawDevice"`},
 		},
-		storage: "ok unknown: no hardware RAID protects 3 drives",
+		storage: "ok unknown: the host has 3 drives without hardware RAID",
 	},
 	"a drive outside the redundant volume": {
 		tree:    redfishtree.Dell(),
 		changes: [][3]string{{redfishtree.DellVolume, "Links/Drives", `["@` + redfishtree.DellDrive + `"]`}},
-		storage: "ok unknown: no hardware RAID protects 2 drives",
+		storage: "ok unknown: the host has 2 drives without hardware RAID",
 	},
 	"an unreadable drive": {
 		tree:        redfishtree.Dell(),

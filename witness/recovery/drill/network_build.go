@@ -158,7 +158,7 @@ func (b *networkStepBuilder) addObservation(name string, needs []string) []strin
 		ID:      stepPrefixObserve + name,
 		Kind:    recovery.StepDrill,
 		Cluster: name,
-		Message: "wait until the witnesses notice the isolated replicas of " + name,
+		Message: "wait until the witnesses lose contact with the isolated replicas of " + name,
 		Timeout: b.longTimeout(),
 	}
 	if !slices.Contains(b.fault.Failovers, name) {

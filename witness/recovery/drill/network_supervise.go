@@ -53,7 +53,8 @@ func (v View) checkPrimariesKept(e *recovery.Execution) error {
 			continue
 		}
 		if c.Epoch != target.Epoch || c.LacksLivePrimary() {
-			return fmt.Errorf("%s lost its primary %s, although the cluster should tolerate this network fault. "+
+			return fmt.Errorf("%s lost its primary %s, although the drill's network fault "+
+				"should not have caused that. "+
 				"Run `witnessctl cluster history %[1]s` to see the cause", c.Name, target.From)
 		}
 	}
@@ -79,7 +80,7 @@ func (v View) pollFailoverStep(e *recovery.Execution, step *recovery.Step, c *cl
 	case v.Elapsed.Sub(step.Started) > e.Fault.Duration:
 		return newEndStep(e, step, false, "%s did not fail over during the %s network partition, "+
 			"and %s is its primary. "+
-			"The partition may be shorter than the lease's TTL, or the failover was blocked. "+
+			"The partition may have ended before the primary's lease expired, or the failover was blocked. "+
 			"Run `witnessctl cluster history %[1]s` to see what happened", c.Name, e.Fault.Duration, c.Primary)
 	}
 	return nil
@@ -100,8 +101,8 @@ func (v View) pollReplicaLossStep(e *recovery.Execution, step *recovery.Step, c 
 			return nil
 		}
 		return newEndStep(e, step, false, "the witnesses did not notice that %s was isolated for %s. "+
-			"The member may still have reached the witnesses. Check that it uses the same witness addresses as "+
-			"witness-agent on its host",
+			"The member may still have reached the witnesses. Check that the member and witness-agent "+
+			"on its host use the same witness addresses",
 			member, e.Fault.Duration)
 	}
 	return newEndStep(e, step, true, "as expected, the witnesses lost contact with %s, and %s is still the primary",

@@ -30,36 +30,37 @@ var methods = []Method{
 	},
 	{
 		Figure: "Unobserved time",
-		Method: "Unobserved time is any time in which no majority of the witnesses was testing the service. " +
+		Method: "Unobserved time is any time in which half of the witnesses or fewer were testing the service. " +
 			"This includes time before the service was configured, and time without an endpoint. " +
-			"Writes that succeed while the witnesses have no quorum do not count as availability. " +
+			"Time in which the witnesses have no quorum does not count as available, even if writes succeed. " +
 			"To decide whether an availability target was met, all unobserved time is counted as downtime.",
-		Resolution: "Up to 35 seconds of observations are discarded if an endpoint changes or most witnesses stop.",
+		Resolution: "If an endpoint changes or most witnesses stop, up to 35 seconds of test results are lost.",
 	},
 	{
 		Figure: "Incidents and RTO",
 		Method: "An incident lasts from the last successful test write before an outage to the first one after it. " +
 			"Outages that are at most 2 seconds apart form one incident. " +
 			"To decide whether the RTO was met, all unobserved time is counted as downtime.",
-		Resolution: "Each incident lists its own resolution. Both its start time and its end time can be off by " +
-			"that much.",
+		Resolution: "Each incident lists its own resolution (margin of error). " +
+			"The incident's start time and end time can each be off by that much.",
 	},
 	{
 		Figure: "Data loss and RPO",
 		Method: "After each change of primary, a witness counts how many of its committed test writes are missing " +
 			"on the new primary. After a failover without synchronous replication, " +
-			"only a lower and an upper bound of the data loss are known.",
-		Resolution: "Data loss is counted in whole test writes. Each test write represents at most one test interval.",
+			"the data loss is known only as a range from a minimum to a maximum.",
+		Resolution: "Data loss is measured as a number of lost test writes. " +
+			"Each lost test write stands for up to one test interval of lost data.",
 	},
 	{
 		Figure:     "Drills",
 		Method:     "The witnesses record the result of each drill, including drills that were missed or skipped.",
-		Resolution: "The report of each drill states the resolution of its measurements.",
+		Resolution: "The report of each drill states how precise its measurements are.",
 	},
 	{
 		Figure:     "Risks",
 		Method:     "The Raft leader repeats the risk analysis, and records when each risk appears and disappears.",
-		Resolution: "A risk must be present or absent for one minute before the change is recorded.",
+		Resolution: "A risk is recorded as new or resolved only after it has stayed that way for one minute.",
 	},
 }
 
@@ -79,7 +80,8 @@ func (m *Month) mapControls() []Control {
 	recovery := fmt.Sprintf("RTO: %s. RPO: %s.",
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.RTOResult }),
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.RPOResult }))
-	drills := "Drills, without dry runs: " + m.countDrills(func(kind string) bool { return kind != drill.KindDryRun })
+	drills := "Drills (excluding dry runs): " +
+		m.countDrills(func(kind string) bool { return kind != drill.KindDryRun })
 	restores := "Restore drills: " + m.countDrills(func(kind string) bool { return kind == drill.KindRestore })
 	incidentCount, withObjectives := 0, 0
 	for i := range m.Services {

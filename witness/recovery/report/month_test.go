@@ -78,7 +78,7 @@ func TestMonthReport(t *testing.T) {
 		"with too little data for a result: 1", ">99.9966%<", ">not observed<", ">1m30s<",
 		"failover of demo from pg1 to pg2", "0.10 s to 1.00 s, 2 test transactions lost", "third parties: sso",
 		"Risks opened: 2. Closed: 1. Open at the end of the period: 1. There may have been more",
-		"Drills, without dry runs: 1 skipped.", "Restore drills: none", "does not state or imply compliance")
+		"Drills (excluding dry runs): 1 skipped.", "Restore drills: none", "does not state or imply compliance")
 	must.Equal(t, bytes.Count(page, []byte("</script>"))+bytes.Count(page, []byte("<img")), 1, "foreign text is markup")
 
 	var content report.Report

@@ -50,17 +50,17 @@ var Kinds = []string{
 // Item is one root cause with everything that it affects. It is either a risk, or something that
 // could not be assessed.
 type Item struct {
-	ID   string `json:"id" doc:"identifies the root cause in every analysis, such as single-point/feed:a1"`
+	ID   string `json:"id" doc:"the ID of the root cause, which stays the same from one analysis to the next, such as single-point/feed:a1"`
 	Kind string `json:"kind" doc:"the kind of risk, as listed in docs/guides/risk-analysis.md"`
 	// Component is absent for an unknown, and for a slow link.
 	Component service.Component `json:"component,omitempty" doc:"the component that causes the risk, as KIND:NAME"`
 
-	Text    string   `json:"text" doc:"one sentence that explains the item"`
-	Details []string `json:"details,omitempty" doc:"up to five observations on which the item is based"`
+	Text    string   `json:"text" doc:"one sentence that describes the risk, or what could not be assessed"`
+	Details []string `json:"details,omitempty" doc:"up to five observed facts that support this finding"`
 	Remedy  string   `json:"remedy" doc:"how to remove the risk, or how to make an assessment possible"`
-	Command string   `json:"command,omitempty" doc:"a command that shows more, or that helps with the remedy"`
+	Command string   `json:"command,omitempty" doc:"a command that shows details of the risk, or helps to remove it"`
 
-	Related []service.Component `json:"related,omitempty" doc:"other components whose loss has the same effect for the same reason, such as the site of a shared power feed"`
+	Related []service.Component `json:"related,omitempty" doc:"other components whose failure causes the same outage; for a power feed, this can be the site that contains it"`
 
 	Tier        string             `json:"tier,omitempty" doc:"the tier of the most important affected service"`
 	CostPerHour map[string]float64 `json:"cost_per_hour,omitempty" doc:"the total cost of one hour of downtime of the affected services, by currency; services without a configured cost are omitted"`
@@ -73,8 +73,8 @@ type Report struct {
 	AnalyzedAt time.Time `json:"analyzed_at"`
 	// Services is the number of services that the report covers.
 	Services int    `json:"analyzed_services" doc:"the number of services that the report covers"`
-	Risks    []Item `json:"risks" doc:"ordered by impact, the highest first"`
-	Unknown  []Item `json:"unknown" doc:"what could not be assessed, in the same order"`
+	Risks    []Item `json:"risks" doc:"the risks that were found, ordered by impact, the highest first"`
+	Unknown  []Item `json:"unknown" doc:"the possible risks that could not be assessed, ordered by impact, the highest first"`
 
 	UnusedClusters []string `json:"unused_clusters" doc:"the clusters that were not analyzed, because no service depends on them"`
 }
@@ -84,7 +84,7 @@ type Report struct {
 type Change struct {
 	Added   []Item `json:"added"`
 	Removed []Item `json:"removed"`
-	Unknown []Item `json:"unknown" doc:"what could no longer be assessed after the change, or not yet"`
+	Unknown []Item `json:"unknown" doc:"the possible risks that cannot be assessed once the configuration change is applied"`
 }
 
 // finding is what one rule has found out about one cluster or dependency. Findings with the same ID

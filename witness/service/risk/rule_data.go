@@ -40,7 +40,7 @@ func (a *analyzer) assessBackups(c *usedCluster) {
 			kind:     KindOldBackup,
 			subject:  "not-reported",
 			text:     "It is unknown whether {clusters} can be restored, because no agent has reported a backup.",
-			remedy:   "Let an agent report the backups, as described in docs/guides/agent-tasks.md.",
+			remedy:   "Set up witness-agent to report backups, as described in docs/guides/agent-tasks.md.",
 			cluster:  c.Name,
 			services: c.services,
 		})
@@ -54,7 +54,8 @@ func (a *analyzer) assessBackups(c *usedCluster) {
 	})
 	old.text = "The newest backup of {clusters} is " + textutil.FormatDays(age) +
 		" old, which is too old for {services}."
-	old.remedy = "Back up more often. If you rely on replication for the RPO, set `max_backup_age` for the tier."
+	old.remedy = "Back up more often. If replication already meets the RPO, " +
+		"allow older backups with `max_backup_age` in the service's tier."
 	old.command = command
 	a.addRisk(old)
 
@@ -77,7 +78,7 @@ func (a *analyzer) assessBackups(c *usedCluster) {
 		retention.remedy = "Check that the agent on the backup host is running."
 		a.addUnknown(retention)
 	default:
-		retention.text = "The backups of {clusters} do not reach back as far as the tier of {services} requires."
+		retention.text = "The backups of {clusters} cover a shorter period than is required for {services}."
 		retention.remedy = "Keep the backups for at least " + formatObjective(backups.RequiredRetention.Std()) + "."
 		retention.command = command
 		a.addRisk(retention)
@@ -90,7 +91,7 @@ func (a *analyzer) assessLogicalSlots(c *usedCluster) {
 	if len(c.Spec.Members) == 1 { // There is no failover.
 		return
 	}
-	slots := api.LogicalSlots{Unknown: "no agent has reported the slots"}
+	slots := api.LogicalSlots{Unknown: "no agent has reported the replication slots"}
 	if a.sources.LogicalSlots != nil {
 		slots = a.sources.LogicalSlots(a.view.State, c.Cluster)
 	}
@@ -118,7 +119,7 @@ func (a *analyzer) assessLogicalSlots(c *usedCluster) {
 		f.subject = "not-reported"
 		f.text = "It is unknown whether a failover of {clusters} would lose a logical replication slot."
 		f.detail = c.Name + ": " + doubt
-		f.remedy = "Let an agent on each member report the slots, as described in docs/guides/drift.md."
+		f.remedy = "Set up an agent on each member to report its replication slots. See docs/guides/drift.md."
 		if c.Traits().PatroniAPI || slots.Unknown == "" {
 			a.addUnknown(f)
 		}

@@ -152,17 +152,18 @@ func describeStop(c *usedCluster, f *failure) finding {
 		out.needsFullAccess = true
 		out.detail = f.Reason // Most clusters have the same reason.
 		effect = "breaks the witness quorum and stops {services}"
-		out.remedy = "Move a witness, so that a majority survives the loss of " + f.lost.Describe() + "."
+		out.remedy = "Move a witness, so that most witnesses survive the loss of " + f.lost.Describe() + "."
 		if f.lost.Kind() == service.KindWitness {
 			out.remedy = "Keep at least three healthy witnesses running, each at a different site."
 		}
 	case f.Cause == forecast.CauseNoFencing:
 		out.kind = KindNoFencing
 		effect = "stops {services}, because the primary of {clusters} cannot be fenced"
-		out.remedy = "Set up synchronous replication, a watchdog, or a fence device that survives this failure."
+		out.remedy = "Add a fence device that still works after this failure, " +
+			"or set up a watchdog or synchronous replication."
 	case f.Cause == forecast.CauseNoStandby:
 		out.kind = KindNoStandby
-		effect = "stops {services}, because commits on {clusters} wait for a standby"
+		effect = "stops {services}, because commits on {clusters} wait for a missing synchronous standby"
 		out.remedy = "Add a standby that survives this failure, or turn off synchronous_mode_strict."
 	default:
 		out.kind = KindNoFailover
@@ -182,7 +183,7 @@ var singlePointRemedies = map[service.Kind]string{
 	service.KindHypervisor: "Move a member to another hypervisor, preferably at another site.",
 	service.KindFeed:       "Give the hosts a second power feed, or move a member to another site.",
 	service.KindUplink:     "Give the hosts a second uplink, or move a member to another site.",
-	service.KindSite:       "Run a member that can be promoted at another site.",
+	service.KindSite:       "At another site, run a replica that can be promoted.",
 }
 
 func whatifCommand(lost service.Component) string {
@@ -206,7 +207,7 @@ func (a *analyzer) assessRecoveryTime(c *usedCluster, recoveries []failure) {
 		text: fmt.Sprintf("Losing %s stops {clusters} for about %s, which exceeds the RTO of {services}.",
 			slowest.lost.Describe(), textutil.FormatAge(outage)),
 		detail:   slowest.Reason,
-		remedy:   "Shorten the TTL of the cluster, test its fence devices, or agree on a longer RTO.",
+		remedy:   "Shorten the cluster's leader lease (TTL), test its fence devices, or agree on a longer RTO.",
 		command:  whatifCommand(slowest.lost),
 		cluster:  c.Name,
 		services: services,
@@ -222,7 +223,8 @@ func (a *analyzer) assessEvidence(c *usedCluster, recoveries []failure) {
 			text:      "Cluster {clusters} fails over without fencing, which risks split-brain for {services}.",
 			detail: "if " + recoveries[i].lost.Describe() + " fails, " +
 				"nothing confirms that the old primary has stopped",
-			remedy:   "Require fencing, and set up synchronous replication, a watchdog or a fence device.",
+			remedy: "Configure the cluster to require fencing. " +
+				"Then set up a fence device, a watchdog or synchronous replication.",
 			command:  "witnessctl cluster show " + c.Name,
 			cluster:  c.Name,
 			services: c.services,
@@ -253,8 +255,8 @@ func (a *analyzer) assessDataLoss(c *usedCluster, failures []failure) {
 		if missed := findVerdict(whatif.VerdictMissed); missed >= 0 {
 			worst := &failures[missed]
 			f.component = c.component
-			f.text = "Cluster {clusters} replicates asynchronously, so a failover can miss the RPO of {services}."
-			f.detail = "expected loss if " + worst.lost.Describe() + " fails: " + worst.DataLoss.Text
+			f.text = "Cluster {clusters} replicates asynchronously, so data loss can exceed the RPO of {services}."
+			f.detail = "expected data loss if " + worst.lost.Describe() + " fails: " + worst.DataLoss.Text
 			f.remedy = "Turn on synchronous replication, or agree on a longer RPO."
 			f.command = whatifCommand(worst.lost)
 			a.addRisk(f)

@@ -65,7 +65,7 @@ func (a *analyzer) assessContracts() {
 			subject: contract.Name,
 			text: fmt.Sprintf("Contract %s (%s) ended on %s, which may delay repairs for {services}.",
 				contract.Name, contract.Kind, contract.Ends),
-			remedy:          "Renew the contract and update `ends`, or replace what it covered.",
+			remedy:          "Renew the contract and update its `ends` date, or replace the equipment that it covered.",
 			command:         "witnessctl hardware lifecycle",
 			services:        service.NamesOf(service.KindService, append(covered, a.graph.Dependents(covered...)...)),
 			needsFullAccess: true,

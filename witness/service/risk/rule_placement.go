@@ -48,7 +48,7 @@ func (a *analyzer) assessWitnessPlacement() {
 			subject:         "witness-placement",
 			text:            "It is unknown whether the witnesses share a single point of failure.",
 			detail:          "witness " + name + " has no " + missing + " configured",
-			remedy:          "Set the missing keys (`power_feed`, `uplink` or `site`) in `witnesses`.",
+			remedy:          "Set the missing `power_feed`, `uplink` or `site` of each entry in `witnesses`.",
 			services:        textutil.SortedKeys(a.importance),
 			needsFullAccess: true,
 		})
@@ -135,9 +135,10 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
 			f.text = fmt.Sprintf(
-				"Each commit on {clusters} waits %s between %s and %s, which is too long for {services}.",
+				"Each commit on {clusters} waits %s for a round trip from %s to %s, which is too long for {services}.",
 				a.roundTrips[link].Round(time.Millisecond), link[0], link[1])
-			f.detail = fmt.Sprintf("%s: the synchronous standby is on %s, and the limit is %s", c.Name, standby, limit)
+			f.detail = fmt.Sprintf("%s: the synchronous standby is on %s, and `max_commit_delay` is %s",
+				c.Name, standby, limit)
 			f.remedy = "Move the synchronous standby to a nearer site, or raise `max_commit_delay` of the tier."
 			a.addRisk(f)
 		} else if len(unmeasured) > 0 && a.findAwaitedStandby(c, append(slow, unmeasured...)) != "" {

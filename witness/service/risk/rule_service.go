@@ -25,7 +25,7 @@ func (a *analyzer) assessThirdParty(t *service.ThirdParty) {
 		f.kind = KindSlowDependency
 		f.text = fmt.Sprintf("Third party %s may take %s to recover, which exceeds the RTO of {services}.",
 			t.Name, formatObjective(rto))
-		f.remedy = "Agree on a shorter recovery time with the provider, or let the services work without it."
+		f.remedy = "Agree on a shorter recovery time with the provider, or remove the dependency on that provider."
 		f.services = a.servicesWithRTOBelow(stopped, rto)
 		uncertain = a.servicesWithRTOBelow(uncertain, rto)
 	}
@@ -88,7 +88,7 @@ func (a *analyzer) assessServiceRTO(name string, rto time.Duration) {
 		component: component,
 		text: fmt.Sprintf("Service %s may take %s to recover, which exceeds the RTO of {services}.",
 			name, formatObjective(rto)),
-		remedy:   "Make " + name + " recover faster and shorten its RTO, or remove the dependency on it.",
+		remedy:   "Make " + name + " recover faster and then lower its `rto`, or stop depending on that service.",
 		command:  "witnessctl service show " + name,
 		services: a.servicesWithRTOBelow(stopped, rto),
 	})

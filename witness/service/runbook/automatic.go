@@ -20,7 +20,7 @@ const maxFailures = 60
 // service.
 func (b *builder) addAutomaticBehavior(ctx context.Context) error {
 	b.addSection("Automatic behavior")
-	b.addText("This table predicts what happens to the service without an operator if one component is lost. "+
+	b.addText("This table predicts what happens to the service if one component fails and no operator acts. "+
 		"The predictions are estimates for the state on %s, and change when a primary moves.", formatTime(b.Now))
 	b.addText("The estimated data loss includes only the clusters on which the service depends directly.")
 	components := b.findFailingComponents()
@@ -71,7 +71,7 @@ func describeOutage(impact *whatif.Impact) string {
 	case impact.Seconds > 0:
 		return "about " + textutil.FormatAge(time.Duration(impact.Seconds*float64(time.Second)))
 	case impact.Outcome == forecast.OutcomeStops:
-		return "until a repair or a manual step"
+		return "until an operator repairs the fault or intervenes"
 	}
 	return "unknown"
 }

@@ -34,7 +34,7 @@ func (b *builder) addManualSteps() {
 	b.addText("Run the commands on a machine that has credentials for the witnesses, unless a step names a host. " +
 		"If a step offers alternatives, run only the command for your case. Replace the text after --reason " +
 		"with your own, because the audit log records it.")
-	b.addText("A change freeze or a safety rule can refuse a command. The error then names the rule.")
+	b.addText("Quorate may refuse a command because of a change freeze or a safety rule. The error names the rule.")
 	b.addDiagnosis()
 	for _, plan := range b.visiblePlans() {
 		b.addPlan(plan)
@@ -47,7 +47,7 @@ func (b *builder) addManualSteps() {
 		b.addText("Use this procedure if a command reports that a request is waiting for approval. " +
 			"Replace REQUEST with the number that the command printed.")
 		b.addDangerousStep("Ask a second user with the approver role to run this command.",
-			"The second user has independently checked the precondition of the step that made the request.",
+			"The second user has found the step that needs approval, and has checked its precondition independently.",
 			newCommand("fence approve", "REQUEST", "--reason", "checked the precondition independently"))
 	}
 }
@@ -71,7 +71,7 @@ func (b *builder) addDiagnosis() {
 		return
 	}
 	b.addStep("Check the witnesses. Without a quorum, no failover is possible and the procedures below fail. "+
-		"In that case, restore the witnesses first, and do not restart Patroni or witness-agent until then. "+
+		"In that case, restore the witnesses first. Until then, do not restart Patroni or witness-agent. "+
 		"Do not promote a replica manually, because the old primary may still accept writes.",
 		Command{Line: witnessctl("status", nil)})
 	var commands []Command
@@ -92,7 +92,7 @@ func (b *builder) addRollback() {
 		return
 	}
 	b.addText("A rollback moves the primary role back with a switchover. It does not recover writes that a " +
-		"failover has lost. Roll back the clusters in the order of this section.")
+		"failover has lost. Roll back the clusters in the order in which they appear below.")
 	if len(b.visiblePlans()) > 0 {
 		b.addPlanRollback()
 	}

@@ -82,7 +82,8 @@ func (p *clusterProcedures) addConfirmOffSteps() {
 		command := newCommand("fence confirm-off", m.Host, "--reason", "verified that it is off")
 		commands = append(commands, command.onlyWhen("If you have verified that "+m.Host+" is off"))
 	}
-	p.addDangerousStep("Confirm that the host is off. This command does not ask for confirmation."+p.approvalNote(),
+	p.addDangerousStep("Tell the witnesses that the host is off, so that the failover can continue. "+
+		"This command does not ask for confirmation."+p.approvalNote(),
 		"You have verified that the host has no power, and that it cannot start again. "+
 			"If the host is still running, two primaries accept writes (split-brain) and you lose data. "+
 			"Even if it is off, the failover loses the writes that no replica has received.", commands...)
@@ -100,7 +101,7 @@ func (p *clusterProcedures) addLossyPromotion() {
 		p.addStep("If the old primary cannot be recovered in time, power its host off.")
 	} else {
 		p.addStep("If the old primary cannot be recovered in time, make sure that its host is confirmed off. " +
-			"The procedure for a blocked failover shows how.")
+			"To do that, follow the procedure \"the failover is blocked\" for this cluster.")
 	}
 	text := "Promote the replica that has the most data."
 	commands := p.commandsForTargets("To promote", func(member string) Command {
@@ -143,7 +144,8 @@ func (p *clusterProcedures) addForcedFailover() {
 	p.addSubsection("Cluster %s: force a failover", p.spec.Name)
 	p.addText("Use this procedure if clients cannot use the primary, but no automatic failover starts.")
 	p.addDangerousStep("Power off the host of the primary, so that another member takes over."+p.approvalNote(),
-		"A switchover is impossible or has failed, and another member is ready. The power is cut without a shutdown. "+
+		"A switchover is impossible or has failed, and another member is ready to take over. "+
+			"The command cuts the power without a clean shutdown. "+
 			"Writes that no replica has received are lost.", commands...)
 	p.addVerification()
 }
@@ -156,7 +158,7 @@ func (p *clusterProcedures) canPowerOff() bool {
 
 func (p *clusterProcedures) addSwitchover() {
 	p.addSubsection("Cluster %s: switch over", p.spec.Name)
-	p.addText("Use this procedure to move a working primary. It interrupts writes briefly.")
+	p.addText("Use this procedure to move the role of a healthy primary to another member. Writes stop briefly.")
 	if p.traits.SinglePrimary {
 		p.addStep("Note which member is the primary, because a rollback needs that name.", p.showCommand())
 	} else {
@@ -196,8 +198,8 @@ func (p *clusterProcedures) addRollback() {
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically. " +
-			"The host can then discard the writes that never reached the new primary. " +
-			"To keep it off, fence that host manually before the repair. " +
+			"When the old primary rejoins, it can discard the writes that never reached the new primary. " +
+			"To keep the host off and preserve those writes, fence it manually before you repair it. " +
 			"The section \"fence off\" in docs/reference/cli.md has the command.")
 	}
 	const precondition = "The fault is repaired. When the host rejoins, it can discard writes that never " +
@@ -206,7 +208,7 @@ func (p *clusterProcedures) addRollback() {
 	text := "If the host is still off, power it on manually."
 	powerOn := p.commandsForFenceDevices("fence on", "--reason", "the host is repaired")
 	if len(powerOn) > 0 {
-		text = "If the host is still off, power it on. Without a working fence device, do that manually."
+		text = "If the host is still off, power it on with this command, or manually if no fence device works."
 	}
 	p.addDangerousStep(text, precondition, powerOn...)
 	p.addStep("Repeat this command until the former primary is ready.", p.showCommand())
@@ -220,8 +222,8 @@ func (p *clusterProcedures) addRollback() {
 			commands = append(commands, Command{When: "To reinitialize " + m.Name, Line: line})
 		}
 		p.addDangerousStep("If the former primary cannot rejoin, rebuild it from the current primary."+patronictlNote,
-			"Another member is the primary, and you need none of the data on this member. "+
-				"The command deletes the member's data directory.", commands...)
+			"Another member is the primary, and you need none of the data on the former primary. "+
+				"The command deletes the former primary's data directory.", commands...)
 	}
 	p.addStep("When the former primary is ready, switch back. This interrupts writes briefly.",
 		p.switchoverCommands("If the former primary is", "failback")...)
@@ -236,7 +238,7 @@ func (p *clusterProcedures) approvalNote() string {
 	if !p.needsApproval(p.spec.Name) {
 		return ""
 	}
-	return " The request needs approval from a second user. See the section Approve a request."
+	return " The request needs approval from a second user. See the section \"Approve a request\"."
 }
 
 func (p *clusterProcedures) showCommand() Command { return newCommand("cluster show", p.spec.Name) }

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-const executionNote = " Replace EXECUTION with the number that the plan printed when it started."
+const executionNote = " Replace EXECUTION with the number that witnessctl printed when you started the plan."
 
 // visiblePlans returns the plans for the service's clusters that the user may view.
 func (b *builder) visiblePlans() []*recovery.PlanSpec {
@@ -27,7 +27,8 @@ func (b *builder) addPlan(plan *recovery.PlanSpec) {
 		b.addWarning("The plan also affects clusters that this service does not depend on.")
 	}
 	if len(plan.Steps) == 0 {
-		b.addText("The plan checks all clusters, and then moves their primaries in the order of their dependencies.")
+		b.addText("The plan first checks all of its clusters, and then moves their primaries. " +
+			"If a cluster depends on another cluster, that other cluster is moved first.")
 	} else {
 		table := b.addTable("Plan step", "Action", "Modes")
 		for _, spec := range plan.Steps {
@@ -51,7 +52,7 @@ func (b *builder) addPlanStart(plan *recovery.PlanSpec) {
 			return s.RunsInMode(mode) && matches(&s)
 		})
 	}
-	const powersOff = "The plan cuts the power of hosts without a shutdown. " +
+	const powersOff = "The plan powers hosts off immediately, without a clean shutdown. " +
 		"Writes that no replica has received are lost."
 	if isGenerated || hasStep(recovery.ModePlanned, func(*recovery.StepSpec) bool { return true }) {
 		precondition := ""
@@ -65,7 +66,7 @@ func (b *builder) addPlanStart(plan *recovery.PlanSpec) {
 	canFailOver := hasStep(recovery.ModeFailover, (*recovery.StepSpec).MayPowerOff)
 	if canFailOver || isGenerated && !slices.ContainsFunc(plan.Clusters, b.cannotBeFenced) {
 		b.addDangerousStep("If the primaries are unusable, start the plan in failover mode instead.",
-			"A switchover is impossible or has failed, and the replicas at the target are ready. "+powersOff,
+			"A switchover is impossible or has failed, and the replicas that will take over are ready. "+powersOff,
 			b.planCommands(plan, "--failover", "--reason", "the primaries are unusable")...)
 	}
 }
@@ -108,10 +109,11 @@ func (b *builder) cannotBeFenced(name string) bool {
 
 func (b *builder) addPlanRollback() {
 	b.addSubsection("Roll back a recovery plan")
-	b.addText("If the plan has approval steps, a failback needs the same approvals before it starts.")
+	b.addText("A failback moves the primaries back after the plan has ended. " +
+		"If the plan required approvals, the failback requires the same approvals before it starts.")
 	b.addDangerousStep("Move the primaries back to where they were before the plan."+executionNote,
-		"The former primaries are usable. If the plan has powered hosts off, you need none of the writes that exist "+
-			"only on those hosts, because the hosts can discard such writes when they rejoin.",
+		"The former primaries are usable. If the plan has powered hosts off, you can afford to lose any writes that "+
+			"exist only on those hosts. The hosts may discard these writes when they rejoin their clusters.",
 		newCommand("execution abort", "EXECUTION", "--rollback", "--reason", "roll back the plan").
 			onlyWhen("If the plan is still running"),
 		newCommand("execution failback", "EXECUTION", "--reason", "failback").

@@ -35,7 +35,7 @@ type Section struct {
 	Heading    string  `json:"heading"`
 	Subsection bool    `json:"subsection,omitempty" doc:"true if this is a subsection; it belongs to the nearest top-level section before it"`
 	Blocks     []Block `json:"blocks,omitempty"`
-	Steps      []Step  `json:"steps,omitempty" doc:"manual steps, which follow the blocks and are numbered from 1"`
+	Steps      []Step  `json:"steps,omitempty" doc:"the manual steps of this section. Display them after the content of the field blocks, numbered from 1"`
 }
 
 // Block is one element of a section. Exactly one field is set.
@@ -61,7 +61,7 @@ type Step struct {
 
 // Command is one line for a shell.
 type Command struct {
-	When string `json:"when,omitempty" doc:"the case in which this command applies; absent if it always applies"`
+	When string `json:"when,omitempty" doc:"the condition for running this command, such as 'If the plan is still running'. Absent if there is no condition"`
 	Line string `json:"line"`
 }
 

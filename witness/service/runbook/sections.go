@@ -23,10 +23,10 @@ func (b *builder) addSummary() {
 	b.addTable("Service", "Environment", "Tier", "Revision", "Generated on").addRow(b.Service.Name,
 		b.view.Environment, cmp.Or(b.Service.Tier, "none"), b.doc.SignOff.Revision, formatTime(b.Now))
 	b.addSignOffStatus()
-	b.addText("During an outage, inform the contacts below, and then go to the section Manual steps.")
+	b.addText("During an outage, inform the contacts below, and then go to the \"Manual steps\" section.")
 	if !b.CanRead("", "") {
-		b.addText("This copy omits what your role does not allow you to view: " +
-			"the witnesses, and possibly some plans and drills.")
+		b.addText("This copy of the runbook is incomplete, because your role has limited access. " +
+			"It omits the witnesses, and may omit some recovery plans and drills.")
 	}
 }
 
@@ -137,7 +137,7 @@ func (b *builder) describeDependency(c service.Component) string {
 	case service.KindThirdParty:
 		return "RTO of the provider: " + cmp.Or(formatLimit(api.Duration(b.config.ThirdParty(c.Name()).RTO)), "unknown")
 	}
-	return "see its own runbook"
+	return "see the runbook of this dependency"
 }
 
 // addDiagram adds the map of the service's clusters. By default, a map would also show the other
@@ -154,7 +154,8 @@ func (b *builder) addDiagram() error {
 	if err != nil {
 		return err
 	}
-	b.addText("The diagram shows the roles on %s. The roles may have changed since then.", formatTime(b.Now))
+	b.addText("The diagram shows the primaries and replicas as of %s. Their roles may have changed since then.",
+		formatTime(b.Now))
 	b.addBlock(Block{Diagram: &m.Drawing})
 	return nil
 }
@@ -163,7 +164,7 @@ func (b *builder) addDiagram() error {
 func (b *builder) addLastDrills() {
 	b.addSection("Last drill")
 	if len(b.clusters) == 0 {
-		b.addText("The service depends on no cluster, so Quorate cannot drill it.")
+		b.addText("Quorate cannot run drills for this service, because the service depends on no cluster.")
 		return
 	}
 	interval := formatLimit(b.view.Drill.Interval)
@@ -172,7 +173,7 @@ func (b *builder) addLastDrills() {
 		b.addWarning("A drill is overdue. These clusters have not completed the required drill within %s: %s.",
 			interval, strings.Join(b.view.Drill.Overdue, ", "))
 	case status.DrillCurrent:
-		b.addText("The tier requires a drill every %s. The next drill is due by %s.",
+		b.addText("The service's tier requires a drill every %s. The next drill is due by %s.",
 			interval, formatTime(b.view.Drill.Last.Add(b.view.Drill.Interval.Std())))
 	}
 	table := b.addTable("Cluster", "Kind", "Date", "Result", "Outage", "Data loss", "Report")

@@ -14,7 +14,7 @@ import (
 // SignOff compares a runbook with its latest sign-off.
 type SignOff struct {
 	Status   string `json:"status" enum:"unsigned,current,changed" doc:"whether the runbook is signed off; 'changed' means that the runbook has changed since its latest sign-off"`
-	Revision string `json:"revision" doc:"identifies the current content; a sign-off must name it"`
+	Revision string `json:"revision" doc:"the ID of the current version of the runbook. To sign off the runbook, send this ID with the request"`
 
 	SignedRevision string    `json:"signed_revision,omitempty"`
 	SignedBy       string    `json:"signed_by,omitempty"`
@@ -24,7 +24,7 @@ type SignOff struct {
 
 	Changes []Change `json:"changes,omitempty" doc:"what has changed since the sign-off"`
 	// ChangesOmitted is set only with the status Changed.
-	ChangesOmitted string `json:"changes_omitted,omitempty" enum:"restricted,not-stored" doc:"why the list of changes is incomplete: the caller may not view all of them, or the signed content was too large to store"`
+	ChangesOmitted string `json:"changes_omitted,omitempty" enum:"restricted,not-stored" doc:"why the list of changes is incomplete. 'restricted' means that the caller lacks permission to view some changes. 'not-stored' means that the signed version was too large to store for comparison"`
 }
 
 // These are the values of [SignOff.Status].
@@ -42,9 +42,9 @@ const (
 
 // Change is one difference between the signed content and the current content.
 type Change struct {
-	Subject string `json:"subject" doc:"the service, third party, cluster, host, device or plan, as KIND:NAME"`
+	Subject string `json:"subject" doc:"the object that was added, removed or changed, as KIND:NAME. It is a service, third party, cluster, host, device or plan"`
 	Kind    string `json:"kind" enum:"added,removed,changed" doc:"what happened to the subject"`
-	Setting string `json:"setting,omitempty" doc:"the configuration key; present only if the kind is 'changed'"`
+	Setting string `json:"setting,omitempty" doc:"the configuration key whose value has changed. Present only if the field kind is 'changed'"`
 	Before  string `json:"before,omitempty" doc:"the value at the time of the sign-off; absent if the key was not set"`
 	After   string `json:"after,omitempty" doc:"the current value; absent if the key is no longer set"`
 }
@@ -156,7 +156,7 @@ func (b *builder) addSignOff() {
 			addRow(s.SignedRevision, s.SignedBy, formatTime(s.SignedAt), s.Reason, s.Ticket)
 	}
 	if s.Status == Current {
-		b.addText("The settings that the sign-off covers have not changed since then.")
+		b.addText("The sign-off is still valid. None of the signed settings has changed.")
 		return
 	}
 	if len(s.Changes) > 0 {
@@ -178,7 +178,7 @@ func (b *builder) addSignOff() {
 		b.addWarning("The changes cannot be listed, because the signed content was too large to store. " +
 			"Compare this document with your copy of the signed revision.")
 	}
-	b.addStep("Review this document. Then sign it off with the approver or admin role.", Command{
+	b.addStep("Review this document. Then sign it off, which requires the approver or admin role.", Command{
 		Line: witnessctl("service sign-off", []string{b.Service.Name, s.Revision}, "--reason", "reviewed the runbook"),
 	})
 }

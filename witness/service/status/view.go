@@ -19,9 +19,9 @@ type View struct {
 	Assessment
 	DependsOn []service.Component `json:"depends_on" doc:"the direct dependencies, as KIND:NAME"`
 
-	RTO             api.Duration  `json:"rto,omitempty" doc:"the recovery time objective of the service; if the service sets none, that of its tier"`
-	RPO             *api.Duration `json:"rpo,omitempty" doc:"the recovery point objective of the service, in seconds; if the service sets none, that of its tier. 0 allows no data loss"`
-	MaxBackupAge    api.Duration  `json:"max_backup_age,omitempty" doc:"the maximum age of the newest backup, as set by the service's tier"`
+	RTO             api.Duration  `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the service. It defaults to the RTO of the service's tier"`
+	RPO             *api.Duration `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the service, in seconds. It defaults to the RPO of the service's tier. 0 means that no data may be lost"`
+	MaxBackupAge    api.Duration  `json:"max_backup_age,omitempty" doc:"how old the most recent backup is allowed to be, as set by the service's tier"`
 	BackupRetention api.Duration  `json:"backup_retention,omitempty" doc:"how far back in time a restore must be possible, as set by the service's tier"`
 	Drill           Drill         `json:"drill"`
 }
@@ -30,8 +30,8 @@ type View struct {
 type Drill struct {
 	Status   string       `json:"status" enum:"current,overdue,not-required" doc:"whether the service's clusters are drilled as often as its tier requires. It is 'not-required' if the tier has no drill interval, or if the service depends on no cluster"`
 	Interval api.Duration `json:"interval,omitempty" doc:"the longest time that the tier allows between two drills"`
-	Last     time.Time    `json:"last,omitzero" doc:"when the service was last drilled. With several clusters, this is the oldest of their latest drills. Absent if a cluster has never been drilled"`
-	Overdue  []string     `json:"overdue_clusters,omitempty" doc:"the clusters that have had no drill within the interval"`
+	Last     time.Time    `json:"last,omitzero" doc:"the time of the last drill. If the service has several clusters, the cluster that has gone longest without a drill determines this time. Absent if any of the clusters has never had a drill"`
+	Overdue  []string     `json:"overdue_clusters,omitempty" doc:"the clusters that are overdue for a drill"`
 }
 
 // These are the values of [Drill.Status].

@@ -26,7 +26,7 @@ type Impact struct {
 	Component service.Component `json:"component" doc:"the service or cluster, as KIND:NAME"`
 	forecast.Effect
 	// Source is the component to which Cause and Reason refer.
-	Source service.Component `json:"source,omitempty" doc:"the component that is responsible for the outcome. The fields cause and reason describe that component. Absent if there is no impact"`
+	Source service.Component `json:"source,omitempty" doc:"where the impact originates, as KIND:NAME. This is either the affected service or cluster itself, or one of its dependencies. The fields cause and reason explain what happens there. Absent if there is no impact"`
 	// Order is set only in a [Result].
 	Order int       `json:"order,omitempty" doc:"the place of this service or cluster in the recovery order, where 1 is first. Absent if it would have no outage"`
 	RTO   Objective `json:"rto"`
@@ -115,7 +115,7 @@ func (i *Impact) applyProviderRTO(rto time.Duration) {
 	case i.Cause != CauseLost:
 	case rto == 0:
 		i.outage = outage{end: endsInUnknownTime}
-		i.Reason += ", and has no configured RTO"
+		i.Reason += ". Its recovery time is unknown, because it has no configured RTO"
 	default:
 		i.outage = outage{seconds: rto.Seconds()}
 		i.Seconds = rto.Seconds()
@@ -195,7 +195,8 @@ func (s *Scenario) addHostDependencies(impact *Impact, c *cluster.Cluster) {
 	if worst.Outcome == forecast.OutcomeStops && hasWorkingHost {
 		worst.Outcome = forecast.OutcomeUnknown
 		worst.Cause = CauseUnknownHost
-		worst.Reason += ". Only some of the hosts that could run " + c.Name + " depend on it"
+		worst.Reason += ". The effect on " + c.Name + " depends on which host is the primary, " +
+			"because only some of the hosts need this dependency"
 		worst.outage = outage{end: endsInUnknownTime}
 	}
 	impact.addDependency(&worst)

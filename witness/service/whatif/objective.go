@@ -11,7 +11,7 @@ import (
 // Objective says whether a scenario stays within an RTO or an RPO.
 type Objective struct {
 	Verdict string   `json:"verdict" enum:"none,met,unknown,missed" doc:"whether the objective (RTO or RPO) would be met in this scenario. It is 'none' if no objective is configured, and 'unknown' if the outage or data loss cannot be estimated. The RTO always counts as missed if recovery needs an operator"`
-	Seconds *float64 `json:"seconds,omitempty" doc:"the objective; absent if none is configured"`
+	Seconds *float64 `json:"seconds,omitempty" doc:"the configured RTO or RPO, in seconds. Absent if none is configured"`
 }
 
 // These are the values of [Objective.Verdict], from best to worst.

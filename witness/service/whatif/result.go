@@ -15,7 +15,7 @@ import (
 
 // Result is the impact of one scenario on everything that a user may view.
 type Result struct {
-	Lost    []service.Component `json:"lost" doc:"the components that are assumed to be lost, as KIND:NAME"`
+	Lost    []service.Component `json:"lost" doc:"the components whose failure this scenario simulates, as KIND:NAME"`
 	Summary string              `json:"summary"`
 
 	LostWitnesses []string `json:"lost_witnesses" doc:"the voting witnesses that would be lost"`
@@ -98,7 +98,7 @@ func (r *Result) summarize() string {
 	}
 	total := len(impacts) + counts[forecast.OutcomeUnaffected]
 	if total == 0 {
-		return "There are no services or clusters that you may view."
+		return "No services or clusters are configured, or your role does not allow you to view any."
 	}
 	missed, unknown := 0, 0
 	for i := range impacts {

@@ -53,7 +53,7 @@ func (s *Scenario) ClusterEffect(c *cluster.Cluster) forecast.Effect {
 	effect := s.analyzer.Predictor(c).Predict(f)
 	// The configuration does not say through which uplink a fence device is reached.
 	if len(f.Isolated) > 0 && effect.Evidence.ConfirmsPowerOff() {
-		effect.Reason += ", provided that the fence devices can be reached without the lost uplink"
+		effect.Reason += ". This assumes that the fence devices remain reachable while the uplink is down"
 	}
 	if effect.Untested {
 		effect.Reason += ". The failover would rely on an untested fence device"

@@ -87,7 +87,8 @@ func (c *Config) validateFiles() (errs []string) {
 		case seen[f.Name]:
 			errs = append(errs, fmt.Sprintf("drift.files: %s is listed twice", f.Name))
 		case len(f.Name) > maxFileNameBytes:
-			errs = append(errs, fmt.Sprintf("drift.files: %s needs a `name` of at most %d bytes",
+			errs = append(errs, fmt.Sprintf(
+				"drift.files: the name for %s is too long. Set a `name` of at most %d bytes",
 				f.Path, maxFileNameBytes))
 		}
 		seen[f.Name] = true

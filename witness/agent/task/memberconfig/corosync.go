@@ -55,7 +55,7 @@ func parseCorosync(text string) (*corosyncSection, error) {
 		case line == "}" && len(open) > 1:
 			open = open[:len(open)-1]
 		default:
-			return nil, fmt.Errorf("line %d is neither a key nor the start or end of a section", i+1)
+			return nil, fmt.Errorf("line %d is invalid. Expected `key: value`, `section {` or a matching `}`", i+1)
 		}
 	}
 	if len(open) > 1 {

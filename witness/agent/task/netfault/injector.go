@@ -85,7 +85,8 @@ func (i *Injector) checkFault(ctx context.Context, request *api.TaskFault) (stri
 	if err := i.applyFault(f); err != nil {
 		return "", err
 	}
-	return i.Host + " allows network drills, and its kernel accepts the nftables rules that they need", i.removeFault()
+	return i.Host + " is ready for network drills. Its agent allows them, and its kernel accepts the nftables rules",
+		i.removeFault()
 }
 
 // beginFault applies a fault, and compares the connections to its targets before and after. It
@@ -115,7 +116,7 @@ func (i *Injector) beginFault(ctx context.Context, task api.Task) (string, error
 // known to have ended too soon, or if this host is still isolated.
 func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) {
 	if task.Fault.CleanUp {
-		return "the network fault on " + i.Host + " is removed", i.removeFault()
+		return "the simulated network fault on " + i.Host + " is removed", i.removeFault()
 	}
 	queue := i.queue
 	lastedErr := i.checkFaultLasted(task)
@@ -131,8 +132,8 @@ func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) 
 		return "", errors.New("this host is still isolated. The drill's fault is removed, but no witness and no " +
 			"other member responds. Check the network and the firewall of this host")
 	}
-	text := fmt.Sprintf("the network fault on %s is removed, and %d of %d addresses of witnesses and other members "+
-		"respond",
+	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can reach %d of %d addresses of "+
+		"the witnesses and the other members",
 		i.Host, responding, len(f.targets))
 	if queue != nil {
 		text += ". The agent delayed " + textutil.FormatCount(queue.released.Load(), "packet")

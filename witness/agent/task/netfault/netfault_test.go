@@ -24,9 +24,9 @@ func TestEffectMustBeMeasured(t *testing.T) {
 		ok            bool
 		want          string
 	}{
-		{0, both, nil, true, "no longer do: db2 (192.0.2.2)"},
+		{0, both, nil, true, "no longer respond: db2 (192.0.2.2)"},
 		{0, both, roundTrips{b: ms}, false, "db3 (192.0.2.3) still responds"},
-		{0, roundTrips{a: ms}, nil, true, "did not respond before the fault either: db3"},
+		{0, roundTrips{a: ms}, nil, true, "unreachable before the fault started: db3"},
 		{0, nil, nil, false, "could not be measured"},
 		{100 * ms, both, roundTrips{a: 101 * ms, b: 102 * ms}, true, "db3 (192.0.2.3) from 1ms to 102ms"},
 		{100 * ms, both, roundTrips{a: 101 * ms, b: 60 * ms}, false, "had no effect"},

@@ -150,7 +150,8 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 		case !responds:
 			return "", fmt.Errorf("the simulated network delay could not be measured, because %s stopped responding", t)
 		case is < f.delay || is-was < f.delay/2:
-			return "", fmt.Errorf("the delay of %s had no effect. The round trip to %s was %s before and %s after. "+
+			return "", fmt.Errorf("the simulated delay of %s had no effect. "+
+				"The round trip to %s was %s before and %s after. "+
 				"Check whether a proxy or NAT on this host redirects the connections",
 				f.delay, t, roundTime(was), roundTime(is))
 		default:
@@ -161,13 +162,13 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 		return "", errors.New("the effect of the fault could not be measured, because no witness and no other member " +
 			"responded even before the fault started")
 	}
-	text := "the simulated partition works. These addresses responded before the partition, and no longer do: "
+	text := "the simulated partition is in effect. As intended, these addresses no longer respond: "
 	if f.delay > 0 {
-		text = "the simulated delay works. The measured round trip times rose for "
+		text = "the simulated delay is in effect. As intended, the round trip times rose for "
 	}
 	text += textutil.JoinFirst(measured, 10)
 	if len(unmeasured) > 0 {
-		text += ". The effect is unknown for these addresses, which did not respond before the fault either: " +
+		text += ". These addresses could not be checked, because they were unreachable before the fault started: " +
 			textutil.JoinFirst(unmeasured, 10)
 	}
 	return text, nil
