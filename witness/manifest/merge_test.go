@@ -52,6 +52,10 @@ func TestMergeIntoLocatesErrors(t *testing.T) {
 			`b.yaml:2: cluster "neu" has the same hosts or etcd keys as the existing cluster "demo".`,
 		},
 		{
+			"clusters:\n- name: cache\n  kind: lease\n  members: [{name: a, host: db1}]",
+			`b.yaml:4: host "db1" already belongs to cluster "demo".`,
+		},
+		{
 			"clusters:\n- {name: b, kind: patroni, members: [{name: x, host: nowhere}]}",
 			`b.yaml:2: member "x" refers to host "nowhere", which is not configured`,
 		},

@@ -176,7 +176,7 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 		o.Cluster, o.Script)
 	fmt.Fprintf(w, "Failover after the loss of the primary's site will be "+
 		"%s.\n\n", siteFailoverOutcomes[o.SiteFailover])
-	fmt.Fprintln(w, "Programs that read Patroni's current DCS, such as etcd, will stop working when Patroni leaves it.")
+	fmt.Fprintln(w, "If the cluster already runs, programs that read its old DCS will stop working after the move.")
 	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
 	fmt.Fprintln(w, "- Stop every such program outside the database hosts, such as confd on a load balancer.")
 	fmt.Fprintln(w, "- Stop such programs on the database hosts too, or the script will refuse to run.")

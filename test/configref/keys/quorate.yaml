@@ -561,7 +561,7 @@
   default_text: "`on`, unless `fencing` is `none`"
   example: observe
 - key: clusters[].accepted_evidence
-  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters accept `sync-replication`.
+  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters can list `sync-replication`.
   values: [observed-off, feeds-off, sync-replication, self-fenced, confirmed-by-operator]
   default_text: all values
   example: [observed-off, feeds-off, confirmed-by-operator]

@@ -126,7 +126,7 @@ func TestHealthOfFourVendors(t *testing.T) {
 		"db1 power ok redundant", "db1 storage ok redundant 1 redundant volume on 4 drives",
 		"db2 power ok redundant", "db2 storage ok redundant 1 redundant volume on 2 drives",
 		"db3 power ok redundant 4 working power supplies", "db3 storage ok redundant",
-		"db4 power ok redundant", "db4 storage ok unknown the host has", "without hardware RAID",
+		"db4 power ok redundant", "db4 storage ok unknown the host has 2 drives without hardware RAID",
 		"vm power unknown unknown the BMC cannot be read, because the host has no fence device")
 
 	const failed = `{"Health": "Critical", "State": "UnavailableOffline"}`
