@@ -49,7 +49,8 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 			before := w.mem.State().Index
 			out := w.runCommand(adoptShop + "-o json " + c.flags + shopBMCs)
 			if c.want == "" {
-				explains := strings.Contains(out, "split-brain") && strings.Contains(out, "--site-failover\n[exit 1]")
+				explains := strings.Contains(out, "split-brain") &&
+					strings.Contains(out, "--site-failover and one of these choices\n[exit 1]")
 				if _, err := os.Stat("shop.py"); !explains || err == nil || w.mem.State().Index != before {
 					t.Fatalf("adopt must explain the choice and change nothing:\n%s", out)
 				}

@@ -95,7 +95,7 @@ func TestFailoverChangesNothing(t *testing.T) {
 			[]string{"bmc silent", "pg1 dies", "a minute passes", "a minute passes"},
 			forcedFailover,
 			[]string{
-				"cannot fail over demo without an operator",
+				"cannot fail over demo until an operator resolves this problem",
 				"failover is blocked",
 				"$ witnessctl fence confirm-off db1",
 				"[exit 5]",
@@ -179,7 +179,7 @@ func TestFailoverWithAnUntestedDeviceWaitsForTheLease(t *testing.T) {
 		"blocked": {
 			[]string{"patroni is paused", "pg1 dies"},
 			ExitRefused,
-			"cannot fail over demo without an operator",
+			"cannot fail over demo until an operator resolves this problem",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -84,14 +84,14 @@ func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) 
 
 const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it does any of these:
 
-- It removes a cluster that is in use, or a member that is connected.
-- It turns off fencing for a cluster that is in use, or leaves one of the cluster's hosts
+- The change removes a cluster that is in use, or a member that is connected.
+- The change turns off fencing for a cluster that is in use, or leaves one of the cluster's hosts
   with fewer ways to be fenced (fencing levels).
-- It gives a running Patroni cluster a name that differs from Patroni's "scope" setting,
+- The change gives a running Patroni cluster a name that differs from Patroni's "scope" setting,
   and Patroni would lose access to its etcd keys as a result.
-- It removes or changes the DNS name of a cluster or pool that is in use.
-- It removes static DNS records, or a zone that has records or is signed with DNSSEC.
-- It removes an external record (a record at a DNS provider) that points to an address.
+- The change removes or changes the DNS name of a cluster or pool that is in use.
+- The change removes static DNS records, or a zone that has records or is signed with DNSSEC.
+- The change removes an external record (a record at a DNS provider) that points to an address.
 
 To confirm, type the name of each affected cluster, zone, pool or external record when
 prompted. In a script, pass each name with --yes NAME.

@@ -262,9 +262,9 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
-		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can move its vote in cluster %[2]s. "+
-			"Node %[1]s is disconnected, and could go on using the vote until its host is off. "+
-			"The vote then goes to %[3]s",
+		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. "+
+			"Node %[1]s is disconnected, but may still count the quorum device's vote until its host is off. "+
+			"The quorum device then gives its vote to %[3]s",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)

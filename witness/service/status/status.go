@@ -41,7 +41,7 @@ func (s Status) Rank() int { return slices.Index(statusesBestFirst, s) }
 
 // Assessment is the worst status among a component and everything that the component needs now.
 type Assessment struct {
-	Status Status            `json:"status" enum:"up,protected,partial,unfenced,unknown,unprotected,switchover,suspect,failover,down" doc:"the current health status. A service has the worst status of any of its dependencies. 'up' and 'unknown' come from third parties (external providers), and the other values are the same as for clusters"`
+	Status Status            `json:"status" enum:"up,protected,partial,unfenced,unknown,unprotected,switchover,suspect,failover,down" doc:"the current health status. A service has the worst status of any of its dependencies. A healthy cluster is 'protected'. An external provider is 'up' if its health check passes, and 'unknown' if it has no check result"`
 	Cause  service.Component `json:"cause" doc:"the cluster or third party that causes this status, as KIND:NAME"`
 	Reason string            `json:"reason" doc:"a short explanation of the status"`
 }

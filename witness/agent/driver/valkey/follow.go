@@ -112,8 +112,8 @@ func (s *server) switchSource(
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
 			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. "+
-				"Replication would erase any writes that the primary %s lacks, "+
-				"so the agent saves them in a snapshot first. "+
+				"This server may have writes that the primary %s does not have. "+
+				"Replication would erase them, so the agent must save a snapshot first. "+
 				"Fix the snapshot error. To discard those writes instead, set `discard_diverged_data: true` in "+
 				"agent.yaml",
 				err, holder.Member)
