@@ -147,8 +147,9 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 	if decisionCmd, ok := cmd.(cluster.DecisionCmd); ok {
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
 	}
-	l.Log.Warn("an automatic action is delayed, because the witnesses could not record it. "+
-		"The action will be retried if it is still needed", "about", about,
+	l.Log.Warn("a decision of the Raft leader was not executed, because it was rejected or could not be stored. "+
+		"The leader will decide again automatically. If this warning keeps appearing, run `witnessctl doctor`",
+		"about", about,
 		"command", witness.CommandName(cmd), "err", err)
 	return false
 }

@@ -125,8 +125,8 @@ ensures that no client has seen a result of the entry.`,
 		}
 		if !crashed && !*force {
 			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry. If other witnesses "+
-				"have crashed at entry %d, add --force. This witness then stops voting and serving clients until "+
-				"the entry is skipped", cfg.Name, request.Index)
+				"have crashed at entry %d, add --force. With --force, this witness stops voting and serving "+
+				"clients until it has skipped the entry", cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
 			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)
