@@ -217,7 +217,8 @@ func readAuditKeys(path string) ([]archive.Key, error) {
 // incomplete verification with ExitUnconfirmed.
 func (a *app) verifyAudit(c *cobra.Command) action {
 	var keyFile, csvFile string
-	c.Flags().StringVar(&csvFile, "csv", "", "also check that this CSV `FILE` belongs to the signed report and is unmodified")
+	c.Flags().StringVar(&csvFile, "csv", "",
+		"also check that this CSV `FILE` belongs to the signed report and is unmodified")
 	c.Flags().StringVar(&keyFile, "keys", "",
 		"`FILE` with trusted public keys, as printed by 'witnessctl audit keys -o json'")
 	return func(_ context.Context, args []string) error {

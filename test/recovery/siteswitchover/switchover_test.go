@@ -265,7 +265,7 @@ func (r *fixture) killLeaderAtStep(
 		defer stream.Body.Close()
 		var id uint64
 		for lines := bufio.NewScanner(stream.Body); lines.Scan(); {
-			_, text, _ := strings.Cut(lines.Text(), `"text":"execution `)
+			_, text, _ := strings.Cut(lines.Text(), `"text":"plan execution `)
 			switch {
 			case id == 0 && strings.Contains(text, "started plan "+planName):
 				_, _ = fmt.Sscanf(text, "%d", &id)
