@@ -1,6 +1,6 @@
 package alert
 
-// These are the IDs of the kinds for the hardware of hosts and for contracts.
+// These are the IDs of the alert kinds for host hardware and contracts.
 const (
 	PowerDegraded    = "power-degraded"
 	StorageDegraded  = "storage-degraded"

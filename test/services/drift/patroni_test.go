@@ -234,7 +234,7 @@ func (s *stack) checkVolume(t *testing.T) {
 	}).Links[0]
 	measured := after.Bytes - before.Bytes
 	t.Logf("written %d, measured %d\n%s", written, measured, s.witnesses.Ctl(t, "cluster", "traffic"))
-	// The tolerance is for the WAL that PostgreSQL writes by itself.
+	// The tolerance is for the WAL that PostgreSQL writes in the background.
 	must.Equal(t, written > 40e6 && measured-written < written/100, true, written, measured)
 	must.Equal(t, after.From+" "+after.To+" "+after.Currency, "north south EUR")
 	must.Equal(t, math.Abs(*after.Cost-float64(after.Bytes)/(1<<31)) < 1e-9, true, *after.Cost)

@@ -21,7 +21,7 @@ import (
 // key. The tag also makes the primary prefer other members as synchronous standbys.
 //
 // The excluded member reads its own tags from patroni.yml. It still tries to acquire the leader
-// key, and is told that it has lost the race.
+// key, and the witnesses refuse the write.
 
 // residencyTag marks a member key to which the witnesses have added the tag nofailover.
 const residencyTag = "quorate_residency"
