@@ -61,7 +61,7 @@ func TestSlotSurvivesOnlyWithAUsableCopyOnEveryCandidate(t *testing.T) {
 func TestSlotsAreUnknownWithoutAReportFromThePrimary(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 		for want, reports := range map[string]map[string]*api.PostgresReport{
-			"no agent":    {"pg2": {}},
+			"no agent":                      {"pg2": {}},
 			"last reported it as a standby": {"pg1": {InRecovery: true}},
 		} {
 			must.Contain(t, slots.Evaluate(&node.State().Registry, node.DemoCluster(), reports).Unknown, want)
