@@ -194,7 +194,7 @@ func (g *Graph) CanView(service string, canRead func(cluster, host string) bool)
 
 // findReachable returns the components that one or more edges lead to from the given components.
 func (g *Graph) findReachable(from []Component, edges func(*node) []int) []Component {
-	seen := make([]bool, len(g.nodes))
+	seen := map[int]bool{} // Most searches reach only a few of the nodes.
 	var found []int
 	follow := func(i int) {
 		for _, next := range edges(&g.nodes[i]) {

@@ -10,7 +10,9 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"regexp"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -28,69 +30,123 @@ const (
 	maxAnalysisTime = 2 * time.Second
 	maxRenewalRatio = 1.1
 
-	loopWait   = 10 * time.Second
-	phasePairs = 14
+	loopWait     = 10 * time.Second
+	phasePairs   = 14
+	periodicRuns = 4
 	// phaseLength is not a divisor of loopWait, so that both kinds of phase cover all members.
 	phaseLength = 3700 * time.Millisecond
 )
 
-// renewals collects the durations of lease renewals.
+// renewals collects the lease renewals of the simulated members.
 type renewals struct {
 	mu        sync.Mutex
+	endTimes  []time.Time
 	durations []time.Duration
 }
 
 func (r *renewals) add(renewal, _ time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.endTimes = append(r.endTimes, time.Now())
 	r.durations = append(r.durations, renewal)
 }
 
-// takeP99 returns the 99th percentile of the renewals since the previous call, in milliseconds.
-func (r *renewals) takeP99() float64 {
+// p99 returns the 99th percentile of the renewals that ended in a period, in milliseconds.
+func (r *renewals) p99(from, to time.Time) float64 {
 	r.mu.Lock()
-	durations := r.durations
-	r.durations = nil
+	first, _ := slices.BinarySearchFunc(r.endTimes, from, time.Time.Compare)
+	end, _ := slices.BinarySearchFunc(r.endTimes, to, time.Time.Compare)
+	durations := slices.Clone(r.durations[first:end])
 	r.mu.Unlock()
 	return 1000 * lab.Percentile(durations, 99).Seconds()
 }
 
+// p99OfPhases splits a period into phases, and returns the 99th percentile of each.
+func (r *renewals) p99OfPhases(from, to time.Time) (out []float64) {
+	for ; !from.Add(phaseLength).After(to); from = from.Add(phaseLength) {
+		out = append(out, r.p99(from, from.Add(phaseLength)))
+	}
+	return out
+}
+
 // TestBenchRiskAnalysis measures the risk analysis of 1,000 running clusters on three witnesses, and
-// its effect on the lease renewals. In half of the phases, the Raft leader analyzes continuously.
+// its effect on the lease renewals.
 func TestBenchRiskAnalysis(t *testing.T) {
 	if !lab.IsFullRun() {
 		t.Skip("a benchmark: set QUORATE_FULL=1")
 	}
 	var observed renewals
-	wc := startFleet(t, &observed)
-	url := wc.WaitLeader(t).URL() + "/v1/risks?refresh=true"
+	leader := startFleet(t, &observed).WaitLeader(t).URL()
+	t.Run("periodic", func(t *testing.T) { benchPeriodicAnalysis(t, leader, &observed) })
+	t.Run("requested", func(t *testing.T) { benchRequestedAnalysis(t, leader, &observed) })
+}
 
+// benchPeriodicAnalysis compares the renewals during the Raft leader's own analyses with those just
+// before them.
+func benchPeriodicAnalysis(t *testing.T, leader string, observed *renewals) {
+	var withAnalysis, without []float64
+	// The preparation has requested analyses, so the first result is skipped.
+	time.Sleep(risk.RecordInterval / 3)
+	_, previousEnd := readLatestAnalysis(t, leader)
+	wait := 2 * risk.RecordInterval
+	for range periodicRuns {
+		time.Sleep(wait)
+		start, end := readLatestAnalysis(t, leader)
+		must.Equal(t, start.After(previousEnd), true, "the leader has not finished another analysis")
+		// The start is rounded down to a second.
+		withAnalysis = append(withAnalysis, observed.p99OfPhases(start.Add(time.Second), end)...)
+		without = append(without, observed.p99OfPhases(start.Add(-end.Sub(start)), start)...)
+		// The metrics are read just after the next analysis, which is outside both periods.
+		wait = time.Until(end.Add(risk.RecordInterval + end.Sub(start) + 4*time.Second))
+		previousEnd = end
+	}
+	checkRenewalRatio(t, "risk-analysis-periodic-renewal-p99", withAnalysis, without)
+}
+
+// readLatestAnalysis returns when the latest complete analysis of a witness started and ended.
+func readLatestAnalysis(t *testing.T, witness string) (start, end time.Time) {
+	res := must.Get(http.Get(witness + "/metrics"))(t)
+	defer res.Body.Close()
+	text := must.Get(io.ReadAll(res.Body))(t)
+	read := func(name string) time.Duration {
+		match := regexp.MustCompile(`\nquorate_risk_analysis_` + name + `_seconds (\S+)`).FindSubmatch(text)
+		must.Equal(t, len(match), 2, "the metrics lack the "+name)
+		return time.Duration(must.Get(strconv.ParseFloat(string(match[1]), 64))(t) * float64(time.Second))
+	}
+	start = time.Unix(0, 0).Add(read("timestamp"))
+	return start, start.Add(read("duration"))
+}
+
+// benchRequestedAnalysis requests one analysis after another in half of the phases.
+func benchRequestedAnalysis(t *testing.T, leader string, observed *renewals) {
 	var analysisSeconds, withAnalysis, without []float64
 	for phase := range 2 * phasePairs {
-		observed.takeP99()
-		end := time.Now().Add(phaseLength)
+		start := time.Now()
 		// The order is ABBA, so that a drift of the machine's load affects both kinds of phase.
 		if phase%4 == 0 || phase%4 == 3 {
 			time.Sleep(phaseLength)
-			without = append(without, observed.takeP99())
+			without = append(without, observed.p99(start, time.Now()))
 			continue
 		}
-		for time.Now().Before(end) {
-			analysisSeconds = append(analysisSeconds, timeRequest(t, url).Seconds())
+		for time.Since(start) < phaseLength {
+			analysisSeconds = append(analysisSeconds, timeRequest(t, leader+"/v1/risks?refresh=true").Seconds())
 		}
-		withAnalysis = append(withAnalysis, observed.takeP99())
+		withAnalysis = append(withAnalysis, observed.p99(start, time.Now()))
 	}
 
 	note := fmt.Sprintf("uncached, through the API; the peer is the limit; the slowest took %.2f s",
 		slices.Max(analysisSeconds))
 	duration := lab.MedianResult("risk-analysis", "s", note, analysisSeconds, []float64{maxAnalysisTime.Seconds()})
 	duration.Publish(t)
-	renewal := lab.MedianResult("risk-analysis-renewal-p99", "ms", "the peer is the same load without the analysis",
-		withAnalysis, without)
-	renewal.Publish(t)
 	if duration.Ours > duration.Peer {
 		t.Errorf("the analysis takes %.2f s, and the limit is %s", duration.Ours, maxAnalysisTime)
 	}
+	checkRenewalRatio(t, "risk-analysis-requested-renewal-p99", withAnalysis, without)
+}
+
+func checkRenewalRatio(t *testing.T, name string, withAnalysis, without []float64) {
+	renewal := lab.MedianResult(name, "ms", "the peer is the same load without the analysis", withAnalysis, without)
+	renewal.Publish(t)
 	if ratio := renewal.Ours / renewal.Peer; ratio > maxRenewalRatio {
 		t.Errorf("the p99 of renewals rises by a factor of %.2f, and the limit is %v", ratio, maxRenewalRatio)
 	}

@@ -1,6 +1,7 @@
 package forecast
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"sync"
@@ -112,7 +113,8 @@ func (p *Predictor) trialKey(t *trial) string {
 	}
 	s, f := p.view.State, &t.failure
 	survivors := f.SurvivingWitnesses(p.view.Presence)
-	key := fmt.Appendln([]byte(*p.profile), len(survivors), len(p.view.Alive), len(f.Witnesses) > 0)
+	key := fmt.Appendln(append(make([]byte, 0, 128), *p.profile...), len(survivors), len(p.view.Alive),
+		len(f.Witnesses) > 0)
 	for _, m := range p.cluster.Spec.Members {
 		if !f.LosesHost(m.Host) {
 			key = append(key, "-\n"...)
@@ -125,8 +127,8 @@ func (p *Predictor) trialKey(t *trial) string {
 	return string(key)
 }
 
-// buildProfile returns the part of the key that does not depend on the failure, or "" if the
-// cluster is in an unusual state.
+// buildProfile returns a hash of the facts that do not depend on the failure, or "" if the cluster
+// is in an unusual state.
 func (p *Predictor) buildProfile() string {
 	c := p.cluster
 	isRunning := p.health.Status.OK() || p.health.Status == health.Unprotected
@@ -145,7 +147,7 @@ func (p *Predictor) buildProfile() string {
 	policies.SRVService = ""
 	policies.DependsOn = nil
 	policies.Members = nil
-	profile := fmt.Appendln(nil, policies, c.Settings, p.leaseTTL(c.PrimaryLease), len(p.view.Voters),
+	profile := fmt.Appendln(make([]byte, 0, 1024), policies, c.Settings, p.leaseTTL(c.PrimaryLease), len(p.view.Voters),
 		len(p.view.Unresponsive), p.health.Cause)
 	for _, e := range p.currentEvidence() {
 		profile = fmt.Appendln(profile, e.Kind, e.Available, len(e.UnreachedStandbys))
@@ -163,7 +165,8 @@ func (p *Predictor) buildProfile() string {
 	if !isUsual {
 		return ""
 	}
-	return string(profile)
+	hash := sha256.Sum256(profile)
+	return string(hash[:])
 }
 
 // appendMemberProfile appends whether a member is the primary, and whether it could be promoted.

@@ -38,10 +38,14 @@ type Analysis struct {
 	StartedAt time.Time
 	Duration  time.Duration
 
+	// currentAt is the time from which the age of the analysis is counted.
+	currentAt time.Time
+
 	config          *witness.Config
 	risks, unknowns []finding
 	unusedClusters  []string
 	importance      map[string]importance // importance is indexed by the name of the service.
+	rankedServices  []string              // rankedServices starts with the most important service.
 	fullReport      Report
 
 	// undecidedIDs holds the risks that the run could neither confirm nor rule out. For the clusters
@@ -88,12 +92,17 @@ type usedCluster struct {
 // Analyze runs all rules on a view. It pauses regularly, so that it does not delay lease renewals.
 // It returns an error only if ctx ends first.
 func Analyze(ctx context.Context, v witness.View, sources Sources) (*Analysis, error) {
+	return analyzeAtPace(ctx, v, sources, pace{})
+}
+
+func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, p pace) (*Analysis, error) {
 	cfg := v.State.Config
 	a := &analyzer{
 		Analysis: &Analysis{
 			StartedAt:         time.Now(),
 			config:            cfg,
-			importance:        rankServices(cfg),
+			risks:             make([]finding, 0, 2*len(cfg.Clusters)),
+			unknowns:          make([]finding, 0, 2*len(cfg.Clusters)),
 			undecidedIDs:      map[string]bool{},
 			undecidedClusters: map[string]bool{},
 		},
@@ -101,10 +110,11 @@ func Analyze(ctx context.Context, v witness.View, sources Sources) (*Analysis, e
 		graph:   cfg.ServiceGraph(),
 		sources: sources,
 		whatif:  whatif.NewAnalyzer(v, whatif.Options{StandbyLags: sources.StandbyLags}),
-		pacer:   pacer{ctx: ctx, resumedAt: time.Now()},
+		pacer:   newPacer(ctx, p),
 
 		scenarios: map[service.Component]*whatif.Scenario{},
 	}
+	a.importance, a.rankedServices = rankServices(cfg)
 	a.quorumComponents = a.whatif.QuorumComponents()
 	a.roundTrips = a.measureSiteRoundTrips()
 	if sources.Backups != nil {
@@ -112,6 +122,7 @@ func Analyze(ctx context.Context, v witness.View, sources Sources) (*Analysis, e
 	}
 	for i := 0; i < len(cfg.Clusters) && a.pacer.mayContinue(); i++ {
 		a.assessCluster(cfg.Clusters[i].Name)
+		a.pacer.finishCluster()
 	}
 	for i := 0; i < len(cfg.ThirdParties) && a.pacer.mayContinue(); i++ {
 		a.assessThirdParty(&cfg.ThirdParties[i])
@@ -119,11 +130,15 @@ func Analyze(ctx context.Context, v witness.View, sources Sources) (*Analysis, e
 	a.assessServices()
 	a.assessWitnessPlacement()
 	a.assessContracts()
-	if err := ctx.Err(); err != nil {
-		return nil, err
+	if !a.pacer.mayContinue() {
+		return nil, a.pacer.err
 	}
 	a.fullReport = a.buildReport(Filter{})
 	a.Duration = time.Since(a.StartedAt)
+	a.currentAt = a.StartedAt
+	if p.timePerCluster == 0 { // Requests that arrive during a short run share its result.
+		a.currentAt = time.Now()
+	}
 	return a.Analysis, nil
 }
 
@@ -204,27 +219,4 @@ func (a *analyzer) filterServices(names []string, matches func(service.Objective
 // servicesWithRTOBelow returns those of the named services that must recover in less than outage.
 func (a *analyzer) servicesWithRTOBelow(names []string, outage time.Duration) []string {
 	return a.filterServices(names, func(o service.Objectives) bool { return o.RTO > 0 && o.RTO < outage })
-}
-
-const (
-	// workSlice is the time after which the analysis pauses.
-	workSlice = 2 * time.Millisecond
-	// workPause is the length of that pause. Unlike runtime.Gosched, a pause lets the Go scheduler
-	// poll the network, and lets the kernel run another process.
-	workPause = 500 * time.Microsecond
-)
-
-// pacer interrupts a long computation, so that other work does not have to wait for the CPU.
-type pacer struct {
-	ctx       context.Context
-	resumedAt time.Time
-}
-
-// mayContinue pauses if that is due, and reports false once the context has ended.
-func (p *pacer) mayContinue() bool {
-	if time.Since(p.resumedAt) >= workSlice {
-		time.Sleep(workPause)
-		p.resumedAt = time.Now()
-	}
-	return p.ctx.Err() == nil
 }

@@ -146,8 +146,7 @@ func (item *Item) addFinding(f *finding) {
 func (a *Analysis) completeItem(item *Item) {
 	item.Clusters = sortDistinct(item.Clusters)
 	item.Related = sortDistinct(item.Related)
-	item.Services = sortDistinct(item.Services)
-	slices.SortFunc(item.Services, func(x, y string) int { return a.importance[x].position - a.importance[y].position })
+	item.Services = a.sortByImportance(item.Services)
 	item.Tier = a.config.Service(item.Services[0]).Tier
 	for _, name := range item.Services {
 		if impact := &a.config.Service(name).Impact; impact.CostPerHour > 0 {
@@ -159,6 +158,23 @@ func (a *Analysis) completeItem(item *Item) {
 	}
 	item.Text = strings.Replace(item.Text, "{clusters}", joinNames(item.Clusters), 1)
 	item.Text = strings.Replace(item.Text, "{services}", joinNames(item.Services), 1)
+}
+
+// sortByImportance removes the duplicates from a list of services, and sorts the list in place.
+func (a *Analysis) sortByImportance(services []string) []string {
+	if len(services) == 1 {
+		return services
+	}
+	// A list can have thousands of entries, and numbers sort much faster than names.
+	positions := make([]int, len(services))
+	for i, name := range services {
+		positions[i] = a.importance[name].position
+	}
+	services = services[:0]
+	for _, position := range sortDistinct(positions) {
+		services = append(services, a.rankedServices[position])
+	}
+	return services
 }
 
 // joinNames lists names for a sentence, as in "a, b and c" or "a, b, c and 4 more".
@@ -200,7 +216,8 @@ type importance struct {
 
 // rankServices returns the importance of each service. Production comes before non-production. Tiers
 // are ordered by their RTO, and then as in the configuration. Services without a tier come last.
-func rankServices(cfg *witness.Config) map[string]importance {
+// It also returns the names in that order.
+func rankServices(cfg *witness.Config) (map[string]importance, []string) {
 	tiers := slices.Clone(cfg.Tiers)
 	rto := func(t *witness.Tier) entry.Duration { return cmp.Or(t.RTO, entry.Duration(entry.Forever)) }
 	slices.SortStableFunc(tiers, func(x, y witness.Tier) int { return cmp.Compare(rto(&x), rto(&y)) })
@@ -223,10 +240,12 @@ func rankServices(cfg *witness.Config) map[string]importance {
 		return cmp.Or(classOf(x)-classOf(y), byCost, cmp.Compare(x.Name, y.Name))
 	})
 	ranks := make(map[string]importance, len(specs))
+	names := make([]string, len(specs))
 	for i, s := range specs {
 		ranks[s.Name] = importance{class: classOf(s), position: i}
+		names[i] = s.Name
 	}
-	return ranks
+	return ranks, names
 }
 
 // quoteArgument quotes a word for a shell if necessary. The label of a power feed, an uplink or a

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/manifest"
 	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/service/risk"
 )
 
@@ -456,6 +457,29 @@ func TestRiskStaysOpenWhileItIsUnknown(t *testing.T) {
 		must.Equal(t, isOpenLater(api.HardwareDegraded), true)
 		must.Equal(t, isOpenLater(api.HardwareUnknown), true)
 		must.Equal(t, isOpenLater(api.HardwareOK), false)
+	})
+}
+
+func TestRequestPreemptsPeriodicAnalysis(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "")
+		runner := risk.NewRunner(risk.Sources{StandbyLags: func(string) []recovery.StandbyLag {
+			time.Sleep(2 * time.Millisecond) // This is the work for one cluster.
+			return nil
+		}})
+		reconcile := func() { runner.Reconcile(t.Context(), f.node.View(), func(entry.Command) {}) }
+		reconcile()
+		periodic := runner.Latest()
+
+		time.Sleep(risk.RecordInterval)
+		go reconcile()
+		time.Sleep(periodic.Duration / 4)
+		requestedAt := time.Now()
+		requested := must.Get(runner.Analyze(t.Context(), f.node.View(), 0))(t)
+		must.Equal(t, requested.StartedAt.Equal(requestedAt), true, "the request must not wait or get older data")
+		must.Equal(t, requested.Duration < periodic.Duration/2, true, requested.Duration, periodic.Duration)
+		time.Sleep(time.Second)
+		must.Equal(t, runner.Latest() == requested, true, "the periodic job must reuse the requested analysis")
 	})
 }
 

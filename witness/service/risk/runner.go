@@ -2,6 +2,7 @@ package risk
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -18,36 +19,73 @@ type Runner struct {
 	sources Sources
 	// running contains a value while an analysis runs.
 	running chan struct{}
+	// preempt ends a periodic analysis, which receives from it during its pauses.
+	preempt chan struct{}
 	latest  atomic.Pointer[Analysis]
 	tracker risklog.Tracker // Only [Runner.Reconcile] uses the tracker.
 }
 
 // NewRunner returns a runner that reads the given sources.
 func NewRunner(sources Sources) *Runner {
-	return &Runner{sources: sources, running: make(chan struct{}, 1)}
+	return &Runner{sources: sources, running: make(chan struct{}, 1), preempt: make(chan struct{})}
 }
 
 // Latest returns the most recent analysis of an applied configuration, or nil if there is none.
 func (r *Runner) Latest() *Analysis { return r.latest.Load() }
 
-// Analyze returns an analysis of the view's configuration that ended at most maxAge before the call.
-// Concurrent calls therefore share one run. It returns an error only if ctx ends first.
+// Analyze returns an analysis of the view's configuration that is at most maxAge old. Concurrent
+// calls share one run. It returns an error only if ctx ends first.
 func (r *Runner) Analyze(ctx context.Context, v witness.View, maxAge time.Duration) (*Analysis, error) {
-	oldestEnd := time.Now().Add(-maxAge)
-	isUsable := func(a *Analysis) bool {
-		return a != nil && a.config == v.State.Config && a.StartedAt.Add(a.Duration).After(oldestEnd)
-	}
-	if latest := r.Latest(); isUsable(latest) {
+	since := time.Now().Add(-maxAge)
+	if latest := r.findRecent(v, since); latest != nil {
 		return latest, nil
 	}
 	if err := r.awaitTurn(ctx); err != nil {
 		return nil, err
 	}
 	defer r.endTurn()
-	if latest := r.Latest(); isUsable(latest) {
+	if latest := r.findRecent(v, since); latest != nil {
 		return latest, nil
 	}
 	analysis, err := Analyze(ctx, v, r.sources)
+	if err == nil {
+		r.latest.Store(analysis)
+	}
+	return analysis, err
+}
+
+// findRecent returns the latest analysis if it is of the view's configuration, and was current after
+// the given time. Otherwise it returns nil.
+func (r *Runner) findRecent(v witness.View, since time.Time) *Analysis {
+	if a := r.Latest(); a != nil && a.config == v.State.Config && a.currentAt.After(since) {
+		return a
+	}
+	return nil
+}
+
+// analyzeInBackground returns a recent analysis. Nobody waits for the result, so it works slowly,
+// unless a user requests an analysis in the meantime.
+func (r *Runner) analyzeInBackground(ctx context.Context, v witness.View) (*Analysis, error) {
+	const maxAge = RecordInterval / 3
+	if latest := r.findRecent(v, time.Now().Add(-maxAge)); latest != nil {
+		return latest, nil
+	}
+	select {
+	case r.running <- struct{}{}:
+	default:
+		return r.Analyze(ctx, v, maxAge)
+	}
+	analysis, err := r.runBackgroundTurn(ctx, v)
+	if errors.Is(err, errPreempted) {
+		return r.Analyze(ctx, v, maxAge)
+	}
+	return analysis, err
+}
+
+// runBackgroundTurn runs a slow analysis, and ends the turn that the caller has taken.
+func (r *Runner) runBackgroundTurn(ctx context.Context, v witness.View) (*Analysis, error) {
+	defer r.endTurn()
+	analysis, err := analyzeAtPace(ctx, v, r.sources, backgroundPace(len(v.State.Config.Clusters), r.preempt))
 	if err == nil {
 		r.latest.Store(analysis)
 	}
@@ -73,12 +111,16 @@ func (r *Runner) Preview(ctx context.Context, v witness.View, next *witness.Stat
 	return Compare(before, after), nil
 }
 
+// awaitTurn waits until no other analysis runs. It preempts a periodic analysis.
 func (r *Runner) awaitTurn(ctx context.Context) error {
-	select {
-	case r.running <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	for {
+		select {
+		case r.running <- struct{}{}:
+			return nil
+		case r.preempt <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 }
 
@@ -91,7 +133,7 @@ func (r *Runner) Reconcile(ctx context.Context, v witness.View, propose func(ent
 		r.latest.Store(nil)
 		return
 	}
-	analysis, err := r.Analyze(ctx, v, RecordInterval/3)
+	analysis, err := r.analyzeInBackground(ctx, v)
 	if err != nil {
 		return // The witness is shutting down.
 	}

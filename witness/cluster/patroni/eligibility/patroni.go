@@ -12,12 +12,14 @@ package eligibility
 import (
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // Cluster contains the parsed keys that Patroni wrote for one cluster. The zero value is a cluster
-// about which nothing is known yet. [Cluster.SetKey] fills it.
+// about which nothing is known yet. [Cluster.SetKey] fills it. Its maps are shared with other
+// clusters, and must not be modified.
 type Cluster struct {
 	Leader     string // Leader is the value of the leader key, or the last leader if the key is gone.
 	LeaderDown bool   // LeaderDown is true if the leader has failed and will write no more WAL.
@@ -106,9 +108,10 @@ func (c *Cluster) SetKey(key string, value []byte) {
 	case key == "leader":
 		c.Leader = string(value)
 	case key == "config":
-		c.Settings = parseSettings(value)
+		c.Settings = settingsCache.get(value)
 	case key == "sync":
-		c.Sync = parseSync(value)
+		c.Sync = syncCache.get(value)
+		c.Sync.Standbys = slices.Clone(c.Sync.Standbys) // Callers store this list in the state.
 	case key == "status":
 		var doc struct {
 			Optime looseValue `json:"optime"`
@@ -119,15 +122,10 @@ func (c *Cluster) SetKey(key string, value []byte) {
 	case key == "history":
 		c.Forks = parseHistory(value)
 	case key == "failsafe":
-		var doc map[string]any
-		if json.Unmarshal(value, &doc) == nil && doc != nil {
-			c.Failsafe = make(map[string]bool, len(doc))
-			for name := range doc {
-				c.Failsafe[name] = true
-			}
-		}
+		c.Failsafe = failsafeCache.get(value)
 	case strings.HasPrefix(key, "members/"):
-		m := parseMember(key[len("members/"):], value)
+		m := memberCache.get(value)
+		m.Name = key[len("members/"):]
 		if old := c.Member(m.Name); old != nil {
 			*old = m
 		} else {
@@ -204,6 +202,19 @@ func parseSync(value []byte) Sync {
 	return s
 }
 
+// parseFailsafe returns the members in the /failsafe key, or nil if the key is invalid.
+func parseFailsafe(value []byte) map[string]bool {
+	var doc map[string]any
+	if json.Unmarshal(value, &doc) != nil || doc == nil {
+		return nil
+	}
+	members := make(map[string]bool, len(doc))
+	for name := range doc {
+		members[name] = true
+	}
+	return members
+}
+
 // parseHistory parses the /history key, a JSON array of rows that start with a timeline and the WAL
 // position of its end. It returns nil if any row is invalid.
 func parseHistory(value []byte) (out []Fork) {
@@ -225,8 +236,9 @@ func parseHistory(value []byte) (out []Fork) {
 	return out
 }
 
-// parseMember parses a member key. An invalid key gives a member in the state "unreadable".
-func parseMember(name string, value []byte) Member {
+// parseMember parses the value of a member key, which does not contain the name. An invalid value
+// gives a member in the state "unreadable".
+func parseMember(value []byte) Member {
 	var doc struct {
 		Role        string `json:"role"`
 		State       string `json:"state"`
@@ -236,7 +248,7 @@ func parseMember(name string, value []byte) Member {
 		Version     string `json:"version"`
 		Tags        Tags   `json:"tags"`
 	}
-	m := Member{Name: name}
+	var m Member
 	if json.Unmarshal(value, &doc) != nil {
 		m.State = "unreadable"
 		return m
@@ -285,6 +297,6 @@ func (v Version) isAtLeast(major, minor, patch int) bool {
 // SameReplicaStatus reports whether two values of a member key agree in everything that makes the
 // member a replica for load balancers: its role, whether it is running, and its tags.
 func SameReplicaStatus(before, after []byte) bool {
-	m, n := parseMember("", before), parseMember("", after)
+	m, n := memberCache.get(before), memberCache.get(after)
 	return m.Role == n.Role && m.Running() == n.Running() && reflect.DeepEqual(m.Tags, n.Tags)
 }

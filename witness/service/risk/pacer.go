@@ -1,0 +1,70 @@
+package risk
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+const (
+	// workSlice is the time after which the analysis pauses.
+	workSlice = time.Millisecond
+	// minPause is the shortest pause. Unlike runtime.Gosched, a pause lets the Go scheduler poll the
+	// network, and lets the kernel run another process.
+	minPause = 250 * time.Microsecond
+
+	// backgroundTimePerCluster is the time over which a periodic analysis spreads the work for one
+	// cluster. That work takes less than 0.5 ms, so the analysis uses about 2% of one CPU core.
+	backgroundTimePerCluster = 20 * time.Millisecond
+	// maxBackgroundTime limits the spreading, so that the results are still recent.
+	maxBackgroundTime = 20 * time.Second
+)
+
+// errPreempted ends a periodic analysis when a user is waiting for one.
+var errPreempted = errors.New("a requested analysis has preempted the periodic analysis")
+
+// pace determines how fast an analysis runs. The zero value is as fast as possible.
+type pace struct {
+	timePerCluster time.Duration
+	// preempt ends the analysis when it delivers a value. It may be nil.
+	preempt <-chan struct{}
+}
+
+// backgroundPace returns the pace of a periodic analysis of the given number of clusters.
+func backgroundPace(clusters int, preempt <-chan struct{}) pace {
+	return pace{min(backgroundTimePerCluster, maxBackgroundTime/time.Duration(max(clusters, 1))), preempt}
+}
+
+// pacer interrupts a long computation, so that other work does not have to wait for the CPU.
+type pacer struct {
+	pace
+	ctx       context.Context
+	resumedAt time.Time
+	dueAt     time.Time // dueAt is when the work on the next cluster should start.
+	err       error     // err is the reason why the computation must end.
+}
+
+func newPacer(ctx context.Context, p pace) pacer {
+	now := time.Now()
+	return pacer{pace: p, ctx: ctx, resumedAt: now, dueAt: now}
+}
+
+// finishCluster records that one more cluster has been analyzed.
+func (p *pacer) finishCluster() { p.dueAt = p.dueAt.Add(p.timePerCluster) }
+
+// mayContinue pauses if that is due, and reports false once the computation must end.
+func (p *pacer) mayContinue() bool {
+	if p.err == nil && time.Since(p.resumedAt) >= workSlice {
+		select {
+		case <-time.After(max(minPause, time.Until(p.dueAt))):
+		case <-p.preempt:
+			p.err = errPreempted
+		case <-p.ctx.Done():
+		}
+		p.resumedAt = time.Now()
+	}
+	if p.err == nil {
+		p.err = p.ctx.Err()
+	}
+	return p.err == nil
+}
