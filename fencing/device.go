@@ -215,6 +215,8 @@ type Readiness struct {
 	// HostName is the name that the machine has reported to its BMC, if the settings do not
 	// identify the machine.
 	HostName string `json:"hostname,omitempty"`
+	// Placement is where the platform runs the VM. It is zero for a physical machine.
+	Placement Placement `json:"placement,omitzero"`
 }
 
 // NewReadiness returns a Readiness for the results of Device.Read. It records a non-nil err in
