@@ -34,6 +34,9 @@ func WithRemoteOnly(ctx context.Context) context.Context {
 	return context.WithValue(ctx, remoteOnlyKey{}, true)
 }
 
+// IsRemoteOnly reports whether ctx comes from [WithRemoteOnly].
+func IsRemoteOnly(ctx context.Context) bool { return ctx.Value(remoteOnlyKey{}) != nil }
+
 // CheckRemoteIP returns an [ErrPermanent] if a fence device must not be at an address, because the
 // address is local, link-local, multicast or that of a cloud metadata service. It checks the
 // addresses that this machine has at the time of the call.
@@ -110,7 +113,7 @@ func CheckAddress(text string) error {
 // meant for devices that an external program connects to. It checks nothing unless ctx comes from
 // [WithRemoteOnly].
 func ResolveAndCheckAddress(ctx context.Context, address string) error {
-	if ctx.Value(remoteOnlyKey{}) == nil {
+	if !IsRemoteOnly(ctx) {
 		return nil
 	}
 	if err := CheckAddress(address); err != nil {
@@ -138,7 +141,7 @@ func NewDialer(timeout time.Duration) *net.Dialer {
 // DialControl is a net.Dialer.ControlContext function that applies [CheckRemoteIP] if ctx comes
 // from [WithRemoteOnly]. Drivers pass it to libraries that open their own connections.
 func DialControl(ctx context.Context, _, address string, _ syscall.RawConn) error {
-	if ctx.Value(remoteOnlyKey{}) == nil {
+	if !IsRemoteOnly(ctx) {
 		return nil
 	}
 	ap, err := netip.ParseAddrPort(address)

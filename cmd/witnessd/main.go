@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
 	"github.com/quorate/quorate/cmd/witnessd/command"
+	"github.com/quorate/quorate/fencing/vm/remote"
 	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/doctor"
 )
@@ -23,6 +24,7 @@ func main() {
 	if filepath.Base(os.Args[0]) == cli.ProgramName { // On the appliance, witnessctl is a link to witnessd.
 		cli.Main(version)
 	}
+	remote.SetRelease(version)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := command.New(version).ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {

@@ -17,6 +17,8 @@ import (
 	"github.com/quorate/quorate/fencing/pdu"
 	"github.com/quorate/quorate/fencing/redfish"
 	"github.com/quorate/quorate/fencing/relay"
+	"github.com/quorate/quorate/fencing/vm"
+	"github.com/quorate/quorate/fencing/vm/remote"
 	"github.com/quorate/quorate/fencing/watchdog"
 	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/witness"
@@ -35,7 +37,7 @@ import (
 // All returns the fence drivers by name. node is the name of the local witness and lines gives
 // access to its GPIO lines, because a GPIO relay belongs to one witness.
 func All(node string, lines gpio.Lines) map[string]fence.Driver {
-	return map[string]fence.Driver{
+	all := map[string]fence.Driver{
 		"agent": func(settings map[string]string) (fencing.Device, error) { return agent.Open(settings) },
 		"gpio": func(settings map[string]string) (fencing.Device, error) {
 			return gpio.Open(settings, node, lines)
@@ -51,6 +53,17 @@ func All(node string, lines gpio.Lines) map[string]fence.Driver {
 			return redfish.OpenOutlets(settings)
 		},
 	}
+	for name := range vm.Parsers {
+		all[name] = func(settings map[string]string) (fencing.Device, error) { return remote.Open(name, settings) }
+	}
+	return all
+}
+
+// OpenFinder returns a finder for the platform of a VM driver. The settings need only the
+// platform's address and credentials. OpenFinder does not contact the platform, and the finder
+// needs no closing. To refuse local addresses, search with a context from [fencing.WithRemoteOnly].
+func OpenFinder(driver string, settings map[string]string) (fencing.VMFinder, error) {
+	return remote.OpenFinder(driver, settings)
 }
 
 // ManifestChecks returns all checks that a configuration must pass. checkDevice must return every

@@ -67,8 +67,17 @@ func (f *Fencer) CheckSettings(d host.Device) error {
 			return nil // The periodic device checks report a secret that this witness cannot decrypt.
 		}
 	}
-	_, err := driver(settings)
+	dev, err := driver(settings)
 	if f.AllowLocal {
+		return err
+	}
+	// A virtualization platform can have several servers.
+	if platform, ok := dev.(interface{ Addresses() []string }); ok && err == nil {
+		for _, address := range platform.Addresses() {
+			if addressErr := fencing.CheckAddress(address); addressErr != nil {
+				err = errors.Join(err, fmt.Errorf("%s: %w", d.Driver, addressErr))
+			}
+		}
 		return err
 	}
 	for _, key := range []string{"url", "address", "option.ip", "option.ipaddr"} {

@@ -1,0 +1,11 @@
+//go:build vmclients
+
+package main
+
+import (
+	"github.com/quorate/quorate/fencing/vm/remote"
+)
+
+// drivers has one entry for each entry of vm.Parsers. An entry has the form
+// "NAME": remote.NewDriver(NAME.New).
+var drivers = map[string]remote.Driver{}

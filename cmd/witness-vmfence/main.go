@@ -1,0 +1,51 @@
+//go:build vmclients
+
+// Command witness-vmfence runs the fence drivers for virtual machines and cloud instances. witnessd
+// starts it when such a device is first used. Package fencing/vm/remote defines the protocol.
+package main
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fencing/vm/remote"
+)
+
+// version is set by the build.
+var version = "dev"
+
+const helpText = `witness-vmfence runs the fence drivers for virtual machines and cloud instances.
+witnessd starts this program when it is needed. Install both in the same directory.
+To test a fence device, run 'witnessctl validate --online FILE'.
+
+Drivers: %s
+
+Flags:
+  --version   Print the version
+`
+
+func main() {
+	switch strings.Join(os.Args[1:], " ") {
+	case remote.ServeArgument:
+		responses := os.Stdout
+		os.Stdout = os.Stderr // Output of a client library must not corrupt the responses.
+		if err := remote.Serve(os.Stdin, responses, version, drivers); err != nil {
+			fmt.Fprintf(os.Stderr, "%s: %v\n", remote.ProgramName, err)
+			os.Exit(1)
+		}
+	case "--version":
+		fmt.Println(remote.ProgramName, version)
+	case "--help", "-h":
+		printHelp(os.Stdout)
+	default:
+		printHelp(os.Stderr)
+		os.Exit(2)
+	}
+}
+
+func printHelp(to *os.File) {
+	fmt.Fprintf(to, helpText, strings.Join(slices.Sorted(maps.Keys(drivers)), ", "))
+}
