@@ -22,7 +22,7 @@ help: ## list the targets
 
 build: ## build static binaries in bin/
 	@mkdir -p $(BIN)
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/...
+	CGO_ENABLED=0 $(GO) build -tags vmclients -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/...
 
 # The tests are built to run once: without inlining and debug information, they compile in half the time.
 # Many tests wait, so more packages run at once than there are CPU cores. With the default GOGC, the
@@ -111,7 +111,7 @@ endif
 image: ## build a reproducible appliance disk image for ARCH=amd64|arm64 or BOARD=rpi. FORMAT=qcow2|ova|vhdx builds a VM image
 	@mkdir -p out/bin-$(ARCH)
 	$(if $(BOARD),GO=$(GO) image/$(BOARD).sh out/$(BOARD),image/debian.sh $(ARCH) out/debian-$(ARCH))
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags vmclients -trimpath -buildvcs=false -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd ./cmd/witness-vmfence
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED_VERSION) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-compression-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
 
 image-test: ## test the appliance's clustering, upgrades and watchdog in QEMU (requires root, but not KVM)
@@ -123,7 +123,7 @@ image-test: ## test the appliance's clustering, upgrades and watchdog in QEMU (r
 
 oci: ## build a reproducible OCI container image for ARCH
 	@mkdir -p out/bin-$(ARCH)
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags vmclients -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-vmfence
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage -arch $(ARCH) -bin out/bin-$(ARCH) -version $(VERSION)
 
 release: ## build the release in out/release: archives, deb and rpm packages, OCI images, SBOMs and checksums

@@ -2,6 +2,7 @@ package image
 
 import (
 	"bytes"
+	"compress/gzip"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/image/vmfence"
 )
 
 // Appliance describes a bootable system that consists of a Debian kernel and the given programs,
@@ -24,6 +26,10 @@ type Appliance struct {
 	Programs         []File // The kernel starts /init first.
 	KernelArgs       string // KernelArgs is appended to the kernel command line.
 	CompressionLevel int    // CompressionLevel is the zstd level, from 1 to 22.
+
+	// VMFence is the program witness-vmfence, which stays on the disk until the witness uses it. If
+	// it is empty, the appliance cannot fence VMs.
+	VMFence []byte
 
 	SecureBoot *SecureBootKeys // If nil, the image is unsigned and does not boot under Secure Boot.
 }
@@ -105,17 +111,26 @@ func (a *Appliance) UKI() ([]byte, error) {
 	// The boot loader selects the newest version by this text, and not by the file name.
 	osRelease := fmt.Sprintf("ID=quorate\nNAME=Quorate\nPRETTY_NAME=\"Quorate %s\"\nVERSION_ID=%s\nIMAGE_VERSION=%s\n",
 		a.Version, a.versionNumber(), a.versionNumber())
-	uki, err := UKI(stub, []Section{
+	sections := []Section{
 		{".osrel", []byte(osRelease)},
 		{".cmdline", append([]byte(options), 0)},
 		{".uname", []byte(release)},
 		{".initrd", initramfs},
-		{".linux", kernel},
-	})
+	}
+	if len(a.VMFence) > 0 {
+		sections = append(sections, Section{vmfence.SectionName, a.compressVMFence()})
+	}
+	// The kernel must be the last section, because it may use the memory that follows it.
+	uki, err := UKI(stub, append(sections, Section{".linux", kernel}))
 	if err != nil {
 		return nil, err
 	}
 	return a.SecureBoot.signEFI(uki)
+}
+
+// compressVMFence returns witness-vmfence in the format that [vmfence.Unpack] reads.
+func (a *Appliance) compressVMFence() []byte {
+	return compressGzip(a.VMFence, min(max(a.CompressionLevel, gzip.BestSpeed), gzip.BestCompression))
 }
 
 // systemdBootPath returns the path of an EFI file of systemd-boot in the unpacked Debian packages.

@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/image/vmfence"
 )
 
 // Types of files in a mode, inode(7).
@@ -75,7 +77,7 @@ func (r *Initramfs) Bytes() ([]byte, error) {
 // buildInitramfs returns the zstd-compressed root file system of the appliance, which contains the
 // given kernel modules and the programs.
 func (a *Appliance) buildInitramfs(modules []File) ([]byte, error) {
-	archive, err := (&Initramfs{
+	root := &Initramfs{
 		Files: append(modules, a.Programs...),
 		Dirs:  []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/boot", "/data", "/var/lib"},
 		Links: map[string]string{
@@ -86,7 +88,13 @@ func (a *Appliance) buildInitramfs(modules []File) ([]byte, error) {
 			"/sbin/poweroff":   "/init",
 			"/sbin/reboot":     "/init", // The kernel runs these two programs.
 		},
-	}).Bytes()
+	}
+	if len(a.VMFence) > 0 {
+		checksum := File{Path: vmfence.ChecksumPath, Mode: 0o644, Data: vmfence.Checksum(a.VMFence)}
+		root.Files = append(root.Files, checksum)
+		root.Links[vmfence.LauncherPath] = "/init"
+	}
+	archive, err := root.Bytes()
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/quorate/quorate/image/vmfence"
 )
 
 // SDCard describes the SD card image for a Raspberry Pi. The Pi's firmware does not support EFI. It
@@ -88,9 +90,12 @@ func (a *Appliance) PiSystemImage(partsDir string) ([]byte, error) {
 				strings.TrimSpace("console=tty1 console=serial0,115200 "+kernelOptions+" "+a.KernelArgs) + "\n",
 			),
 		},
-		{Path: "/kernel8.img", Data: compressGzip(kernel)},
+		{Path: "/kernel8.img", Data: compressGzip(kernel, gzip.BestCompression)},
 		{Path: "/initramfs8", Data: root},
 	}, files...)
+	if len(a.VMFence) > 0 {
+		files = append(files, File{Path: vmfence.PiPath, Data: a.compressVMFence()})
+	}
 	return a.buildSystemFAT(files)
 }
 
@@ -205,10 +210,10 @@ func (c *SDCard) Write(file string) error {
 		})
 }
 
-// compressGzip returns data in gzip format. It cannot fail, because it writes to memory.
-func compressGzip(data []byte) []byte {
+// compressGzip returns data in gzip format. With a valid level, it cannot fail.
+func compressGzip(data []byte, level int) []byte {
 	var buf bytes.Buffer
-	zw, _ := gzip.NewWriterLevel(&buf, gzip.BestCompression)
+	zw, _ := gzip.NewWriterLevel(&buf, level)
 	_, _ = zw.Write(data)
 	_ = zw.Close()
 	return buf.Bytes()

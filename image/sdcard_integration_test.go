@@ -5,6 +5,7 @@ package image
 import (
 	"bytes"
 	"encoding/binary"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/image/vmfence"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -55,6 +57,7 @@ func TestSDCardImage(t *testing.T) {
 		Created:          time.Unix(1_700_000_000, 0),
 		CompressionLevel: 1,
 		Programs:         []File{{"/init", 0o755, []byte("program")}},
+		VMFence:          []byte("VM drivers"),
 	}
 	system := must.Get(a.PiSystemImage(from))(t)
 	c := must.Get(a.SDCard(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")}))(t)
@@ -99,6 +102,8 @@ func TestSDCardImage(t *testing.T) {
 	if got != "kernel/overlays/rpi-poe.dtbokernel/LICENSE.linux" {
 		t.Errorf("files: %q", got)
 	}
+	compressed := strings.NewReader(read("68", vmfence.PiPath))
+	must.NoError(t, vmfence.Unpack(io.Discard, compressed, vmfence.Checksum(a.VMFence)))
 	part := filepath.Join(t.TempDir(), "system")
 	must.WriteFile(t, part, system)
 	runTool(t, "fsck.vfat", "-n", part)

@@ -103,16 +103,21 @@ func runDiskCommand(args []string) error {
 	return buildUEFIImage(appliance, *out, signer, bootFiles, formats)
 }
 
-// addPrograms adds the init program and witnessd from binDir to the appliance.
+// addPrograms adds the init program, witnessd and witness-vmfence from binDir to the appliance.
 func addPrograms(appliance *image.Appliance, binDir string) error {
-	for from, to := range map[string]string{"witness-init": "/init", "witnessd": "/bin/witnessd"} {
-		data, err := os.ReadFile(filepath.Join(binDir, from))
+	programs := map[string][]byte{}
+	for _, name := range []string{"witness-init", "witnessd", "witness-vmfence"} {
+		data, err := os.ReadFile(filepath.Join(binDir, name))
 		if err != nil {
 			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make image`. Cause: %w",
 				err)
 		}
-		appliance.Programs = append(appliance.Programs, image.File{Path: to, Mode: 0o755, Data: data})
+		programs[name] = data
 	}
+	appliance.Programs = append(appliance.Programs,
+		image.File{Path: "/init", Mode: 0o755, Data: programs["witness-init"]},
+		image.File{Path: "/bin/witnessd", Mode: 0o755, Data: programs["witnessd"]})
+	appliance.VMFence = programs["witness-vmfence"]
 	return nil
 }
 

@@ -11,6 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	// The appliance and the container have no CA certificates. A system's own CAs take precedence.
+	_ "golang.org/x/crypto/x509roots/fallback"
+
 	"github.com/quorate/quorate/fencing/vm/remote"
 )
 

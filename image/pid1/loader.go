@@ -5,6 +5,7 @@ package pid1
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -29,6 +30,8 @@ type bootLoader interface {
 	rebootArgument() string
 	// variantID returns the VARIANT_ID (see os-release(5)) that updates for this machine must have.
 	variantID() string
+	// readVMFence calls read with the compressed witness-vmfence of the running version.
+	readVMFence(read func(io.Reader) error) error
 }
 
 // findLoader returns the boot loader of this machine. boot is the device of the boot partition. If

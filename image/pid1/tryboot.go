@@ -44,6 +44,7 @@ type partitionStorage interface {
 // trybootLoader implements bootLoader for the Raspberry Pi.
 type trybootLoader struct {
 	running string // running is the running version.
+	disk    string // disk is the device of a partition without its number.
 	dir     string // dir contains autoboot.txt.
 	open    func(part int) (partitionStorage, error)
 	staged  atomic.Bool // The other partition has a version that the next boot should try.
@@ -54,6 +55,7 @@ func newTryboot(boot string) *trybootLoader {
 	disk := strings.TrimSuffix(boot, "1")
 	return &trybootLoader{
 		running: update.NormalizeVersion(version),
+		disk:    disk,
 		dir:     bootDir,
 		open: func(part int) (partitionStorage, error) {
 			f, err := os.OpenFile(disk+strconv.Itoa(part), os.O_RDWR, 0)

@@ -44,6 +44,8 @@ const (
 	RequestChange = "change"
 	// RequestConfirm carries the ID of a trial to confirm, and returns the hw.Trial.
 	RequestConfirm = "confirm"
+	// RequestUnpackVMFence makes the program witness-vmfence available until the next boot.
+	RequestUnpackVMFence = "unpack-vmfence"
 )
 
 // SetupState holds the settings that a new machine received before its setup page started, and the

@@ -35,6 +35,9 @@ const guestIP = "10.0.2.15"
 func TestAppliance(t *testing.T) {
 	requireQEMU(t)
 	a := newAppliance(t, "v9.1.0")
+	if *full { // The client libraries take minutes to compile.
+		a.VMFence = buildProgram(t, a.Version, "-tags", "vmclients", "../../cmd/witness-vmfence")
+	}
 	files, client := initWitnessFiles(t, "w1", guestIP)
 	disk, size := flashDisk(t, a, files...)
 	began := time.Now()
