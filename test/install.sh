@@ -30,6 +30,7 @@ packages="$packages $vip_manager"
 	qemu-utils cloud-image-utils
 	rsyslog rsyslog-gnutls dnsmasq-base
 	openssh-client openssh-server
+	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients dbus-daemon polkitd
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage
 	ansible-core python3-urllib3
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd

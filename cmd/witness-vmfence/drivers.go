@@ -3,9 +3,12 @@
 package main
 
 import (
+	"github.com/quorate/quorate/fencing/vm/libvirt"
 	"github.com/quorate/quorate/fencing/vm/remote"
 )
 
 // drivers has one entry for each entry of vm.Parsers. An entry has the form
 // "NAME": remote.NewDriver(NAME.New).
-var drivers = map[string]remote.Driver{}
+var drivers = map[string]remote.Driver{
+	"libvirt": remote.NewDriver(libvirt.New),
+}

@@ -26,7 +26,9 @@ const (
 type Parser func(settings map[string]string, purpose Purpose) (Config, error)
 
 // Parsers holds the parser of each driver, by the name of the driver.
-var Parsers = map[string]Parser{}
+var Parsers = map[string]Parser{
+	"libvirt": ParseLibvirt,
+}
 
 // Device is what each driver implements. Its TimingOverrides method starts from [Config.Timing].
 type Device interface {

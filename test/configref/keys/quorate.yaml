@@ -263,6 +263,47 @@
 - key: devices[].settings(ipmi).name
   like: devices[].settings(redfish).name
 
+- key: devices[].settings(libvirt)
+  text: Powers off a QEMU/KVM virtual machine through libvirt.
+- key: devices[].settings(libvirt).url
+  text: The libvirt URI of every hypervisor on which the VM can run, separated by commas. All must use the same transport, which is `qemu+ssh`, `qemu+tls`, `qemu+tcp` or `qemu+unix`. With SSH and Unix sockets, `?socket=PATH` selects another socket than `/run/libvirt/libvirt-sock`.
+  required: true
+  example: qemu+ssh://kvm1.example.org/system
+- key: devices[].settings(libvirt).uuid
+  text: The UUID of the VM, as shown by `virsh domuuid NAME`.
+  required: true
+  example: 6f1c2a9e-3b7d-4e58-9a10-5c2d8e7f4b31
+- key: devices[].settings(libvirt).user
+  text: The SSH account on the hypervisors. It is required for `qemu+ssh`.
+  typical: true
+  example: fence
+- key: devices[].settings(libvirt).password
+  text: The SSH password of `user`. `qemu+ssh` requires this setting or `client_key`.
+  typical: true
+  example: CHANGE-ME
+- key: devices[].settings(libvirt).host_keys
+  text: The SSH host keys of the hypervisors, one on each line, as `ssh-keyscan` prints them. They are required for `qemu+ssh`.
+  typical: true
+  example: kvm1.example.org ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g
+- key: devices[].settings(libvirt).client_key
+  text: The private key in PEM format, without a passphrase. It is the SSH key of `user`, or the key of `client_cert`.
+  example: "-----BEGIN OPENSSH PRIVATE KEY----- …"
+- key: devices[].settings(libvirt).client_cert
+  text: The TLS client certificate in PEM format. It is required for `qemu+tls`.
+  example: "-----BEGIN CERTIFICATE----- …"
+- key: devices[].settings(libvirt).ca
+  text: The certificate of the CA that has signed the certificates of the hypervisors, in PEM format. It is required for `qemu+tls`.
+  example: "-----BEGIN CERTIFICATE----- …"
+- key: devices[].settings(libvirt).insecure
+  text: Allows `qemu+tcp`, which is neither encrypted nor authenticated. An attacker on the network path can then falsely report that the VM is off.
+  example: true
+- key: devices[].settings(libvirt).call_timeout
+  text: How long a hypervisor may take to accept the login and to report the state of the VM.
+  default: 4s
+  example: 10s
+- key: devices[].settings(libvirt).name
+  like: devices[].settings(redfish).name
+
 - key: devices[].settings(pdu)
   text: "Switches off the outlets of a PDU with SNMP. If your PDU is not among the values of `model`, set `model: custom` and configure the PDU's SNMP OIDs."
 - key: devices[].settings(pdu).address

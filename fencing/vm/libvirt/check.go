@@ -1,0 +1,139 @@
+//go:build vmclients
+
+package libvirt
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+
+	"github.com/quorate/quorate/fencing"
+)
+
+// domainDetails holds what only Check needs to know about the VM on one hypervisor.
+type domainDetails struct {
+	hostname   string // hostname is set only if the VM is active on the hypervisor.
+	persistent bool
+	autostart  bool
+}
+
+// Check implements [fencing.Device].
+func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
+	ctx, cancel := d.withCallTimeout(ctx)
+	defer cancel()
+	details := make([]domainDetails, len(d.hypervisors))
+	s := d.surveyHypervisors(ctx)
+	reading, err := d.interpretSurvey(s)
+	readiness := fencing.Readiness{Reading: reading}
+
+	// A hypervisor that does not respond may have used up the time, and is reason enough to fail.
+	errs := s.errs
+	if errors.Join(errs...) == nil {
+		errs = d.runOnAll(func(i int, h *hypervisor) error {
+			return d.query(ctx, h, func() (err error) {
+				if err := checkWritable(h.client); err != nil {
+					return err
+				}
+				details[i], err = readDetails(h.client, s.statuses[i])
+				return err
+			})
+		})
+		readiness.AddError(err)
+	}
+	for _, err := range errs {
+		if isPermanent(err) {
+			readiness.AddError(fmt.Errorf("the VM cannot be fenced. Problem with %w", err))
+		} else if err != nil {
+			readiness.AddError(fmt.Errorf("the VM cannot be confirmed off until every hypervisor responds. "+
+				"Repair the hypervisor, or remove it from `url` if the VM cannot run there.\n%w", err))
+		}
+	}
+	if readiness.Ready() {
+		d.addWarnings(&readiness, s.statuses, details)
+	}
+	for i, status := range s.statuses {
+		// During a migration, the VM is paused on one of its two hypervisors.
+		if status.isActive() && (readiness.Placement.Hypervisor == "" || status.powerState() == fencing.PowerOn) {
+			readiness.Placement.Hypervisor = details[i].hostname
+		}
+	}
+	return readiness, err
+}
+
+// checkWritable returns an error if the connection is read-only. It sends a destroy for a random
+// UUID, which no VM has. libvirt refuses a read-only connection before it looks for the VM.
+//
+// polkit's rules are evaluated only for an existing VM, so they cannot be checked in this way.
+func checkWritable(client *golibvirt.Libvirt) error {
+	absent := golibvirt.Domain{Name: "quorate-privilege-check", ID: -1}
+	_, _ = rand.Read(absent.UUID[:]) // crypto/rand.Read never fails.
+	if err := client.DomainDestroy(absent); !golibvirt.IsNotFound(err) {
+		return err
+	}
+	return nil
+}
+
+// readDetails returns the details of a VM on one hypervisor. They are zero if the VM is not there.
+func readDetails(client *golibvirt.Libvirt, status domainStatus) (domainDetails, error) {
+	var details domainDetails
+	if !status.exists {
+		return details, nil
+	}
+	var autostart int32
+	persistent, err := client.DomainIsPersistent(status.domain)
+	if err == nil {
+		autostart, err = client.DomainGetAutostart(status.domain)
+	}
+	// libvirt resolves its host name, so this call can wait for DNS. Fencing must not depend on it.
+	if err == nil && status.isActive() {
+		details.hostname, err = client.ConnectGetHostname()
+	}
+	details.persistent = persistent != 0
+	details.autostart = autostart != 0
+	if golibvirt.IsNotFound(err) {
+		return domainDetails{}, nil
+	}
+	return details, err
+}
+
+// addWarnings adds a warning for each way in which the VM could run again after a power-off, or
+// could not be started.
+func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStatus, details []domainDetails) {
+	name := d.vmName
+	isAnyActive := slices.ContainsFunc(statuses, domainStatus.isActive)
+	var runningOn []string
+	for i, h := range d.hypervisors {
+		status := statuses[i]
+		if status.powerState() == fencing.PowerOn {
+			runningOn = append(runningOn, h.Label)
+		}
+		if details[i].autostart {
+			readiness.AddWarning("the VM would start again when its hypervisor boots, even after it was fenced. "+
+				"Run `virsh autostart --disable %s` on %s", name, h.Label)
+		}
+		if status.saved {
+			readiness.AddWarning("the VM has saved memory, from which it could resume as an outdated primary. "+
+				"Fencing discards that memory. To discard it now, run `virsh managedsave-remove %s` on %s",
+				name, h.Label)
+		}
+		if status.isActive() && !details[i].persistent {
+			readiness.AddWarning("the VM is transient, so its hypervisor forgets it when it is fenced. "+
+				"Quorate could not start it there again, and may be unable to confirm an interrupted power-off. "+
+				"Define %s on %s, and migrate it with `--persistent`", name, h.Label)
+		}
+		if !isAnyActive && status.isShutOffAs(golibvirt.DomainShutoffMigrated) {
+			readiness.AddWarning("the VM may be running on a hypervisor that Quorate does not know. "+
+				"It has migrated away from %s, and runs on none of the listed hypervisors. "+
+				"Check that `url` lists every hypervisor", h.Label)
+		}
+	}
+	if len(runningOn) > 1 {
+		readiness.AddWarning("the VM is running on several hypervisors (%s), and fencing would stop all of them. "+
+			"If one is a copy, give it a new UUID", strings.Join(runningOn, ", "))
+	}
+}

@@ -1,0 +1,161 @@
+//go:build vmclients
+
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/vm"
+)
+
+// Off implements [fencing.Device]. It destroys the VM on every hypervisor, and discards its saved
+// memory, so that the VM cannot resume as a primary.
+func (d *Device) Off(ctx context.Context) error {
+	changed := make([]bool, len(d.hypervisors))
+	errs := d.runOnAll(func(i int, h *hypervisor) (err error) {
+		changed[i], err = d.stopOn(ctx, h)
+		return err
+	})
+	// The following readings show any hypervisor on which the command has failed.
+	if slices.Contains(changed, true) {
+		d.destroyed = true
+		return nil
+	}
+	// ErrPermanent and ErrNotSent promise that nothing was executed, so any other error has priority.
+	for _, err := range errs {
+		if err != nil && !isPermanent(err) && !errors.Is(err, fencing.ErrNotSent) {
+			return err
+		}
+	}
+	if i := slices.IndexFunc(errs, isPermanent); i >= 0 {
+		return errs[i]
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	return fencing.ErrAlreadyInState
+}
+
+// stopOn destroys the VM on one hypervisor, and removes its managed save image. changed is true if
+// there was a QEMU process or an image.
+func (d *Device) stopOn(ctx context.Context, h *hypervisor) (changed bool, err error) {
+	var domain golibvirt.Domain
+	lookupCtx, cancel := d.withCallTimeout(ctx)
+	defer cancel()
+	err = d.query(lookupCtx, h, func() (err error) {
+		domain, err = h.client.DomainLookupByUUID(d.config.UUID)
+		return err
+	})
+	if golibvirt.IsNotFound(err) {
+		return false, nil
+	}
+	if err != nil || h.client == nil {
+		return false, fencing.WrapNotSent(errors.Join(err, lookupCtx.Err()))
+	}
+
+	ctx, cancel = context.WithTimeoutCause(ctx, vm.LibvirtDestroyLimit, fmt.Errorf(
+		"the VM did not stop within %v, so its storage may be blocked", vm.LibvirtDestroyLimit))
+	defer cancel()
+	err = h.call(ctx, func() (err error) {
+		if changed, err = h.destroyDomain(domain); err != nil {
+			return err
+		}
+		saved, err := h.client.DomainHasManagedSaveImage(domain, 0)
+		if err == nil && saved != 0 {
+			err = h.client.DomainManagedSaveRemove(domain, 0)
+			changed = changed || err == nil
+		}
+		return err
+	})
+	if golibvirt.IsNotFound(err) {
+		return changed, nil
+	}
+	return changed, markUnanswered(err)
+}
+
+// destroyDomain ends the QEMU process of the VM, and reports whether there was one. It never uses
+// libvirt's graceful mode, which cannot end a frozen process.
+func (h *hypervisor) destroyDomain(domain golibvirt.Domain) (bool, error) {
+	if h.stoppingSince.IsZero() {
+		h.stoppingSince = time.Now()
+	}
+	err := h.client.DomainDestroy(domain)
+	if err != nil && !hasCode(err, golibvirt.ErrOperationInvalid, golibvirt.ErrNoDomain) {
+		return false, err
+	}
+	h.recordStopped()
+	return err == nil, nil
+}
+
+// recordStopped notes that the hypervisor has just reported that it has no QEMU process for the VM.
+func (h *hypervisor) recordStopped() {
+	if !h.stoppingSince.IsZero() && time.Since(h.stoppingSince) > vm.LibvirtDestroyLimit {
+		h.stalled = true
+	}
+	h.stoppingSince = time.Time{}
+}
+
+// markUnanswered wraps the error of a command in [fencing.ErrNoResponse], unless libvirt has sent
+// that error.
+func markUnanswered(err error) error {
+	if err == nil || isResponse(err) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", fencing.ErrNoResponse, err)
+}
+
+// On implements [fencing.Device]. It boots the VM on one hypervisor, and never resumes saved memory.
+// It requires a response from every hypervisor, so that the VM cannot run twice.
+func (d *Device) On(ctx context.Context) error {
+	s := d.surveyHypervisors(ctx)
+	if err := errors.Join(s.errs...); err != nil {
+		return fencing.WrapNotSent(err)
+	}
+	if err := d.checkIdentity(s); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(s.statuses, domainStatus.isActive) {
+		return fencing.ErrAlreadyInState
+	}
+	best := 0
+	for i, status := range s.statuses {
+		if status.rankForStart() > s.statuses[best].rankForStart() {
+			best = i
+		}
+	}
+	if !s.statuses[best].exists {
+		return newPermanentError("the VM cannot be started, because it was transient and no longer exists. " +
+			"Create it again with the tool that created it")
+	}
+	h := d.hypervisors[best]
+	if err := d.connect(ctx, h); err != nil {
+		return fencing.WrapNotSent(h.wrapError(err))
+	}
+	d.destroyed = false
+	return h.wrapError(markUnanswered(h.call(ctx, func() error {
+		_, err := h.client.DomainCreateWithFlags(s.statuses[best].domain, uint32(golibvirt.DomainStartForceBoot))
+		return err
+	})))
+}
+
+// rankForStart is higher for a hypervisor on which the VM is more likely to have run last.
+func (s domainStatus) rankForStart() int {
+	switch {
+	case !s.exists:
+		return 0
+	case s.saved:
+		return 4
+	case s.isShutOffAs(golibvirt.DomainShutoffMigrated):
+		return 1
+	case s.isShutOffAs(golibvirt.DomainShutoffUnknown):
+		return 2
+	}
+	return 3
+}

@@ -1,0 +1,226 @@
+//go:build vmclients
+
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/vm"
+)
+
+// domainStatus is what one hypervisor reports about a VM, which libvirt calls a domain.
+type domainStatus struct {
+	exists bool // The other fields are zero if the hypervisor does not know the VM.
+	domain golibvirt.Domain
+	state  golibvirt.DomainState
+	reason int32
+	// saved is true if the VM is shut off and has a managed save image, from which its next start
+	// would resume.
+	saved bool
+}
+
+var (
+	stateNames = map[golibvirt.DomainState]string{
+		golibvirt.DomainRunning: "running", golibvirt.DomainBlocked: "blocked", golibvirt.DomainPaused: "paused",
+		golibvirt.DomainShutdown: "in shutdown", golibvirt.DomainShutoff: "shut off",
+		golibvirt.DomainCrashed: "crashed", golibvirt.DomainPmsuspended: "suspended",
+	}
+	shutoffReasonNames = map[golibvirt.DomainShutoffReason]string{
+		golibvirt.DomainShutoffShutdown: "shutdown", golibvirt.DomainShutoffDestroyed: "destroyed",
+		golibvirt.DomainShutoffCrashed: "crashed", golibvirt.DomainShutoffMigrated: "migrated",
+		golibvirt.DomainShutoffSaved: "saved", golibvirt.DomainShutoffFailed: "failed",
+	}
+)
+
+// isActive reports whether the hypervisor may have a QEMU process for the VM.
+func (s domainStatus) isActive() bool { return s.exists && s.state != golibvirt.DomainShutoff }
+
+// isShutOffAs reports whether the VM is shut off for the given reason. libvirt forgets the reason
+// when it restarts, so no decision about fencing may depend on it.
+func (s domainStatus) isShutOffAs(reason golibvirt.DomainShutoffReason) bool {
+	return s.state == golibvirt.DomainShutoff && golibvirt.DomainShutoffReason(s.reason) == reason
+}
+
+// powerState returns the state of the VM as far as this one hypervisor is concerned.
+func (s domainStatus) powerState() fencing.PowerState {
+	switch {
+	case !s.isActive() && !s.saved:
+		return fencing.PowerOff
+	case s.state == golibvirt.DomainRunning || s.state == golibvirt.DomainBlocked:
+		return fencing.PowerOn
+	case stateNames[s.state] != "":
+		return fencing.PowerTransition
+	}
+	return fencing.PowerUnknown
+}
+
+// String describes the status in the terms of virsh.
+func (s domainStatus) String() string {
+	name, reason := stateNames[s.state], shutoffReasonNames[golibvirt.DomainShutoffReason(s.reason)]
+	switch {
+	case !s.exists:
+		return "not defined"
+	case name == "":
+		return fmt.Sprintf("state %d", s.state)
+	case s.saved:
+		return "saved"
+	case !s.isActive() && reason != "":
+		return name + " (" + reason + ")"
+	}
+	return name
+}
+
+// readStatus returns the status of a VM on one hypervisor.
+func readStatus(client *golibvirt.Libvirt, uuid golibvirt.UUID) (domainStatus, error) {
+	s := domainStatus{exists: true}
+	var state, saved int32
+	var err error
+	if s.domain, err = client.DomainLookupByUUID(uuid); err == nil {
+		state, s.reason, err = client.DomainGetState(s.domain, 0)
+		s.state = golibvirt.DomainState(state)
+	}
+	if err == nil && !s.isActive() {
+		saved, err = client.DomainHasManagedSaveImage(s.domain, 0)
+		s.saved = saved != 0
+	}
+	if golibvirt.IsNotFound(err) {
+		return domainStatus{}, nil
+	}
+	return s, err
+}
+
+// survey holds the responses of all hypervisors, in the order of the settings. A status is zero if
+// its error is not nil.
+type survey struct {
+	statuses []domainStatus
+	errs     []error
+}
+
+// combineStates returns the state of a VM from its state on each hypervisor.
+func combineStates(states []fencing.PowerState) fencing.PowerState {
+	for _, state := range []fencing.PowerState{fencing.PowerOn, fencing.PowerTransition, fencing.PowerUnknown} {
+		if slices.Contains(states, state) {
+			return state
+		}
+	}
+	return fencing.PowerOff
+}
+
+// surveyHypervisors asks all hypervisors for the status of the VM.
+//
+// The hypervisors respond at different times. A VM can thus migrate from a hypervisor that has yet
+// to respond to one that already has, and be missed. If no hypervisor has the VM running or saved,
+// all are therefore asked a second time.
+func (d *Device) surveyHypervisors(ctx context.Context) survey {
+	ctx, cancel := d.withCallTimeout(ctx)
+	defer cancel()
+	s := d.surveyOnce(ctx)
+	isLive := func(status domainStatus) bool { return status.powerState() != fencing.PowerOff }
+	if errors.Join(s.errs...) == nil && !slices.ContainsFunc(s.statuses, isLive) {
+		s = d.surveyOnce(ctx)
+	}
+	return s
+}
+
+// surveyOnce asks each hypervisor once, and updates what the device remembers about the VM.
+func (d *Device) surveyOnce(ctx context.Context) survey {
+	statuses := make([]domainStatus, len(d.hypervisors))
+	errs := d.runOnAll(func(i int, h *hypervisor) error {
+		return d.query(ctx, h, func() error {
+			status, err := readStatus(h.client, d.config.UUID)
+			if err != nil {
+				return err
+			}
+			statuses[i] = status
+			if !status.isActive() {
+				h.recordStopped()
+			}
+			return nil
+		})
+	})
+	for _, status := range statuses {
+		if status.exists {
+			d.vmName = status.domain.Name
+		}
+		if status.isActive() {
+			d.destroyed = false
+		}
+	}
+	return survey{statuses: statuses, errs: errs}
+}
+
+// Read implements [fencing.Device]. The VM is off if every hypervisor responds, none has it active
+// or saved, and the VM is known to exist.
+func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
+	return d.interpretSurvey(d.surveyHypervisors(ctx))
+}
+
+// interpretSurvey returns the results of Read for a survey.
+func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
+	reading := fencing.Reading{
+		State:       fencing.PowerUnknown,
+		At:          time.Now(),
+		Device:      d.Name(),
+		Identity:    strings.TrimSpace(d.vmName + " " + formatUUID(d.config.UUID)),
+		OffEvidence: fencing.EvidenceObservedOff,
+	}
+	var states []fencing.PowerState
+	var descriptions []string
+	isAnyUnreachable := false
+	for i, h := range d.hypervisors {
+		state, description := s.statuses[i].powerState(), s.statuses[i].String()
+		switch {
+		case isResponse(s.errs[i]):
+			state, description = fencing.PowerUnknown, errors.Unwrap(s.errs[i]).Error()
+		case s.errs[i] != nil:
+			state, description = fencing.PowerUnknown, "no response"
+			isAnyUnreachable = true
+		case state == fencing.PowerOff && h.stalled:
+			state = fencing.PowerUnknown
+			description = fmt.Sprintf("not stopped within %v, so a write may be pending", vm.LibvirtDestroyLimit)
+		}
+		states = append(states, state)
+		descriptions = append(descriptions, h.Label+": "+description)
+	}
+	reading.Raw = strings.Join(descriptions, ", ")
+
+	// A VM that is active on one hypervisor gets its command even if another one is unreachable.
+	// Otherwise an unreachable hypervisor is an error, so that the next fencing level starts soon.
+	state := combineStates(states)
+	err := errors.Join(s.errs...)
+	if isPermanent(err) || (state == fencing.PowerUnknown && isAnyUnreachable) {
+		return reading, err
+	}
+	if err := d.checkIdentity(s); err != nil {
+		return reading, err
+	}
+	reading.State = state
+	return reading, nil
+}
+
+// checkIdentity returns a permanent error if the UUID belongs to no VM, or to VMs with different
+// names.
+func (d *Device) checkIdentity(s survey) error {
+	uuid := formatUUID(d.config.UUID)
+	first := slices.IndexFunc(s.statuses, func(status domainStatus) bool { return status.exists })
+	if first < 0 && !d.destroyed && errors.Join(s.errs...) == nil {
+		return newPermanentError("no hypervisor has a VM with the UUID %s. Compare `uuid` with the output of "+
+			"`virsh domuuid NAME`, and check that `url` lists every hypervisor on which the VM can run", uuid)
+	}
+	for i, status := range s.statuses {
+		if status.exists && status.domain.Name != s.statuses[first].domain.Name {
+			return newPermanentError("the UUID %s is ambiguous. It belongs to %s on %s and to %s on %s. "+
+				"Undefine the outdated VM, or give the copy a new UUID", uuid,
+				s.statuses[first].domain.Name, d.hypervisors[first].Label, status.domain.Name, d.hypervisors[i].Label)
+		}
+	}
+	return nil
+}
