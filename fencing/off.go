@@ -34,7 +34,7 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 		if ctx.Err() != nil {
 			break
 		}
-		runs := op.runLevel(ctx, i+1, level, PowerOff)
+		runs := op.runOffLevel(ctx, i+1, host.Levels[i:])
 		if kind, ok := op.confirmLevel(runs); ok {
 			return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
 				"%s is confirmed off. Fencing level %d (%s) reported off %s.",
@@ -70,7 +70,7 @@ type operation struct {
 
 func newOperation(host Host, t Timing) *operation {
 	return &operation{
-		timing:        t.withDefaults(),
+		timing:        host.operationTiming(t),
 		beforeCommand: host.BeforeCommand,
 		histories:     host.Histories,
 		evidence:      Evidence{Host: clipText(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},

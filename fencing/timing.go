@@ -7,7 +7,8 @@ import (
 
 // Timing holds every deadline and interval of an operation. A field that is zero takes its default.
 type Timing struct {
-	// OperationTimeout limits the whole operation, with all levels. The default is 60 s.
+	// OperationTimeout limits the whole operation, with all levels. The default is 60 s, or 75 s
+	// if a device has a longer OffAttemptTimeout of its own.
 	OperationTimeout time.Duration
 	// OffAttemptTimeout limits one device, from the first contact until Off is confirmed. The
 	// default is 20 s.
@@ -69,10 +70,10 @@ func (t Timing) withDefaults() Timing {
 // program that takes a second to start, a cloud that takes a minute to stop a machine, and a device
 // that refreshes its states only every few seconds.
 //
-// The nonzero fields that TimingOverrides returns apply to this device alone, and the operation
-// keeps its OperationTimeout. The method is called again after the device's first response. A
-// device that has shown by then that it can tell the off phase of a reboot from a lasting Off may
-// return a shorter Linger.
+// The nonzero fields that TimingOverrides returns apply to this device alone. The device still has
+// to fit into the OperationTimeout, and to leave time for the later fencing levels. The method is
+// called again after the device's first response. A device that has shown by then that it can tell
+// the off phase of a reboot from a lasting Off may return a shorter Linger.
 type TimingOverrider interface {
 	Device
 	// TimingOverrides returns the times that differ for this device. The other fields are zero.
