@@ -20,6 +20,8 @@ FAST_COMPILE := -gcflags='all=-l -dwarf=false'
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
 
+# Only witness-vmfence and its drivers have the build tag vmclients. Without the tag, Go skips them and
+# their large client libraries.
 build: ## build static binaries in bin/
 	@mkdir -p $(BIN)
 	CGO_ENABLED=0 $(GO) build -tags vmclients -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/...
@@ -39,8 +41,9 @@ check: lint ## run the linters, and check the architecture rules and the links i
 docs: ## build the documentation site in out/site, and check its spelling and search (installs Debian packages as root)
 	test/docs/site.sh
 
-cross: ## compile the released programs for 32-bit ARM, where some system types are narrower
-	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build $(FAST_COMPILE) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness
+VMFENCE ?= ./cmd/witness-vmfence
+cross: ## compile the released programs for 32-bit ARM, where some system types are narrower (VMFENCE= omits witness-vmfence)
+	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build -tags vmclients $(FAST_COMPILE) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness $(VMFENCE)
 
 # The linter is not in go.mod, so that its dependencies do not reach programs that import the client.
 GOLANGCI_VERSION := v2.12.2
@@ -55,7 +58,7 @@ fmt: $(GOLANGCI) ## format the Go files
 	$(GOLANGCI) fmt
 
 vulncheck: ## check the dependencies for known vulnerabilities (requires access to the Go vulnerability database)
-	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(PKGS)
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -tags vmclients $(PKGS)
 
 raft-long: ## run the complete Raft fault injection tests, of which `make test` runs a subset
 	CGO_ENABLED=0 $(GO) test ./witness/consensus -args -long
@@ -71,7 +74,7 @@ sim-mutations: ## revert each safety fix in a temporary build, and check that th
 fuzz: ## run each fuzz test for FUZZTIME (default 10s)
 	@set -e; for t in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' $$t/*_test.go | sed 's/func //' | sort -u); do \
-	    echo "== $$t $$f"; $(GO) test $$t -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME); done; done
+	    echo "== $$t $$f"; $(GO) test -tags vmclients $$t -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME); done; done
 
 nightly: ## run the long fuzz, random input, PDU, Raft, race and simulator tests
 	$(MAKE) fuzz FUZZTIME=10m
@@ -88,7 +91,7 @@ run: ## start the demo environment, keep it running, and print commands to try
 	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
 	$(BIN)/witness-demo --stay
 
-integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|dns|security|api|tenants|onboarding|patronistack|pairs|recovery|services|alerts|webui|peers|sample|all
+integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|virtual|dns|security|api|tenants|onboarding|patronistack|pairs|recovery|services|alerts|webui|peers|sample|all
 	test/integration.sh $(RUN)
 
 bench: ## run the benchmarks against comparable software, or against the commit AGAINST=rev. SHORT=1 shortens them. Writes out/bench.jsonl (requires root)

@@ -26,9 +26,9 @@ fi
 dpkg -i ./quorate_*_"$arch".deb ./quorate-agent_*_"$arch".deb >/dev/null
 [ "$(stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail "the data directory has the wrong owner or mode"
 pgrep -x witnessd -u quorate >/dev/null && fail "the package has started the witness"
-for program in witnessd witnessctl witness-agent fence_witness; do $program --version; done
+for program in witnessd witnessctl witness-vmfence witness-agent fence_witness; do $program --version; done
 /usr/lib/ocf/resource.d/quorate/lease meta-data | grep -q '<resource-agent name="lease"'
-man -w witnessctl-doctor witness-agent witness-agent-run fence_witness witnessd >/dev/null
+man -w witnessctl-doctor witness-agent witness-agent-run fence_witness witnessd witness-vmfence >/dev/null
 
 print_step "creating a cluster of one witness"
 export HOME=$home XDG_CONFIG_HOME=$home

@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 export SOURCE_DATE_EPOCH CGO_ENABLED=0 LC_ALL=C TZ=UTC
 umask 022
 
-programs="witnessd witnessctl witness-agent fence_witness"
+programs="witnessd witnessctl witness-vmfence witness-agent fence_witness"
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 rm -rf "$OUT"
@@ -35,6 +35,7 @@ GOBIN=$stage/tool $GO install -trimpath "$CYCLONEDX" # An SBOM includes the hash
 $GO build -o "$stage/tool/" ./cmd/mkimage ./cmd/witnessctl
 $GO test -count=1 ./cmd/witnessd/command ./cmd/witnessctl/cli ./cmd/witness-agent ./witness/agent/fenceagent \
 	-run '^TestManPages?$' -man "$stage/man" >/dev/null
+cp image/package/witness-vmfence.8 "$stage/man/"
 gzip -n9 "$stage"/man/*
 for shell in bash zsh fish; do "$stage/tool/witnessctl" completion $shell >"$stage/completion/witnessctl.$shell"; done
 gzip -n9c CHANGELOG.md >"$stage/changelog.gz"
@@ -47,7 +48,7 @@ done
 build_architecture() {
 	local arch=$1 bin=$stage/$1/bin name=quorate-${VERSION#v}-linux-$1
 	mkdir -p "$bin" "$stage/$arch/sbom"
-	GOCACHE=$BUILD_CACHE GOOS=linux GOARCH=$arch GOARM=7 $GO build -trimpath -buildvcs=false \
+	GOCACHE=$BUILD_CACHE GOOS=linux GOARCH=$arch GOARM=7 $GO build -tags vmclients -trimpath -buildvcs=false \
 		-ldflags "-s -w -buildid= -X main.version=$dated_version" -o "$bin/" $(printf './cmd/%s ' $programs)
 	for program in $programs; do
 		"$stage/tool/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$VERSION" \

@@ -27,7 +27,7 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 test/install.sh
 suites="test/etcd test/pacemaker test/fencing fencing/redfish test/qdevice test/patroni test/pairs/valkey test/pairs/mariadb"
-suites="$suites test/disasters/..."
+suites="$suites test/disasters/... test/virtual/..."
 [ -z "${AGAINST:-}${SHORT:-}" ] || suites="test/etcd test/patroni"
 if [ -n "${SHORT:-}" ]; then
 	: "${QUORATE_BENCH_RUNS:=3}" "${QUORATE_BENCH_PARTS:=idle,load,json,watch,leases,failover,power-loss}"
@@ -37,5 +37,5 @@ export QUORATE_BENCH_AGAINST="${AGAINST:-}"
 # The programs are also built without cgo, so the packages that the tests share are compiled once.
 export CGO_ENABLED=0
 for suite in $suites; do
-	"${GO:-go}" test -p 1 -vet=off -tags integration -count=1 -timeout 120m -run '^TestBench' -v "./$suite"
+	"${GO:-go}" test -p 1 -vet=off -tags integration,vmclients -count=1 -timeout 120m -run '^TestBench' -v "./$suite"
 done

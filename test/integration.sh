@@ -28,6 +28,10 @@ go=${GO:-go}
 # The chroots have no C compiler. Turning cgo off here too lets them reuse the build cache.
 export CGO_ENABLED=0
 
+# Files with these build tags are not part of `make test`.
+tags=integration,vmclients
+tag_pattern='^//go:build (integration|vmclients)'
+
 # prepare_chroot creates the chroot of a Debian release, or waits for the process that is creating it.
 prepare_chroot() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$1" >/dev/null; }
 
@@ -35,7 +39,7 @@ prepare_chroot() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/roo
 if [ "${1:-}" = --part ]; then
 	peers=$2 package=$3 log=$(mktemp -p "$QUORATE_PROGRAMS") result=ok
 	prepare_chroot "$peers"
-	set -- "$go" test -v -vet=off -tags integration -count=1 -timeout "${PART_TIMEOUT:-60m}" -run "^($4)\$" "$package"
+	set -- "$go" test -v -vet=off -tags $tags -count=1 -timeout "${PART_TIMEOUT:-60m}" -run "^($4)\$" "$package"
 	[ "$peers" = here ] || set -- test/root.sh "$peers" -- "$@"
 	start_time=$(date +%s)
 	"$@" >"$log" 2>&1 || result=FAIL
@@ -61,7 +65,7 @@ fi
 find_packages() {
 	for directory in "$@"; do
 		if [ -d "$directory" ]; then
-			grep -rl --include='*_test.go' '^//go:build integration' "$directory" | xargs -r -n1 dirname
+			grep -rlE --include='*_test.go' "$tag_pattern" "$directory" | xargs -r -n1 dirname
 		fi
 	done | sort -u | sed 's#^#./#'
 }
@@ -82,7 +86,12 @@ default_to_serial() { export AT_A_TIME="${AT_A_TIME:-1}"; }
 case $suite in
 all | sample) found=$everything ;;
 etcd) found=$(find_packages test/etcd witness/kv witness/etcdapi) ;;
-fencing) found=$(find_packages test/fencing fencing) ;;
+fencing) found=$(find_packages test/fencing fencing | grep -v '^\./fencing/vm') ;;
+virtual)
+	found=$(find_packages test/virtual fencing/vm cmd/witness-vmfence)
+	enable_full_run
+	default_to_serial
+	;;
 dns) found=$(find_packages test/dns dnsfailover) ;;
 pacemaker)
 	found=$(find_packages test/pacemaker test/qdevice witness/cluster/corosync witness/agent/qdevice \
@@ -145,7 +154,7 @@ exclusive_tests='TestTenantsDoNotAffectFailover|TestManyLeases'
 # the other tests of these packages.
 list_parts() {
 	for package in $3; do
-		names=$(grep -l '^//go:build integration' "$package"/*_test.go |
+		names=$(grep -lE "$tag_pattern" "$package"/*_test.go |
 			xargs grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' |
 			sed 's/^func //; /^TestMain$/d' | grep -xE "${TESTS:-$2}" || true)
 		for name in $(echo "$names" | grep -xE "$exclusive_tests"); do echo "8 $1 $package $name"; done
@@ -226,8 +235,12 @@ for peers in $(echo "$list" | cut -d' ' -f1 | sort -u); do prepare_chroot "$peer
 # running tests for CPU time.
 "$go" build -buildvcs=false -o "$QUORATE_PROGRAMS" ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent \
 	./cmd/fence_witness ./cmd/witness-demo ./test/cmd/...
+# The client libraries of the VM platforms take minutes to compile, so the other suites skip them.
+if echo "$list" | grep -qE ' \./(test/virtual|fencing/vm)'; then
+	"$go" build -buildvcs=false -tags vmclients -o "$QUORATE_PROGRAMS" ./cmd/witness-vmfence
+fi
 # shellcheck disable=SC2046 # The list is meant to be split.
-"$go" list -export -test -tags integration $(echo "$list" | cut -d' ' -f2 | sort -u) >/dev/null
+"$go" list -export -test -tags $tags $(echo "$list" | cut -d' ' -f2 | sort -u) >/dev/null
 printf '%5d s  to install and compile\n' $(($(date +%s) - start_time)) >"$QUORATE_PROGRAMS/times"
 
 failed=0

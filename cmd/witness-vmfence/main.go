@@ -22,7 +22,7 @@ var version = "dev"
 
 const helpText = `witness-vmfence runs the fence drivers for virtual machines and cloud instances.
 witnessd starts this program when it is needed. Install both in the same directory.
-To test a fence device, run 'witnessctl validate --online FILE'.
+To test a fence device, run 'witnessctl config validate -f FILE --online'.
 
 Drivers: %s
 

@@ -34,6 +34,9 @@ var builtPackages sync.Map
 // Build returns the path of the binary for a command of this module, such as "cmd/witnessd". The
 // script test/integration.sh builds the commands for all suites, and sets QUORATE_PROGRAMS to their
 // directory. Without that variable, Build compiles the command into out/lab/bin.
+//
+// All commands are in one directory, so a witness finds witness-vmfence once a test has called Build
+// for that command.
 func Build(t testing.TB, pkg string) string {
 	t.Helper()
 	if dir := os.Getenv("QUORATE_PROGRAMS"); dir != "" {
@@ -42,7 +45,7 @@ func Build(t testing.TB, pkg string) string {
 	dir := filepath.Join(ModuleRoot(t), "out", "lab", "bin")
 	defer lockDir(t, dir).Close()
 	if _, done := builtPackages.Load(pkg); !done {
-		runShell(t, `go build -buildvcs=false -o "$1" "./$2"`, dir, pkg)
+		runShell(t, `go build -buildvcs=false -tags vmclients -o "$1" "./$2"`, dir, pkg)
 		builtPackages.Store(pkg, true)
 	}
 	return filepath.Join(dir, filepath.Base(pkg))

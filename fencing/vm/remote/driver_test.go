@@ -18,6 +18,8 @@ import (
 	"github.com/quorate/quorate/fencing/vm"
 )
 
+const abandonChildArgument = "abandon-child"
+
 // TestMain runs the test binary as the child, or as a witness that starts a child and exits.
 func TestMain(m *testing.M) {
 	vm.Parsers["test"] = func(settings map[string]string, purpose vm.Purpose) (vm.Config, error) {
@@ -30,7 +32,7 @@ func TestMain(m *testing.M) {
 	case ServeArgument:
 		build := func(config testConfig) *testDevice { return &testDevice{config: config} }
 		_ = Serve(os.Stdin, os.Stdout, "v1", map[string]Driver{"test": NewDriver(build)})
-	case "abandon-child":
+	case abandonChildArgument:
 		shared.findPath = os.Executable
 		dev, _ := Open("test", map[string]string{"dir": "/nonexistent"})
 		reading, _ := dev.Read(context.Background())

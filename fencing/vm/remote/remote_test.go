@@ -257,7 +257,7 @@ func TestIdleChildIsStopped(t *testing.T) {
 }
 
 func TestSuspendedChildEndsWithItsParent(t *testing.T) {
-	output := must.Get(exec.Command(must.Get(os.Executable())(t), "abandon-child").Output())(t)
+	output := must.Get(exec.Command(must.Get(os.Executable())(t), abandonChildArgument).Output())(t)
 	pid := must.Get(strconv.Atoi(string(output)))(t)
 	must.Equal(t, pid > 0, true)
 	waitUntil(t, "the child has exited", func() bool { return hasProcessState(pid, "XZ") })
