@@ -56,6 +56,8 @@ nav:
           - DRBD and storage: guides/storage.md
           - Custom services: guides/custom-services.md
       - guides/fence-devices.md
+      - guides/fence-ec2.md
+      - guides/failover-between-regions.md
       - Route clients:
           - guides/client-routing.md
           - guides/dns-zones.md

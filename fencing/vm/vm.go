@@ -28,6 +28,7 @@ type Parser func(settings map[string]string, purpose Purpose) (Config, error)
 // Parsers holds the parser of each driver, by the name of the driver.
 var Parsers = map[string]Parser{
 	"libvirt": ParseLibvirt,
+	"ec2":     ParseEC2,
 }
 
 // Device is what each driver implements. Its TimingOverrides method starts from [Config.Timing].

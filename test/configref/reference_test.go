@@ -16,6 +16,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/quorate/quorate/fencing/vm"
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent"
@@ -38,6 +39,9 @@ func TestSettingsOfFenceDriversInTheirREADMEs(t *testing.T) {
 		file := repository + "fencing/" + k.driver + "/README.md"
 		if k.driver == "redfish-outlet" {
 			file = repository + "fencing/redfish/OUTLETS.md"
+		}
+		if vm.Parsers[k.driver] != nil {
+			file = repository + "fencing/vm/" + k.driver + "/README.md"
 		}
 		before, rest, _ := strings.Cut(string(must.ReadFile(t, file)), begin)
 		_, after, found := strings.Cut(rest, end)

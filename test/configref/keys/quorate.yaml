@@ -508,6 +508,41 @@
 - key: devices[].settings(gpio).name
   like: devices[].settings(redfish).name
 
+- key: devices[].settings(ec2)
+  text: Stops an Amazon EC2 instance without shutting down its operating system. Set either `access_key` and `secret`, or `instance_role`. The driver does not read AWS environment variables or profile files.
+- key: devices[].settings(ec2).region
+  text: The AWS region of the instance.
+  required: true
+  example: eu-west-1
+- key: devices[].settings(ec2).instance_id
+  text: The ID of the instance.
+  required: true
+  example: i-0123456789abcdef0
+- key: devices[].settings(ec2).access_key
+  text: The AWS access key ID.
+  typical: true
+  example: AKIAIOSFODNN7EXAMPLE
+- key: devices[].settings(ec2).secret
+  text: The AWS secret access key.
+  typical: true
+  example: CHANGE-ME
+- key: devices[].settings(ec2).instance_role
+  text: Uses the IAM role of the EC2 instance on which the witness runs, through IMDSv2. It cannot be combined with an access key, `url`, `ca_file` or `cert_sha256`.
+  example: true
+- key: devices[].settings(ec2).allow_instance_store_loss
+  text: Allows the driver to stop an instance whose type has local disks (an instance store). Every power-off, including a test, erases those disks.
+  example: true
+- key: devices[].settings(ec2).url
+  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use the compatible API of another cloud, because it may execute the dry run of a stop.
+  default_text: the standard endpoint of `region`
+  example: https://ec2.eu-west-1.api.aws
+- key: devices[].settings(ec2).ca_file
+  like: devices[].settings(redfish).ca_file
+- key: devices[].settings(ec2).cert_sha256
+  like: devices[].settings(redfish).cert_sha256
+- key: devices[].settings(ec2).name
+  like: devices[].settings(redfish).name
+
 - key: devices[].settings(manual)
   text: Tells an operator how to power the host off by hand. The driver switches nothing. The operator confirms the power-off with `witnessctl fence confirm-off`.
 - key: devices[].settings(manual).instructions

@@ -1,0 +1,80 @@
+//go:build vmclients
+
+package ec2
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/aws/smithy-go"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+)
+
+// permanentError is a [fencing.ErrPermanent] whose text can be shown to an operator unchanged.
+type permanentError string
+
+func (e permanentError) Error() string { return string(e) }
+func (e permanentError) Unwrap() error { return fencing.ErrPermanent }
+
+func newPermanentError(format string, args ...any) error {
+	return permanentError(fmt.Sprintf(format, args...))
+}
+
+func isPermanent(err error) bool { return errors.Is(err, fencing.ErrPermanent) }
+
+// errorCode returns the code of an error response, or "" if err is not an error response of EC2.
+func errorCode(err error) string {
+	if response, ok := errors.AsType[smithy.APIError](err); ok {
+		return response.ErrorCode()
+	}
+	return ""
+}
+
+// explainError converts an error of the SDK, which may be nil, to an error for the operator.
+func (d *Device) explainError(action string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if permanent, ok := errors.AsType[permanentError](err); ok {
+		return permanent
+	}
+	if metadata, ok := errors.AsType[metadataError](err); ok {
+		return metadata
+	}
+	response, ok := errors.AsType[smithy.APIError](err)
+	if !ok {
+		return fmt.Errorf("no valid response from the EC2 API in %s\n%w", d.config.Region, errors.Unwrap(err))
+	}
+	code, message := response.ErrorCode(), textutil.TruncateDetail(response.ErrorMessage())
+	switch code {
+	case "AuthFailure", "SignatureDoesNotMatch", "InvalidClientTokenId", "RequestExpired", "OptInRequired":
+		// The message is omitted, because it can quote the request with its session token.
+		return newPermanentError("EC2 rejected the credentials (%s). Check the access key or the instance role, "+
+			"the clock of the witness, and that the region %s is enabled for the account", code, d.config.Region)
+	case "UnauthorizedOperation":
+		return newPermanentError("the IAM permission ec2:%s is missing. Add it to the policy of the IAM user or role",
+			action)
+	case "InvalidInstanceID.NotFound", "InvalidInstanceID.Malformed":
+		return d.newNotFoundError()
+	case "OperationNotPermitted", "UnsupportedOperation":
+		if strings.Contains(message, "disableApiStop") {
+			return d.newStopProtectionError()
+		}
+		return newPermanentError("EC2 does not allow %s for %s\n%s: %s", action, d.config.InstanceID, code, message)
+	}
+	return fmt.Errorf("the EC2 request %s failed\n%w", action, &smithy.GenericAPIError{Code: code, Message: message})
+}
+
+func (d *Device) newNotFoundError() error {
+	return newPermanentError("the instance %s was not found in %s, so its power state is unknown. "+
+		"Check `instance_id` and `region`, and that the credentials belong to the AWS account of the instance",
+		d.config.InstanceID, d.config.Region)
+}
+
+func (d *Device) newStopProtectionError() error {
+	return newPermanentError("%[1]s cannot be fenced, because stop protection is on. "+
+		"Run `aws ec2 modify-instance-attribute --instance-id %[1]s --no-disable-api-stop`", d.config.InstanceID)
+}
