@@ -58,6 +58,7 @@ nav:
       - guides/fence-devices.md
       - guides/fence-ec2.md
       - guides/failover-between-regions.md
+      - guides/fence-proxmox.md
       - Route clients:
           - guides/client-routing.md
           - guides/dns-zones.md

@@ -5,6 +5,7 @@ package main
 import (
 	"github.com/quorate/quorate/fencing/vm/ec2"
 	"github.com/quorate/quorate/fencing/vm/libvirt"
+	"github.com/quorate/quorate/fencing/vm/proxmox"
 	"github.com/quorate/quorate/fencing/vm/remote"
 )
 
@@ -13,4 +14,5 @@ import (
 var drivers = map[string]remote.Driver{
 	"ec2":     remote.NewDriver(ec2.New),
 	"libvirt": remote.NewDriver(libvirt.New),
+	"proxmox": remote.NewDriver(proxmox.New),
 }

@@ -29,6 +29,7 @@ type Parser func(settings map[string]string, purpose Purpose) (Config, error)
 var Parsers = map[string]Parser{
 	"libvirt": ParseLibvirt,
 	"ec2":     ParseEC2,
+	"proxmox": ParseProxmox,
 }
 
 // Device is what each driver implements. Its TimingOverrides method starts from [Config.Timing].

@@ -401,6 +401,43 @@
 - key: devices[].settings(pdu).name
   like: devices[].settings(redfish).name
 
+- key: devices[].settings(proxmox)
+  text: Stops a QEMU VM through the API of Proxmox VE. To choose how the certificates of the nodes are verified, set at most one of `cert_sha256`, `ca_file` and `insecure`.
+- key: devices[].settings(proxmox).url
+  text: The URLs of up to 8 nodes of one Proxmox VE cluster, separated by commas. The default port is 8006.
+  required: true
+  example: https://pve1.example.org
+- key: devices[].settings(proxmox).token_id
+  text: The ID of the API token, as `USER@REALM!NAME`.
+  required: true
+  example: quorate@pve!fence
+- key: devices[].settings(proxmox).token
+  text: The secret of the API token.
+  required: true
+  example: CHANGE-ME
+- key: devices[].settings(proxmox).vmid
+  text: The number of the VM.
+  required: true
+  example: 101
+- key: devices[].settings(proxmox).uuid
+  text: The SMBIOS UUID of the VM, which `qm config VMID` shows in the line `smbios1`. If the VM has another UUID, the driver sends no power command.
+  required: true
+  example: 5c1f0a52-7e0b-4c55-9a41-0d6f3b8e2a17
+- key: devices[].settings(proxmox).cert_sha256
+  text: The SHA-256 fingerprints of the certificates of the nodes, in the order of `url` and separated by commas. A single fingerprint applies to all nodes.
+  example: 4f0c6d1e8a7b42c39d5e0f1a2b3c4d5e6f708192a3b4c5d6e7f8091a2b3c4d5e
+- key: devices[].settings(proxmox).ca_file
+  like: devices[].settings(redfish).ca_file
+- key: devices[].settings(proxmox).insecure
+  text: Accepts any certificate. An attacker on the network can then read the token and fake a power-off, which can cause split-brain.
+  example: true
+- key: devices[].settings(proxmox).dial_timeout
+  like: devices[].settings(redfish).dial_timeout
+- key: devices[].settings(proxmox).call_timeout
+  like: devices[].settings(redfish).call_timeout
+- key: devices[].settings(proxmox).name
+  like: devices[].settings(redfish).name
+
 - key: devices[].settings(relay)
   text: Switches off the outputs of a relay or power strip that has an HTTP API. To choose how the relay's certificate is verified, set at most one of `cert_sha256`, `ca_file` and `insecure`.
 - key: devices[].settings(relay).model

@@ -1,0 +1,136 @@
+//go:build vmclients
+
+package proxmox
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/quorate/quorate/fencing"
+)
+
+// Check implements [fencing.Device]. It sends only GET requests.
+func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
+	d.current, d.location = nil, nil
+	probes := d.probeEndpoints(ctx, func() {})
+	var o observation
+	err := d.selectEndpoint(probes)
+	if err == nil {
+		o, err = d.observeVM(ctx)
+	}
+	if err != nil {
+		ready, _ := fencing.NewReadiness(d.newReading(observation{state: fencing.PowerUnknown}), err)
+		checkEndpoints(&ready, probes, err)
+		return ready, err
+	}
+	vmid, config := d.config.VMID, d.location.config
+	ready := fencing.Readiness{Reading: d.newReading(o)}
+	if o.status.Status == "running" {
+		ready.Placement.Hypervisor = d.location.Node
+	}
+	checkEndpoints(&ready, probes, nil)
+	ready.AddError(d.current.checkPrivilege(ctx, "VM.PowerMgmt", fmt.Sprintf("/vms/%d", vmid)))
+	ready.AddError(o.checkStoppable(vmid))
+	if o.status.isHAResource() {
+		ready.AddWarning("VM %d is an HA resource, so Proxmox VE restarts it on another node if its node fails. "+
+			"Fencing can also take 30 s. Run `ha-manager remove vm:%[1]d`", vmid)
+	}
+	if config.textOf("onboot") == "1" {
+		ready.AddWarning("VM %d starts whenever its node boots, even if it was fenced. "+
+			"Make sure that its database never starts as a primary, or run `qm set %[1]d --onboot 0`", vmid)
+	}
+	if script := config.textOf("hookscript"); script != "" {
+		ready.AddWarning("VM %d has a hook script, which can delay fencing. "+
+			"Make sure that %s returns quickly and never starts the VM", vmid, script)
+	}
+	if err := d.checkBackupJobs(ctx, &ready); err != nil {
+		ready.AddWarning("It is unknown whether backup jobs lock VM %d, because they could not be read.\n%v", vmid, err)
+	}
+	return ready, nil
+}
+
+// checkEndpoints adds the problems of the configured nodes, except for an error that was reported.
+func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported error) {
+	var first *probeResult
+	for _, probe := range probes {
+		switch {
+		case probe.err != nil && errors.Is(reported, probe.err):
+		case probe.err != nil:
+			// The text of AddError has no marker for permanent errors.
+			var cause fencing.Readiness
+			cause.AddError(probe.err)
+			ready.AddWarning("The node at %s cannot be used for fencing.\n%s", probe.endpoint.host, cause.Errors[0])
+		case first == nil:
+			first = &probe
+		case probe.membership.cluster != first.membership.cluster:
+			ready.AddError(fmt.Errorf("the wrong VM could be fenced, because %s and %s belong to different "+
+				"clusters. List only the nodes of one cluster in `url`", first.endpoint.host, probe.endpoint.host))
+		}
+	}
+	if len(probes) == 1 && first != nil && len(first.membership.online) > 1 {
+		ready.AddWarning("Fencing fails whenever %s is down, even if the VM runs on another node. "+
+			"Add the other nodes of the cluster to `url`", first.endpoint.host)
+	}
+}
+
+// backupJob is a scheduled backup. It selects its guests by Pool, by VMIDs or by All, in this order.
+type backupJob struct {
+	ID       string      `json:"id"`
+	Schedule string      `json:"schedule"`
+	Enabled  json.Number `json:"enabled"`
+	Node     string      `json:"node"`
+	Pool     string      `json:"pool"`
+	VMIDs    string      `json:"vmid"`
+	All      json.Number `json:"all"`
+	Exclude  string      `json:"exclude"`
+}
+
+// mayInclude reports whether the job backs the guest up. It also returns true if the job backs up
+// a pool and the guest's pool is unknown.
+func (j backupJob) mayInclude(guest resource) bool {
+	isListed := func(list string) bool {
+		isSeparator := func(r rune) bool { return strings.ContainsRune(",; ", r) }
+		return slices.Contains(strings.FieldsFunc(list, isSeparator), strconv.Itoa(guest.VMID))
+	}
+	switch {
+	case j.Enabled == "0", j.Node != "" && j.Node != guest.Node:
+		return false
+	case j.Pool != "":
+		return guest.Pool == "" || guest.Pool == j.Pool
+	case j.VMIDs != "":
+		return isListed(j.VMIDs)
+	}
+	return j.All == "1" && !isListed(j.Exclude)
+}
+
+// checkBackupJobs adds a warning for each scheduled backup that may lock the VM.
+func (d *Device) checkBackupJobs(ctx context.Context, ready *fencing.Readiness) error {
+	guest := d.location.resource
+	jobs, err := fetchData[[]backupJob](ctx, d.current, "/cluster/backup")
+	if err != nil {
+		return err
+	}
+	jobs = slices.DeleteFunc(jobs, func(job backupJob) bool { return !job.mayInclude(guest) })
+	isUncertain := func(job backupJob) bool { return job.Pool != "" && guest.Pool == "" }
+	if slices.ContainsFunc(jobs, isUncertain) {
+		omitted, err := fetchData[[]resource](ctx, d.current, "/cluster/backup-info/not-backed-up")
+		if err != nil || slices.ContainsFunc(omitted, func(r resource) bool { return r.VMID == guest.VMID }) {
+			return err
+		}
+	}
+	for _, job := range jobs {
+		condition := ""
+		if isUncertain(job) {
+			condition = ", if the VM is in the pool " + job.Pool
+		}
+		ready.AddWarning("VM %d cannot be fenced while it is being backed up. The job %s (schedule %q) locks it%s. "+
+			"Exclude the VM from the job, and back up the database instead",
+			guest.VMID, job.ID, job.Schedule, condition)
+	}
+	return nil
+}

@@ -1,0 +1,207 @@
+//go:build vmclients
+
+package proxmox
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/panics"
+)
+
+// membership is the view that a node with quorum has of its cluster.
+type membership struct {
+	// cluster is the name of the cluster, or of the node if it belongs to no cluster.
+	cluster string
+	online  map[string]bool
+}
+
+// readMembership returns an error unless the node has quorum. A node without quorum serves an old
+// copy of the configuration, in which it may own a stopped VM that now runs on another node.
+func (e *endpoint) readMembership(ctx context.Context) (membership, error) {
+	entries, err := fetchData[[]struct {
+		Type    string      `json:"type"`
+		Name    string      `json:"name"`
+		Quorate json.Number `json:"quorate"`
+		Online  json.Number `json:"online"`
+	}](ctx, e, "/cluster/status")
+	if err != nil {
+		return membership{}, err
+	}
+	m := membership{online: map[string]bool{}}
+	hasQuorum := false
+	for _, entry := range entries {
+		switch entry.Type {
+		case "cluster":
+			m.cluster, hasQuorum = entry.Name, entry.Quorate == "1"
+		case "node":
+			m.online[entry.Name] = entry.Online == "1"
+		}
+	}
+	if m.cluster == "" && len(entries) == 1 {
+		// A cluster node whose corosync has not started responds like a standalone node. Only the
+		// corosync configuration tells them apart.
+		configured, err := fetchData[[]struct{}](ctx, e, "/cluster/config/nodes")
+		if err != nil {
+			return membership{}, err
+		}
+		m.cluster, hasQuorum = entries[0].Name, len(configured) == 0
+	}
+	if !hasQuorum {
+		return membership{}, fmt.Errorf("the Proxmox VE node at %s has no quorum. Run `pvecm status` on it", e.host)
+	}
+	return m, nil
+}
+
+// probeResult is the response of one configured node.
+type probeResult struct {
+	endpoint   *endpoint
+	membership membership
+	err        error
+}
+
+// probeEndpoints queries all configured nodes concurrently. It calls onQuorum, possibly
+// concurrently, for each node that has quorum.
+func (d *Device) probeEndpoints(ctx context.Context, onQuorum func()) []probeResult {
+	results := make([]probeResult, len(d.endpoints))
+	var group panics.Group
+	for i, e := range d.endpoints {
+		group.Go(func() {
+			m, err := e.readMembership(ctx)
+			results[i] = probeResult{endpoint: e, membership: m, err: err}
+			if err == nil {
+				onQuorum()
+			}
+		})
+	}
+	group.Wait()
+	return results
+}
+
+// selectEndpoint makes the first node with quorum the current endpoint. If there is none, the error
+// is permanent only if every node has failed permanently.
+func (d *Device) selectEndpoint(results []probeResult) error {
+	for _, result := range results {
+		if result.err == nil {
+			d.current = result.endpoint
+			return nil
+		}
+	}
+	for _, result := range results {
+		if !errors.Is(result.err, fencing.ErrPermanent) {
+			return result.err
+		}
+	}
+	return results[0].err
+}
+
+// ensureEndpoint selects an endpoint unless one is selected. It does not wait for slow nodes.
+func (d *Device) ensureEndpoint(ctx context.Context) error {
+	if d.current != nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return d.selectEndpoint(d.probeEndpoints(ctx, cancel))
+}
+
+// resource is an entry of the cluster's list of guests. Its field "status" is deliberately omitted,
+// because it is a statistic that can be 10 s old.
+type resource struct {
+	Type string `json:"type"`
+	VMID int    `json:"vmid"`
+	Node string `json:"node"`
+	Pool string `json:"pool"` // Pool is empty unless the token has Pool.Audit.
+}
+
+func (e *endpoint) listGuests(ctx context.Context) ([]resource, error) {
+	return fetchData[[]resource](ctx, e, "/cluster/resources?type=vm")
+}
+
+// vmConfig is the configuration of a VM, without pending changes.
+type vmConfig map[string]any
+
+func (e *endpoint) readConfig(ctx context.Context, guest resource) (vmConfig, error) {
+	return fetchData[vmConfig](ctx, e, vmPath(guest.Node, guest.VMID)+"/config?current=1")
+}
+
+// textOf returns the value of a key, or the empty string if the key is not set.
+func (c vmConfig) textOf(key string) string {
+	if c[key] == nil {
+		return ""
+	}
+	return fmt.Sprint(c[key])
+}
+
+// propertyOf returns one property from a value of the form "name=value,name=value".
+func (c vmConfig) propertyOf(key, name string) string {
+	for part := range strings.SplitSeq(c.textOf(key), ",") {
+		if value, found := strings.CutPrefix(part, name+"="); found {
+			return value
+		}
+	}
+	return ""
+}
+
+func (c vmConfig) smbiosUUID() string { return strings.ToLower(c.propertyOf("smbios1", "uuid")) }
+
+// location is the configured VM on the node that owns it.
+type location struct {
+	resource
+	config vmConfig
+}
+
+// locateVM finds the node that owns the VM. It returns an error unless that node is in the part of
+// the cluster that has quorum, and the VM has the configured UUID.
+func (d *Device) locateVM(ctx context.Context) (*location, error) {
+	m, err := d.current.readMembership(ctx)
+	if err != nil {
+		return nil, err
+	}
+	guests, err := d.current.listGuests(ctx)
+	if err != nil {
+		return nil, err
+	}
+	vmid := d.config.VMID
+	i := slices.IndexFunc(guests, func(guest resource) bool { return guest.VMID == vmid })
+	switch {
+	case i < 0:
+		return nil, fmt.Errorf("%w: VM %d was not found. Check `vmid`, and that the API token has the "+
+			"privilege VM.Audit on /vms/%[2]d", fencing.ErrPermanent, vmid)
+	case guests[i].Type != "qemu":
+		return nil, fmt.Errorf("%w: guest %d is a container, and the driver can fence only VMs. Check `vmid`",
+			fencing.ErrPermanent, vmid)
+	case !m.online[guests[i].Node]:
+		return nil, fmt.Errorf("VM %d cannot be fenced because its node %s is offline. The VM may still be running",
+			vmid, guests[i].Node)
+	}
+	config, err := d.current.readConfig(ctx, guests[i])
+	if err != nil {
+		return nil, err
+	}
+	if uuid := config.smbiosUUID(); uuid != d.config.UUID {
+		return nil, fmt.Errorf("%w: wrong machine: VM %d (%s) has the UUID %q. Its VMID may have been reused. "+
+			"Correct `vmid` or `uuid`", fencing.ErrPermanent, vmid, config.textOf("name"), uuid)
+	}
+	return &location{resource: guests[i], config: config}, nil
+}
+
+// checkPrivilege returns a [fencing.ErrPermanent] if the token lacks a privilege on an ACL path.
+func (e *endpoint) checkPrivilege(ctx context.Context, privilege, path string) error {
+	granted, err := fetchData[map[string]map[string]any](ctx, e, "/access/permissions?path="+url.QueryEscape(path))
+	if err != nil {
+		return err
+	}
+	// The value only tells whether the privilege propagates to the paths below.
+	if _, found := granted[path][privilege]; !found {
+		return fmt.Errorf("%w: the API token lacks the privilege %s on %s. Grant it with `pveum acl modify`",
+			fencing.ErrPermanent, privilege, path)
+	}
+	return nil
+}
