@@ -30,6 +30,7 @@ var Parsers = map[string]Parser{
 	"libvirt": ParseLibvirt,
 	"ec2":     ParseEC2,
 	"proxmox": ParseProxmox,
+	"vsphere": ParseVSphere,
 }
 
 // Device is what each driver implements. Its TimingOverrides method starts from [Config.Timing].
