@@ -59,6 +59,7 @@ nav:
       - guides/fence-ec2.md
       - guides/failover-between-regions.md
       - guides/fence-proxmox.md
+      - guides/fence-vsphere.md
       - Route clients:
           - guides/client-routing.md
           - guides/dns-zones.md

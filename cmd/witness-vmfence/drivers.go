@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/fencing/vm/libvirt"
 	"github.com/quorate/quorate/fencing/vm/proxmox"
 	"github.com/quorate/quorate/fencing/vm/remote"
+	"github.com/quorate/quorate/fencing/vm/vsphere"
 )
 
 // drivers has one entry for each entry of vm.Parsers. An entry has the form
@@ -15,4 +16,5 @@ var drivers = map[string]remote.Driver{
 	"ec2":     remote.NewDriver(ec2.New),
 	"libvirt": remote.NewDriver(libvirt.New),
 	"proxmox": remote.NewDriver(proxmox.New),
+	"vsphere": remote.NewDriver(vsphere.New),
 }

@@ -580,6 +580,37 @@
 - key: devices[].settings(ec2).name
   like: devices[].settings(redfish).name
 
+- key: devices[].settings(vsphere)
+  text: Powers off a VMware VM through vCenter or a standalone ESXi host. To choose how the server's certificate is verified, set at most one of `cert_sha256`, `spki_sha256`, `ca_file` and `insecure`.
+- key: devices[].settings(vsphere).url
+  text: The URL of vCenter, or of an ESXi host that no vCenter manages. An `http` URL requires `insecure`.
+  required: true
+  example: https://vcenter.example.org
+- key: devices[].settings(vsphere).user
+  text: An account with the privileges `VirtualMachine.Interact.PowerOff` and `VirtualMachine.Interact.PowerOn` on the VM, and the role Read-only on the inventory.
+  required: true
+  example: fence@vsphere.local
+- key: devices[].settings(vsphere).password
+  like: devices[].settings(redfish).password
+- key: devices[].settings(vsphere).uuid
+  text: The instance UUID of the VM (`config.instanceUuid`). It differs from the BIOS UUID that the guest sees.
+  required: true
+  example: 5012a3b4-c5d6-e7f8-0912-a3b4c5d6e7f8
+- key: devices[].settings(vsphere).cert_sha256
+  like: devices[].settings(redfish).cert_sha256
+- key: devices[].settings(vsphere).spki_sha256
+  like: devices[].settings(redfish).spki_sha256
+- key: devices[].settings(vsphere).ca_file
+  like: devices[].settings(redfish).ca_file
+- key: devices[].settings(vsphere).insecure
+  like: devices[].settings(redfish).insecure
+- key: devices[].settings(vsphere).call_timeout
+  text: The timeout for one reading including the login, or for one command including its task. A power-off attempt may last three times as long.
+  default: 10s
+  example: 15s
+- key: devices[].settings(vsphere).name
+  like: devices[].settings(redfish).name
+
 - key: devices[].settings(manual)
   text: Tells an operator how to power the host off by hand. The driver switches nothing. The operator confirms the power-off with `witnessctl fence confirm-off`.
 - key: devices[].settings(manual).instructions
