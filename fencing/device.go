@@ -217,6 +217,10 @@ type Readiness struct {
 	HostName string `json:"hostname,omitempty"`
 	// Placement is where the platform runs the VM. It is zero for a physical machine.
 	Placement Placement `json:"placement,omitzero"`
+	// UnreachableHypervisor names a hypervisor that does not respond, if the rest of the platform
+	// has just confirmed that the VM can run nowhere else. The VM counts as off if that hypervisor
+	// is off, so the name must never come from a cache. It is the name that Placement uses.
+	UnreachableHypervisor string `json:"unreachable_hypervisor,omitempty"`
 }
 
 // NewReadiness returns a Readiness for the results of Device.Read. It records a non-nil err in
@@ -256,6 +260,10 @@ type Host struct {
 	BeforeCommand func() error
 	// Histories has one entry for each device, in the order of Levels. It may be nil.
 	Histories []History
+	// CheckLevel decides whether a fencing level, counted from 1, applies to the host. It may be
+	// nil. [Off] skips a level for which it returns an error. Off calls it again with isOff set
+	// when the devices of the level are confirmed off, and an error then voids that confirmation.
+	CheckLevel func(ctx context.Context, level int, isOff bool) error
 }
 
 // These limits on a [Host] bound the work and the size of the evidence.

@@ -84,7 +84,8 @@ type DeviceEvidence struct {
 	Finished        time.Time `json:"finished"`
 	// Error explains why the device did not confirm the state.
 	Error string `json:"error,omitempty"`
-	// Canceled is true if the attempt was stopped because another device of the level failed.
+	// Canceled is true if the attempt was stopped because another device of the level failed, or if
+	// Host.CheckLevel ruled the level out.
 	Canceled bool `json:"stopped,omitempty"`
 
 	// DeviceTimeSeconds is the time from the response to the command until the first Off reading.

@@ -34,12 +34,23 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 		if ctx.Err() != nil {
 			break
 		}
-		runs := op.runOffLevel(ctx, i+1, host.Levels[i:])
-		if kind, ok := op.confirmLevel(runs); ok {
-			return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
-				"%s is confirmed off. Fencing level %d (%s) reported off %s.",
-				host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
+		if err := host.checkLevel(ctx, i+1, false); err != nil {
+			op.skipLevel(i+1, level, err)
+			continue
 		}
+		runs := op.runOffLevel(ctx, i+1, host.Levels[i:])
+		kind, ok := op.confirmLevel(runs)
+		if !ok {
+			continue
+		}
+		if err := host.checkLevel(ctx, i+1, true); err != nil {
+			op.failureReasons = append(op.failureReasons, fmt.Sprintf(
+				"Fencing level %d (%s) reports off, which does not count: %v", i+1, joinDeviceNames(level), err))
+			continue
+		}
+		return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
+			"%s is confirmed off. Fencing level %d (%s) reported off %s.",
+			host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
 	}
 	if !op.commandSent {
 		return op.buildResult(Refused, EvidenceUnknown, 0, fmt.Sprintf(
@@ -48,6 +59,29 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 	}
 	return op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
 		"%s may still be running. %s.%s", host.Name, op.describeFailures(), op.operatorAdvice()))
+}
+
+// checkLevel calls Host.CheckLevel, if it is set.
+func (h Host) checkLevel(ctx context.Context, level int, isOff bool) error {
+	if h.CheckLevel == nil {
+		return nil
+	}
+	return h.CheckLevel(ctx, level, isOff)
+}
+
+// skipLevel records that the devices of a fencing level were not contacted, and why.
+func (op *operation) skipLevel(number int, level Level, cause error) {
+	op.histories = op.histories[min(len(level), len(op.histories)):]
+	op.failureReasons = append(op.failureReasons,
+		fmt.Sprintf("Fencing level %d (%s) was skipped: %v", number, joinDeviceNames(level), cause))
+	now := time.Now()
+	for _, dev := range level {
+		op.evidence.Devices = append(op.evidence.Devices, DeviceEvidence{
+			Device: clipText(dev.Name(), maxText), Level: number, Kind: EvidenceUnknown,
+			Steps: []Step{}, Readings: []Reading{}, Started: now, Finished: now,
+			Error: clipText(cause.Error(), maxText), Canceled: true,
+		})
+	}
 }
 
 // operation collects the results of all fencing levels during one call of Off or On.

@@ -105,8 +105,9 @@ type applier struct {
 func (tx *applier) ArchivedSeq() uint64 { return tx.State.MinArchivedSeq() }
 
 // WitnessRemoved implements [entry.Hooks]. It drops the removed witness's health check results for
-// DNS pools.
+// DNS pools, and its location.
 func (tx *applier) WitnessRemoved(name string) {
+	tx.hostTx().SetWitnessLocation(name, host.Location{})
 	tx.poolTx().DropProbeResults(func(w string) bool { return w == name })
 }
 
@@ -153,8 +154,8 @@ func (tx *applier) WitnessMoved(oldAddress, newAddress string) (zones int) {
 
 // applyObservations records the changes that one witness has observed, and passes each to the
 // feature that it concerns. An observation is about a primary's overdue lease renewal, the health
-// check of a DNS pool, the reachability of a fence device, the power state of a host, or any other
-// failure signal of a cluster member.
+// check of a DNS pool, the reachability of a fence device, the power state of a host, the location
+// of a VM, or any other failure signal of a cluster member.
 func (tx *applier) applyObservations(o host.Observe) {
 	for _, item := range o.Items {
 		if item.Kind == host.SignalRenewal {
@@ -164,6 +165,8 @@ func (tx *applier) applyObservations(o host.Observe) {
 		switch {
 		case item.Kind == host.SignalCheck:
 			tx.poolTx().ObservePool(o.Witness, item)
+		case item.Kind == host.SignalLocation:
+			tx.hostTx().ObserveLocation(o.Witness, item)
 		case tx.State.HostSpec(item.Host) == nil:
 			// Observations of a host that is not configured are ignored.
 		case item.Kind == host.SignalFence:

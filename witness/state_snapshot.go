@@ -102,6 +102,9 @@ type fieldsAfterKV struct {
 
 	Availability *availability.Snapshot `json:"availability,omitempty"`
 	SignOffs     []*signoff.Record      `json:"sign_offs,omitempty"`
+
+	WitnessLocations []host.WitnessLocation `json:"witness_locations,omitempty"`
+	LocationIndex    uint64                 `json:"location_index,omitempty"`
 }
 
 const snapshotFormat = 2
@@ -149,6 +152,8 @@ func (s *State) toSnapshot() *snapshot {
 		Majority:             s.QuorumRestoredAt,
 		RiskyChange:          s.RiskyChange,
 		Serials:              s.Serials,
+		WitnessLocations:     s.WitnessLocations,
+		LocationIndex:        s.LocationIndex,
 	}
 	snap.Hosts = textutil.CollectValues(s.HostStates().All())
 	snap.Pools = textutil.CollectValues(s.Pools())
@@ -211,6 +216,8 @@ func Unmarshal(raw []byte) (*State, error) {
 	s.UnreachableWitnesses = snap.UnreachableWitnesses
 	s.QuorumRestoredAt = snap.Majority
 	s.RiskyChange = snap.RiskyChange
+	s.WitnessLocations = snap.WitnessLocations
+	s.LocationIndex = snap.LocationIndex
 	s.installConfig(snap.Config)
 	s.Keyring.Load(snap.DataKeys)
 	// All features are loaded in this order, even if one fails. The first error is reported.

@@ -12,6 +12,10 @@ type HostView struct {
 	Addresses []string `json:"addresses"`
 	Cluster   string   `json:"cluster,omitempty"`
 	Member    string   `json:"member,omitempty"`
+
+	Hypervisor string `json:"hypervisor,omitempty" doc:"the hypervisor of a VM, as its platform has last reported it, or else as configured"`
+	Zone       string `json:"zone,omitempty" doc:"the availability zone of a cloud instance"`
+
 	// Fenced is true if a fence device or an operator has confirmed that the host is off, and it
 	// has not been seen running since.
 	Fenced         bool             `json:"fenced"`

@@ -37,6 +37,7 @@ const (
 	Partial                 = "partial"
 	EvidenceLost            = "evidence-lost"
 	SyncAtOneSite           = "sync-at-one-site"
+	VMPlacement             = "vm-placement"
 	ResidencyViolated       = "residency-violated"
 	Degraded                = "degraded"
 	Suspect                 = "suspect"

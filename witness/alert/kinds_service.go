@@ -107,6 +107,19 @@ var serviceKinds = []Kind{
 			"If you do not use Patroni, configure a standby at another site as synchronous.",
 	},
 	{
+		ID:          VMPlacement,
+		Severity:    Warning,
+		NotifyAfter: time.Minute,
+		Title:       "VMs that must not fail together share a hypervisor or an availability zone",
+		IfIgnored:   "one failure could stop several members, or a member and a witness",
+		Impact: "If the hypervisor or the availability zone fails, the cluster loses several members at once, " +
+			"or a member together with a witness. In the first case, no member may be left to take over.",
+		LikelyCauses: "The platform or an operator has migrated a VM, or the VMs were created at the same place.",
+		Clears:       "after the next check of the fence devices finds the VMs at different places",
+		Steps: "Run `witnessctl fence status` to see where each VM runs.\n" +
+			"Move one of the VMs, and add an anti-affinity rule to the platform.",
+	},
+	{
 		ID:          ResidencyViolated,
 		Severity:    Warning,
 		NotifyAfter: 10 * time.Second,

@@ -140,4 +140,6 @@ type DeviceView struct {
 	Device string `json:"device"`
 	// Driver is the type of the fence device.
 	Driver string `json:"driver"`
+	// Hypervisor is set if the device powers off this whole hypervisor, and not only the host.
+	Hypervisor string `json:"hypervisor,omitempty"`
 }

@@ -19,6 +19,9 @@ type EvidenceStatus struct {
 	Kind host.Evidence
 	// Available reports whether this evidence would allow a failover if the primary were lost now.
 	Available bool
+	// AssumesRunningVM reports that the evidence is the watchdog of a VM, which has no effect while
+	// the VM is paused.
+	AssumesRunningVM bool
 	// Lost reports that the cluster was set up for this evidence earlier and no longer is. A
 	// temporary gap, such as a synchronous standby that is restarting, does not count as lost.
 	Lost bool
@@ -85,6 +88,9 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 		}
 		if e.Kind == host.EvidenceSelfFenced && e.Available {
 			watchdogAt = e.ReadyAt
+		}
+		if e.Kind == host.EvidenceSelfFenced && c.Spec.AcceptsEvidence(e.Kind) {
+			s.limitGuestWatchdog(c, e)
 		}
 		// An assumption must not cut short the wait for a watchdog that is known to be armed.
 		if e.Kind == host.EvidenceAssumed {

@@ -14,7 +14,7 @@ import (
 // The failure scenarios for which every cluster is assessed.
 const (
 	ScenarioHost       = "host"         // The primary's host stops, and its fence devices keep working.
-	ScenarioHostAndBMC = "host-and-bmc" // The host's BMC stops too, but a PDU keeps working.
+	ScenarioHostAndBMC = "host-and-bmc" // The host's BMC or hypervisor stops too, but a PDU keeps working.
 	ScenarioSite       = "site"         // The host's site is lost, with all hosts, devices and witnesses there.
 )
 
@@ -34,6 +34,11 @@ type Failure struct {
 	Hosts     []string // Hosts lists all lost hosts of the cluster, starting with Host.
 	Witnesses []string // Witnesses lists the lost voting witnesses.
 
+	// IsVM reports that Host is a VM whose hypervisor fails, and Hypervisor is its name if that is
+	// known. Both are used only with ScenarioHostAndBMC.
+	IsVM       bool
+	Hypervisor string
+
 	// Isolated lists those of Hosts that are unreachable but keep running, and Devices lists the
 	// lost fence devices. Both are used only with ScenarioCustom.
 	Isolated []string
@@ -47,6 +52,9 @@ type Failure struct {
 // Failure returns what is lost when a scenario strikes a host of the cluster.
 func (v View) Failure(c *Cluster, scenario, name string) Failure {
 	f := Failure{Scenario: scenario, Host: name, Hosts: []string{name}}
+	if scenario == ScenarioHostAndBMC && v.State.IsVM(name) {
+		v.addHypervisorLoss(c, &f)
+	}
 	if scenario != ScenarioSite {
 		return f
 	}
@@ -78,6 +86,9 @@ func (v View) WitnessSite(name string) string {
 
 // String names the failure as the subject of a sentence.
 func (f *Failure) String() string {
+	if f.IsVM {
+		return "a failure of " + f.DescribeHypervisor()
+	}
 	switch f.Scenario {
 	case ScenarioHostAndBMC:
 		return "a failure of " + f.Host + " and its BMC"
@@ -101,11 +112,12 @@ func (f *Failure) NoSuccessorError() error {
 }
 
 // losesDevice reports whether a fence device of a lost host stops answering. A device that does not
-// switch an outlet, as a PDU does, is taken to fail together with the BMC.
+// switch an outlet, as a PDU does, is taken to fail together with the BMC. The BMC of a
+// hypervisor is taken to survive a crash of that hypervisor.
 func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
 	switch f.Scenario {
 	case ScenarioHostAndBMC:
-		return !d.SwitchesOutlet()
+		return !d.SwitchesOutlet() && d.Hypervisor == ""
 	case ScenarioSite:
 		return d.SiteFor(h) == f.Site
 	}
@@ -169,6 +181,8 @@ type SurvivingLevel struct {
 	// UnreachableLevels counts the earlier levels that are lost. Each of them has to time out
 	// first.
 	UnreachableLevels int
+	// IsHypervisor reports that the level powers off the hypervisor of the host.
+	IsHypervisor bool
 }
 
 // SurvivingFenceLevel returns the first fencing level of a lost host that still works after the
@@ -182,6 +196,10 @@ func (v View) SurvivingFenceLevel(c *Cluster, failure *Failure, name string) (of
 	}
 	survivors := failure.SurvivingWitnesses(v.Presence)
 	for _, level := range spec.FenceLevels() {
+		off.IsHypervisor = spec.LevelHypervisor(s.Config, level) != ""
+		if off.IsHypervisor && !v.canUseHypervisorLevel(failure, spec, level, off.UnreachableLevels > 0) {
+			continue
+		}
 		lost, passive := false, false
 		// A level yields the evidence that the host was read back as off. If it switches outlets,
 		// the evidence is that the host's power feeds are off.

@@ -21,7 +21,8 @@ type FormerPrimary struct {
 	Evidence host.Evidence `json:"grade"`
 	// LeaseEnd is the cluster time until which the member may have believed in its lease.
 	LeaseEnd entry.Time `json:"lease_end"`
-	// WatchdogArmed reports that the member's watchdog was known to be armed.
+	// WatchdogArmed reports that the member's watchdog was known to be armed. It is false for a VM,
+	// which may be paused.
 	WatchdogArmed bool `json:"watchdog,omitempty"`
 	// Succession restricts the next promotion. It is nil after that promotion, and for kinds whose
 	// evidence is complete at the release.
@@ -117,14 +118,14 @@ func (c *Cluster) forgetFormerPrimary(host string) {
 // track that member as a [FormerPrimary].
 func (tx Tx) releaseOnEvidence(decision *Decision, planned *PlannedAction) {
 	c := tx.CopyCluster(decision.Cluster)
-	_, watchdog := tx.State.EvidenceOf(c, host.EvidenceSelfFenced)
+	watchdog, isArmed := tx.State.EvidenceOf(c, host.EvidenceSelfFenced)
 	former := FormerPrimary{
 		Member:        c.Primary,
 		Host:          c.PrimaryHost,
 		Epoch:         c.Epoch,
 		Evidence:      planned.Evidence,
 		LeaseEnd:      LeaseEnd(tx.State, c),
-		WatchdogArmed: watchdog,
+		WatchdogArmed: isArmed && !watchdog.AssumesRunningVM,
 		Attempts:      c.PendingFence.Attempts,
 		RetryAt:       c.PendingFence.RetryAt,
 	}

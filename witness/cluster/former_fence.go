@@ -140,6 +140,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 		Executor: ExecutorFor(v, former.Host, former.Attempts),
 	}
 	bootGraceEnded := former.ReturnedAt != 0 && v.Now >= former.ReturnedAt.Add(BootGrace)
+	isVM := v.State.IsVM(former.Host)
+	wasAssumed := former.Evidence == host.EvidenceAssumed || isVM && former.Evidence == host.EvidenceSelfFenced
 	switch {
 	case former.MayWrite(v.Now) && v.Now < former.WritableSince.Add(ReturnGrace(c.Settings)):
 		return nil, fmt.Sprintf("%s may still accept writes. It has %s to step down, or it will be fenced",
@@ -152,11 +154,13 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	case former.WatchdogArmed:
 		return nil, subject + " is expected to be stopped by its watchdog. " +
 			"It will be fenced only if it is found to accept writes"
-	case former.Evidence == host.EvidenceAssumed && (former.Attempts == 0 || bootGraceEnded):
+	case wasAssumed && (former.Attempts == 0 || bootGraceEnded):
 		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
 		return item, subject + " is being fenced. The failover only assumed that this member had stopped, " +
 			"and nothing has confirmed that"
-	case former.Attempts == 0:
+	// A VM gets no time to boot when its hypervisor returns. It may be paused, and could resume as
+	// a primary at any time.
+	case former.Attempts == 0, isVM && former.ReturnedAt == 0:
 		item.DeferIf = DeferIfHostAnswers
 		return item, subject + " is not confirmed off. It will be fenced unless it responds"
 	case former.ReturnedAt == 0:

@@ -163,6 +163,11 @@ func (w *RemediationBuilder) AddConfirmOffStep(name string) {
 		"is stopped and cannot start, for example by asking the staff or the provider at its site. "+
 		"A wrong confirmation causes split-brain and loses writes. When you are sure, confirm that it is off:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
+	if w.State.IgnoresWatchdog(w.Cluster, name) {
+		w.AddStep(DescribeIgnoredWatchdog(name)+". To avoid this manual step next time, "+
+			"choose one of the options in docs/guides/virtual-machines.md", "", "")
+		return
+	}
 	evidence := "a watchdog"
 	if w.Cluster.Traits().SyncEvidence {
 		evidence = "synchronous replication or a watchdog"

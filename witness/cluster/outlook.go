@@ -166,17 +166,17 @@ func (v View) AssessFailure(c *Cluster, failure *Failure, evidence []EvidenceSta
 		return v.assessSites(failure)
 	}
 	if failure.LosesQuorum(v.Presence) {
+		fix := "keep a majority of the witnesses running outside site " + failure.Site +
+			". A small third site is enough"
+		if failure.IsVM {
+			fix = "move the witnesses away from " + failure.DescribeHypervisor()
+		}
 		return Assessment{
 			Outcome: health.OutcomeManual,
 			Cause:   health.CauseQuorumAtOneSite,
 			Reason: fmt.Sprintf("%s would need a manual failover. Reason: %s",
 				failure, failure.DescribeQuorumLoss(v.Presence)),
-			NextSteps: []api.Remedy{
-				{
-					Text: "keep a majority of the witnesses running outside site " + failure.Site +
-						". A small third site is enough",
-				},
-			},
+			NextSteps: []api.Remedy{{Text: fix}},
 		}
 	}
 	if model, ok := c.kind.(FailureModel); ok && (len(failure.Hosts) > 1 || !c.Traits().SinglePrimary) {
@@ -206,6 +206,8 @@ func (f *Failure) placementSteps(c *Cluster) []api.Remedy {
 					"so that a failed node loses the quorum device's vote automatically",
 			},
 		}
+	case f.IsVM:
+		return []api.Remedy{{Text: "run each member of " + c.Name + " on a different hypervisor"}}
 	case c.Traits().SinglePrimary:
 		return []api.Remedy{
 			{Text: "run a replica outside site " + f.Site + ", and keep the synchronous standbys outside that site"},
@@ -235,6 +237,7 @@ func (v View) assessSites(failure *Failure) Assessment {
 func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceStatus) Assessment {
 	verified := false
 	assumed := c.Traits().SinglePrimary && !c.ProtectsLeaderKey()
+	reliesOnGuestWatchdog := false
 	var unreached []string
 	for _, e := range evidence {
 		unreached = append(unreached, e.UnreachedStandbys...)
@@ -242,6 +245,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		case !e.Available:
 		case e.Kind == host.EvidenceAssumed:
 			assumed = true
+		case e.AssumesRunningVM:
+			reliesOnGuestWatchdog = true
 		case len(e.UnreachedStandbys) == 0:
 			// Evidence counts as verified only if a witness has reached every standby that the
 			// failover would have to query.
@@ -254,7 +259,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	switch {
 	// The failover is automatic even without a power-off.
 	case verified:
-	case assumed:
+	case assumed, reliesOnGuestWatchdog:
 		// A tested device that answers at once is faster than the assumption.
 		if !canPowerOff || !level.Tested || level.UnreachableLevels > 0 {
 			assessment.Outcome = health.OutcomeAssumed
@@ -262,6 +267,10 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Cause = health.CauseAssumed
 		assessment.Reason = "a failover risks split-brain if fencing fails. " +
 			"A replica would then be promoted without confirmation that the primary has stopped"
+		if !assumed {
+			assessment.Reason = "a failover risks split-brain if fencing fails. " +
+				"It would then rely on the watchdog of a VM, which does not reset a VM that is paused"
+		}
 		assessment.NextSteps = EvidenceNextSteps(evidence)
 		return assessment
 	case !canPowerOff && len(unreached) > 0:
@@ -299,6 +308,12 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Outcome = health.OutcomeUntested
 	}
 	switch {
+	case level.IsHypervisor && verified: // The hypervisor is not powered off in that case.
+	case level.IsHypervisor && !level.Tested:
+		assessment.Cause = health.CauseUntestedDevice
+		assessment.Reason = fmt.Sprintf("%s would rely on an untested fence device. "+
+			"Quorate never powers off a hypervisor to test its device", failure)
+		assessment.NextSteps = EvidenceNextSteps(evidence)
 	case canPowerOff && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
 		assessment.Reason = fmt.Sprintf("a fence device of %s is untested. "+
@@ -362,6 +377,12 @@ func (f *Failure) fencingSteps(c *Cluster, evidence []EvidenceStatus) []api.Reme
 	case ScenarioHost:
 		return []api.Remedy{{Command: "witnessctl fence test " + f.Host}}
 	case ScenarioHostAndBMC:
+		if f.IsVM {
+			return append(fix, api.Remedy{
+				Text: "with libvirt or Proxmox VE, you can add the hypervisor's BMC as a second fencing level. " +
+					"That powers off all its guests. See docs/guides/virtual-machines.md",
+			})
+		}
 		return append(fix,
 			api.Remedy{Text: "add a PDU as a second fencing level. It covers a failed BMC, but not a site failure"})
 	}

@@ -61,6 +61,8 @@ type Config interface {
 	HasDNSNames() bool
 	// WitnessSite returns the configured site of a witness, or "".
 	WitnessSite(name string) string
+	// WitnessHypervisor returns the configured hypervisor of a witness, or "".
+	WitnessHypervisor(name string) string
 }
 
 // AccessChecker provides what the rules for requests need to know about principals, which are users

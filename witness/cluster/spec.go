@@ -49,6 +49,8 @@ type ClusterSpec struct {
 	// SelfFencingMargin is an extra delay before evidence that is based on elapsed time is
 	// accepted.
 	SelfFencingMargin entry.Duration `json:"self_fencing_margin,omitempty" yaml:"self_fencing_margin,omitempty"`
+	// GuestWatchdog determines whether the watchdog of a VM counts as evidence.
+	GuestWatchdog string `json:"guest_watchdog,omitempty" yaml:"guest_watchdog,omitempty"`
 	// DNSWhenNoPrimary selects the DNS answer without a primary: nodata, servfail or last-good.
 	DNSWhenNoPrimary string `json:"dns_when_no_primary,omitempty" yaml:"dns_when_no_primary,omitempty"`
 	// MaxStale limits the age of the state from which DNS queries are answered.

@@ -43,6 +43,7 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 				strings.Join(kinds.Names(), ", "))
 		}
 		kind.Validate(v, path, spec)
+		v.OneOf(path+".guest_watchdog", spec.GuestWatchdog, "", GuestWatchdogIgnore, GuestWatchdogAssume)
 		validatePowerOn(v, path, spec, kind)
 		validateDrift(v, path, spec)
 	}

@@ -190,6 +190,9 @@ func newHostFenceTester(
 				Warnings:    append([]string{}, device.Warnings...),
 				Duration:    device.Duration.Seconds(),
 			}
+			if d := node.State().Config.Device(device.Device); d != nil && d.IsVMDriver() {
+				test.Warnings = append(test.Warnings, node.View().Clusters().PlacementWarnings(host)...)
+			}
 			if wrong := cmp.Or(device.WrongReason, trust.WrongReason); wrong != "" {
 				test.Ready = false
 				test.Errors = append(test.Errors, wrong)

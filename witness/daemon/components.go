@@ -281,6 +281,7 @@ func (p *components) openFencing() error {
 		Drivers:         drivers.All(cfg.Name, gpioLines),
 		DecryptSettings: p.secrets.DecryptSettings,
 		AllowLocal:      cfg.Fencing.AllowLocal,
+		View:            node.View,
 	}
 	p.fenceChecker = &fence.Checker{
 		Node:   node,

@@ -30,6 +30,9 @@ type Device struct {
 	Driver string `json:"driver" yaml:"driver"`
 	// PowerFeed is the feed that powers the device itself. It is used for warnings.
 	PowerFeed string `json:"power_feed,omitempty" yaml:"power_feed,omitempty"`
+	// Hypervisor is set if the device switches a whole hypervisor. It is the platform's name for
+	// that hypervisor. All VMs that can run there may share the device.
+	Hypervisor string `json:"hypervisor,omitempty" yaml:"hypervisor,omitempty"`
 	// Site is the site through which the device is reached. See SiteFor.
 	Site     string            `json:"site,omitempty" yaml:"site,omitempty"`
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
@@ -62,7 +65,8 @@ type Host struct {
 	PowerFeeds []string `json:"power_feeds,omitempty" yaml:"power_feeds,omitempty"`
 	// Uplinks lists the switches, lines or providers through which the host is reached.
 	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"`
-	// Hypervisor is the machine on which the host runs, if the host is a VM.
+	// Hypervisor is the machine on which the host runs, if the host is a VM. See
+	// [Inventory.HostLocation], which prefers what the platform reports.
 	Hypervisor string `json:"hypervisor,omitempty" yaml:"hypervisor,omitempty"`
 	// DependsOn lists the third parties, services and clusters that the host needs, as KIND:NAME.
 	// Package service validates the list.
@@ -122,6 +126,9 @@ type HostState struct {
 	SignOfLifeIndex uint64 `json:"running_index,omitempty"`
 
 	PowerOn AutoPowerOn `json:"power_on,omitzero"`
+
+	// Location is where the platform of a VM has last reported it to run.
+	Location Location `json:"location,omitzero"`
 }
 
 // IsOff reports whether the host was reported off and nothing has contradicted that since.
@@ -177,6 +184,12 @@ type Inventory struct {
 	//
 	// Package cluster replaces the map with each configuration. It is never modified in place.
 	Placements map[string]Placement
+
+	// WitnessLocations is sorted by witness. It is replaced, never modified.
+	WitnessLocations []WitnessLocation
+	// LocationIndex is the index of the last entry that reported a new location of a host or a
+	// witness, or 0.
+	LocationIndex uint64
 
 	hosts           kv.Map[string, *HostState] // hosts contains only the hosts about which anything is known.
 	configuredHosts []Host
@@ -252,16 +265,19 @@ func (tx Tx) Configure(before Config) {
 	}
 	tx.dropOutdatedPaths(before)
 	tx.dropOutdatedTrust(before)
+	tx.dropOutdatedLocations(before)
 }
 
 // Restore drops the observations of the old witnesses after a restore from a backup, and cancels
 // automatic power-ons. A host stays marked as fenced until it is seen powered on.
 func (tx Tx) Restore() {
+	tx.State.WitnessLocations = nil
 	for _, h := range tx.State.hosts.All() {
 		next := *h
 		next.Signals = nil
 		next.FencePaths = nil
 		next.Trust = nil
+		next.Location = Location{}
 		next.PowerOn = AutoPowerOn{} // An operator may have requested a power-off after the backup.
 		tx.SetHost(&next)
 	}

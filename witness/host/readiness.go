@@ -33,7 +33,8 @@ const (
 // FenceReadiness returns ReadyYes, ReadyUnknown or ReadyNo, depending on whether the witness can
 // power the host off according to its latest reports. level is the position of the first such
 // fencing level, counted from 1, or 0 for ReadyNo. A device that seems to control another machine
-// is never usable.
+// is never usable. A level that powers off a hypervisor does not count, because it cannot replace a
+// broken VM driver.
 func (s *Inventory) FenceReadiness(host, witness string) (ready string, level int) {
 	spec := s.hostSpec[host]
 	if spec == nil || len(spec.Fence) == 0 {
@@ -42,6 +43,9 @@ func (s *Inventory) FenceReadiness(host, witness string) (ready string, level in
 	h := s.Host(host)
 	ready = ReadyNo
 	for i, number := range spec.FenceLevels() {
+		if spec.LevelHypervisor(s.Config, number) != "" {
+			continue
+		}
 		allUsable := true
 		allReported := true
 		for _, step := range spec.Fence {

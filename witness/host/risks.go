@@ -34,7 +34,7 @@ func Risks(deviceList []Device, hosts []Host, poweredWitnesses map[string][]stri
 		for _, step := range h.Fence {
 			other := shared[step.Device].otherThan(h.Name)
 			device := devices[step.Device]
-			if other != "" && device != nil && !device.IsPassive() {
+			if other != "" && device != nil && device.switchesOnlyHost() {
 				found = append(found,
 					Risk{
 						"device",
@@ -139,6 +139,11 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 				"Automatic failover then relies on synchronous replication or a watchdog", h.Name, sites[0])})
 	}
 	switch {
+	case len(switching) == 1 && devices[switching[0]].IsVMDriver():
+		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
+			"%s may be impossible to fence if its hypervisor fails, because %s is its only fence device. "+
+				"Use synchronous replication, so that the failover does not depend on fencing",
+			h.Name, switching[0])})
 	case len(switching) == 1:
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
 			"%s is the only fence device of %s. If the host and the device fail together, "+

@@ -62,6 +62,8 @@ type Observation struct {
 	// counted as off. It is the HostState.FencedIndex that the witness knew before it started to
 	// connect.
 	AfterFencedIndex uint64 `json:"after_proof,omitempty"`
+	// Location is set for SignalLocation.
+	Location Location `json:"location,omitzero"`
 }
 
 // Observe is the command with which a witness records its observations in the Raft log.

@@ -127,6 +127,7 @@ func (v *Validator) CheckDevices(list []Device) {
 			v.AddMissing("site", d.Site, p+".site", "device %q refers to site %q, which is not configured",
 				d.Name, d.Site)
 		}
+		v.checkHypervisorDevice(p, &d)
 		if d.Driver == "" {
 			v.Add(p+".driver", "device %q has no driver", d.Name)
 		} else if v.Drivers != nil && !v.Drivers[d.Driver] {
@@ -165,6 +166,7 @@ func (v *Validator) CheckHosts(list []Host) {
 			hostByAddress[ip] = h.Name
 		}
 		v.checkNATAddresses(path+".nat_addresses", &h)
+		v.checkHypervisorLevels(path, &h)
 		for j, step := range h.Fence {
 			stepPath := fmt.Sprintf("%s.fence[%d]", path, j)
 			if step.Level < 1 || step.Level > 9 {
@@ -179,9 +181,11 @@ func (v *Validator) CheckHosts(list []Host) {
 }
 
 // CheckOutlets rejects hosts that are fenced through the same outlet or BMC. Fencing one of them
-// could power off the other, while the first keeps running and counts as off.
+// could power off the other, while the first keeps running and counts as off. Hosts may share
+// the devices of a hypervisor, if all of those devices name the same hypervisor.
 func (v *Validator) CheckOutlets(list []Host) {
 	hostByTarget := map[string]string{}
+	hypervisorByTarget := map[string]string{}
 	for i := range list {
 		h := &list[i]
 		for j, step := range h.Fence {
@@ -190,7 +194,8 @@ func (v *Validator) CheckOutlets(list []Host) {
 				continue
 			}
 			for _, target := range d.PowerTargets() {
-				if other, used := hostByTarget[target]; used && other != h.Name {
+				isSameHypervisor := d.Hypervisor != "" && hypervisorByTarget[target] == d.Hypervisor
+				if other, used := hostByTarget[target]; used && other != h.Name && !isSameHypervisor {
 					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j),
 						"hosts %[1]q and %[3]q are both fenced through %[2]s. "+
 							"Check the cabling, and configure the correct outlet or BMC for each host",
@@ -198,6 +203,7 @@ func (v *Validator) CheckOutlets(list []Host) {
 					break
 				}
 				hostByTarget[target] = h.Name
+				hypervisorByTarget[target] = d.Hypervisor
 			}
 		}
 	}
@@ -214,6 +220,13 @@ func (d *Device) PowerTargets() []string {
 			}
 		}
 		return ""
+	}
+	if d.IsVMDriver() {
+		// The ID is unique, whichever server of the platform is queried.
+		if id := firstSetting("uuid", "instance_id"); id != "" {
+			return []string{"VM " + strings.ToLower(id)}
+		}
+		return nil
 	}
 	location := firstSetting("url", "address", "option.ip", "option.ipaddr", "chip")
 	if u, err := url.Parse(location); err == nil && u.Host != "" {
@@ -260,7 +273,8 @@ func switchesSameTarget(old, current *Device) bool {
 	if old == nil || current == nil {
 		return false
 	}
-	if old.Driver != current.Driver || old.Settings["model"] != current.Settings["model"] {
+	isSameType := old.Driver == current.Driver && old.Settings["model"] == current.Settings["model"]
+	if !isSameType || old.Hypervisor != current.Hypervisor {
 		return false
 	}
 	if maps.Equal(old.Settings, current.Settings) {

@@ -103,11 +103,8 @@ func (a *API) viewHosts(s *witness.State, canRead func(cluster, host string) boo
 	for _, act := range s.PendingActions() {
 		pending[act.Host] = act
 	}
-	risks, now := s.Config.FencingRisks(), a.viewOf(s).Now
-	driver := map[string]string{}
-	for _, d := range s.Config.Devices {
-		driver[d.Name] = d.Driver
-	}
+	view := a.viewOf(s)
+	risks, now := s.Config.FencingRisks(), view.Now
 	out := make([]adminapi.HostView, 0, len(s.Config.Hosts))
 	for i := range s.Config.Hosts {
 		spec := &s.Config.Hosts[i]
@@ -124,6 +121,8 @@ func (a *API) viewHosts(s *witness.State, canRead func(cluster, host string) boo
 			Signals:       apiconv.Slice(status.Signals, apiconv.Signal),
 			PendingAction: apiconv.Action(pending[spec.Name]),
 		}
+		location := s.HostLocation(spec.Name)
+		hv.Hypervisor, hv.Zone = location.Hypervisor, location.Zone
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if status.IsOff() {
 			hv.FencedEvidence, hv.FencedFor = status.Evidence, roundedSeconds(s.Now.Sub(status.FencedAt))
@@ -140,12 +139,15 @@ func (a *API) viewHosts(s *witness.State, canRead func(cluster, host string) boo
 		for _, r := range risks[spec.Name] {
 			hv.Warnings = append(hv.Warnings, r.Text)
 		}
+		hv.Warnings = append(hv.Warnings, view.Clusters().PlacementWarnings(spec.Name)...)
 		if a.opts.FenceWarnings != nil {
 			hv.Warnings = append(hv.Warnings, a.opts.FenceWarnings(spec.Name)...)
 		}
 
 		for _, f := range spec.Fence {
-			hv.Devices = append(hv.Devices, api.DeviceView{Level: f.Level, Device: f.Device, Driver: driver[f.Device]})
+			d := s.Config.Device(f.Device)
+			hv.Devices = append(hv.Devices,
+				api.DeviceView{Level: f.Level, Device: f.Device, Driver: d.Driver, Hypervisor: d.Hypervisor})
 		}
 		out = append(out, hv)
 	}

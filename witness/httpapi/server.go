@@ -32,7 +32,6 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 	"github.com/quorate/quorate/witness/recovery/report"
 	"github.com/quorate/quorate/witness/service/risk"
-	"github.com/quorate/quorate/witness/topology"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -213,7 +212,7 @@ type API struct {
 	positions    positionBatcher
 	uptimes      uptimeTracker
 	// topologyCache is the analysis of the latest configuration for which a map was requested.
-	topologyCache atomic.Pointer[topology.Analysis]
+	topologyCache atomic.Pointer[cachedTopology]
 
 	csrfSecret string // csrfSecret is the random input of CSRF tokens.
 

@@ -34,13 +34,20 @@ func (a *API) getTopology(ctx context.Context, s *witness.State, in *topologyInp
 	return adminapi.TopologyBody{Map: m, Forecasts: a.forecastScenarios(ctx, v, healths, len(healths))}, err
 }
 
+// cachedTopology is the analysis of one configuration, with the locations of the VMs at one time.
+type cachedTopology struct {
+	config        *witness.Config
+	locationIndex uint64
+	analysis      *topology.Analysis
+}
+
 // analyzeTopology returns the analysis of a state's configuration, which is cached until the
-// configuration changes.
+// configuration changes or a VM moves.
 func (a *API) analyzeTopology(s *witness.State) *topology.Analysis {
-	analysis := a.topologyCache.Load()
-	if analysis == nil || analysis.Config != s.Config {
-		analysis = topology.Analyze(s.Config)
-		a.topologyCache.Store(analysis)
+	cached := a.topologyCache.Load()
+	if cached == nil || cached.config != s.Config || cached.locationIndex != s.LocationIndex {
+		cached = &cachedTopology{s.Config, s.LocationIndex, topology.Analyze(s.PlacedConfig())}
+		a.topologyCache.Store(cached)
 	}
-	return analysis
+	return cached.analysis
 }

@@ -18,7 +18,7 @@ func (a *API) checkWitnessPlacement(
 	n := a.backend.NodeInfo()
 	out := adminapi.PlacementCheckBody{
 		RoundTrips: map[string]map[string]float64{},
-		Risks:      cloneNonNil(membership.VoterPlacementRisks(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout)),
+		Risks:      cloneNonNil(membership.VoterPlacementRisks(n.Witnesses, s.PlacedWitnesses(), n.HeartbeatTimeout)),
 	}
 	var witnesses []membership.Witness
 	for _, m := range n.Witnesses {

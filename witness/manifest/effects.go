@@ -19,6 +19,7 @@ var changeEffects = map[string]string{
 	"devices.settings":   "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
 	"devices.power_feed": "this setting is used only to find single points of failure",
 	"devices.site":       "this setting is used only to find single points of failure",
+	"devices.hypervisor": "a device with this setting powers off the whole hypervisor, with all its guests",
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
@@ -28,7 +29,7 @@ var changeEffects = map[string]string{
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
 	"hosts.uplinks":       "this setting is used only to draw the topology and to find single points of failure",
-	"hosts.hypervisor":    "this setting is used only to draw the topology and to find single points of failure",
+	"hosts.hypervisor":    "a host with a hypervisor is a VM, whose watchdog counts only with `guest_watchdog: assume`",
 	"hosts.depends_on":    "the services that use this host also depend on these components",
 	"hosts.fence": "the host is fenced with these devices from now on. " +
 		"Test them with `witnessctl fence test HOST`",
@@ -55,6 +56,8 @@ var changeEffects = map[string]string{
 		"With `lease-expiry`, the failover continues after the lease has expired, which risks split-brain",
 	"clusters.self_fencing_margin": "a failover that relies on a watchdog or on lease expiry waits this extra time " +
 		"before it promotes a replica",
+	"clusters.guest_watchdog": "with `assume`, a failover may rely on the watchdog of a VM. " +
+		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
 		"has no primary",
 	"clusters.max_stale": "after a witness loses quorum, " +

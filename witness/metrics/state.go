@@ -194,7 +194,7 @@ func putHosts(put sink, s *witness.State) {
 		for _, p := range h.FencePaths {
 			put("fence_device_ready", boolToFloat(p.Ready), name, p.Device, p.Witness)
 		}
-		for device := range switchableDevices(&s.Config.Hosts[i], h) {
+		for device := range switchableDevices(s.Config, &s.Config.Hosts[i], h) {
 			trust := s.DeviceTrust(name, device)
 			put("fence_device_wrong", boolToFloat(trust.WrongReason != ""), name, device)
 			// FollowsHost means that the device was seen to power this host off.
@@ -224,12 +224,14 @@ func putCertificates(put sink, s *witness.State) {
 }
 
 // switchableDevices returns the set of a host's fence devices, which may each appear in several
-// fencing levels. It omits passive devices, such as an operator or a watchdog, because those can
-// never be tested.
-func switchableDevices(spec *host.Host, h *host.HostState) map[string]bool {
+// fencing levels. It omits passive devices, such as an operator or a watchdog, and the devices of
+// hypervisors, because those are never tested.
+func switchableDevices(cfg host.Config, spec *host.Host, h *host.HostState) map[string]bool {
 	devices := map[string]bool{}
 	for _, step := range spec.Fence {
-		devices[step.Device] = true
+		if spec.LevelHypervisor(cfg, step.Level) == "" {
+			devices[step.Device] = true
+		}
 	}
 	for _, p := range h.FencePaths {
 		if p.Detail == host.PathPassive {

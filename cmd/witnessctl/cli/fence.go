@@ -222,7 +222,8 @@ func writeFences(w io.Writer, body *adminapi.FencesBody) {
 		deviceList := orDash(strings.Join(devices, ", "))
 		unreachableFrom := orDash(strings.Join(unreachable, ", "))
 		fencingTime := formatMeasuredSeconds(h.PowerOffSeconds)
-		t.add(h.Name, orDash(h.Site), member, fenced, deviceList, formatFencers(h), fencingTime, unreachableFrom)
+		name := formatHostLocation(h)
+		t.add(name, orDash(h.Site), member, fenced, deviceList, formatFencers(h), fencingTime, unreachableFrom)
 	}
 	t.write(w)
 	writeFencingProblems(w, body)
@@ -283,6 +284,17 @@ func formatEvidence(act *api.Action) string {
 		return "-"
 	}
 	return orDash(string(act.EvidenceKind))
+}
+
+// formatHostLocation returns the name of a host, with its hypervisor or availability zone if known.
+func formatHostLocation(h *adminapi.HostView) string {
+	switch {
+	case h.Hypervisor != "":
+		return h.Name + " on " + h.Hypervisor
+	case h.Zone != "":
+		return h.Name + " in " + h.Zone
+	}
+	return h.Name
 }
 
 // formatFencers lists the witnesses that could power off a host now, for a table cell.
@@ -354,7 +366,7 @@ func listUntestedDevices(b *adminapi.FencesBody) []string {
 			known := slices.ContainsFunc(h.Trust, func(t api.DeviceTrust) bool {
 				return t.Device == d.Device && (t.FollowsHost || t.WrongReason != "")
 			})
-			if !passive && !known {
+			if !passive && !known && d.Hypervisor == "" { // No test powers off a hypervisor.
 				out = append(out, d.Device+" ("+h.Name+")")
 			}
 		}

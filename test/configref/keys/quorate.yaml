@@ -48,7 +48,7 @@
   text: A label for the network link or provider that connects this witness to the other witnesses.
   example: carrier-a
 - key: witnesses[].hypervisor
-  text: A label for the physical machine, if the witness is a VM.
+  text: A label for the physical machine, if the witness is a VM. If the witness finds its own VM on the platform of a fence device, the reported hypervisor is used instead.
   example: esx1
 - key: witnesses[].power_feed
   text: A label for the power feed of the witness.
@@ -81,7 +81,7 @@
   text: Labels for the redundant network links of the host. Quorate uses these labels only to find single points of failure.
   example: [switch-a, switch-b]
 - key: hosts[].hypervisor
-  text: A label for the physical machine, if the host is a VM. Quorate uses this label only to find single points of failure. Use the same label for a witness on that machine.
+  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure, and prefers the hypervisor that a VM driver reports. Use the same label for a witness on that machine. The watchdog of a VM counts only with `guest_watchdog` set to `assume`.
   example: esx1
 - key: hosts[].depends_on
   text: What the host needs in order to work, such as a DNS resolver. Each entry is `third-party:NAME`, `service:NAME` or `cluster:NAME`.
@@ -112,6 +112,9 @@
   text: The site whose network must be up for the device to be reachable. Quorate uses this key only to predict the effect of a site failure.
   default_text: the site of the host
   example: north
+- key: devices[].hypervisor
+  text: The platform's name for the hypervisor whose power this device switches. VMs with the driver `libvirt` or `proxmox` can share such a device as a later fencing level. It is used only if that hypervisor is unreachable, and it powers off all guests.
+  example: pve1
 - key: devices[].power_feed
   text: A label for the power feed of the device itself. It is used only to warn about single points of failure.
   example: feed-a
@@ -718,6 +721,11 @@
   text: For Patroni and lease clusters, an extra wait before a failover that relies on a watchdog or on lease expiry. The maximum is 1h.
   default_text: "`0s` for Patroni, `1s` for a lease"
   example: 5s
+- key: clusters[].guest_watchdog
+  text: Whether the watchdog of a VM counts as evidence that a failed primary has stopped. A host is a VM if it has a `hypervisor` or a VM driver. A watchdog does not reset a paused VM, so `assume` risks split-brain.
+  values: [ignore, assume]
+  default: ignore
+  example: assume
 - key: clusters[].power_on
   text: Whether a fenced host is powered on again after the failover. With `auto`, Quorate powers the host on, provided that none of its services would start as a primary. With `manual`, the host stays off until an operator powers it on. Corosync clusters do not accept `auto`.
   values: [auto, manual]

@@ -27,7 +27,7 @@ func handleConfig(sc *Scenario, in input) {
 // configOptions are the names in a `config` or `corosync` line that are options, not cluster names.
 // An option applies to all clusters on the line.
 var configOptions = strings.Fields(`fast_failover fencing on_unconfirmed_fencing self_fencing_margin devices by
-	accepted_evidence approval fence_limit levels password confirm zone wait_for_all strict_lms`)
+	accepted_evidence approval fence_limit levels password confirm zone wait_for_all strict_lms vms guest_watchdog`)
 
 // configureClusters replaces the whole configuration with the clusters on one script line, together
 // with their hosts and fence devices. parseMember parses the i-th member of a cluster, and also
@@ -42,6 +42,7 @@ func (sc *Scenario) configureClusters(
 		FastFailover:         in.stringOption("fast_failover", ""),
 		Fencing:              in.stringOption("fencing", ""),
 		OnUnconfirmedFencing: in.stringOption("on_unconfirmed_fencing", ""),
+		GuestWatchdog:        in.stringOption("guest_watchdog", ""),
 		Zone:                 in.stringOption("zone", ""),
 		Approval:             in.stringOption("approval", ""),
 		FenceLimit:           int(in.intOption(sc, "fence_limit", 0)),
@@ -84,7 +85,8 @@ func (sc *Scenario) configureClusters(
 }
 
 // addHost adds a host and its fence devices to cfg. The host has a BMC on fencing level 1 unless
-// the line has `devices=no`. With `levels=2` it also has two PDUs on level 2.
+// the line has `devices=no`. With `levels=2` it also has two PDUs on level 2. With `vms=yes`, the
+// host is a VM, and the device on level 1 has a VM driver.
 func addHost(cfg *witness.Config, in input, name, bmc string) {
 	h := host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.0.0.%d", len(cfg.Hosts)+1)}}
 	addFenceDevice := func(level int, dev host.Device) {
@@ -93,6 +95,9 @@ func addHost(cfg *witness.Config, in input, name, bmc string) {
 	}
 	if in.stringOption("devices", "yes") == "yes" {
 		dev := host.Device{Name: bmc, Driver: "redfish"}
+		if in.stringOption("vms", "no") == "yes" {
+			dev.Driver = "proxmox"
+		}
 		if p := in.stringOption("password", ""); p != "" {
 			dev.Settings = map[string]string{"password": p}
 		}

@@ -67,6 +67,7 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 	}
 	out = append(out, identityConditions(v, c)...)
 	out = append(out, residencyConditions(c)...)
+	out = append(out, placementConditions(v, c)...)
 	out = append(out, protectionConditions(state, c, &h, out)...)
 	if key, used := state.QuotaUsage(c); used >= quotaWarningRatio {
 		out = append(out, clusterQuotaCondition(c, key, used))

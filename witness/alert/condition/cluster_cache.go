@@ -87,7 +87,9 @@ func (r *clusterCache) updateView(v witness.View) {
 	old := r.view
 	r.view = v
 	r.viewCount++
-	if old.State == nil || old.State.ConfigVersion != v.State.ConfigVersion {
+	isSameConfig := old.State != nil && old.State.ConfigVersion == v.State.ConfigVersion
+	// A witness that has moved may now share a hypervisor with the members of any cluster.
+	if !isSameConfig || !slices.Equal(old.State.WitnessLocations, v.State.WitnessLocations) {
 		r.rebuildAll(v.State)
 	} else {
 		r.evaluateChanges(old)
@@ -191,8 +193,8 @@ func (r *clusterCache) enqueueIfUnstable(cached *cachedCluster) {
 
 // changesWithTime reports whether a condition may change or clear without any change to the state.
 func changesWithTime(c alert.Condition) bool {
-	return !slices.Contains([]string{alert.UntestedDevice, alert.NoPrimaryYet, alert.Partial, alert.SyncAtOneSite},
-		c.Kind)
+	stable := []string{alert.UntestedDevice, alert.NoPrimaryYet, alert.Partial, alert.SyncAtOneSite, alert.VMPlacement}
+	return !slices.Contains(stable, c.Kind)
 }
 
 // dependsOnWitnesses reports whether the outcome of a site failure can change when a witness is

@@ -65,3 +65,14 @@ func residencyConditions(c *cluster.Cluster) []alert.Condition {
 	}
 	return []alert.Condition{withSteps(condition, violations[0].Remedy)}
 }
+
+// placementConditions returns a condition for each hypervisor or availability zone on which too
+// much of a cluster depends.
+func placementConditions(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
+	for _, shared := range v.Clusters().SharedLocations(c) {
+		condition := alert.NewCondition(alert.VMPlacement, c.Name+"/"+shared.Hypervisor+shared.Zone,
+			"%s", shared.Describe())
+		out = append(out, withSteps(condition, api.Remedy{Text: shared.NextStep()}))
+	}
+	return out
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const synchronousMode = `{"ttl":30,"synchronous_mode":true}`
@@ -48,5 +49,22 @@ func TestSynchronousStandbyAtThePrimarysSiteRaisesAnAlert(t *testing.T) {
 	must.Equal(t, w.notificationsAfter(2*time.Minute), alert.NotificationRaised+" "+alert.SyncAtOneSite)
 
 	w.putKey(0, "sync", `{"leader":"m1","sync_standby":"m3"}`, 0)
+	must.Equal(t, w.notificationsAfter(time.Minute), alert.NotificationResolved)
+}
+
+func TestWitnessOnTheHypervisorOfAMemberRaisesAnAlert(t *testing.T) {
+	w := newFixture(t, 1)
+	cfg := *w.State().Config
+	cfg.Hosts = slices.Clone(cfg.Hosts)
+	cfg.Hosts[1].Hypervisor = "kvm1"
+	w.Must(t, witness.Configure{Config: cfg})
+	moveWitness := func(hypervisor string) {
+		item := host.Observation{Kind: host.SignalLocation, Location: host.Location{Hypervisor: hypervisor}}
+		w.Must(t, host.Observe{Witness: "w2", Items: []host.Observation{item}})
+	}
+	must.Equal(t, w.notificationsAfter(2*time.Minute), "")
+	moveWitness("kvm1")
+	must.Equal(t, w.notificationsAfter(2*time.Minute), alert.NotificationRaised+" "+alert.VMPlacement)
+	moveWitness("kvm2")
 	must.Equal(t, w.notificationsAfter(time.Minute), alert.NotificationResolved)
 }

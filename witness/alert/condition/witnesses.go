@@ -92,7 +92,7 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 			Text: "add or remove one witness to get an odd number",
 		}))
 	}
-	for _, risk := range membership.VoterPlacementRisks(o.Witnesses, s.Config.Witnesses, o.HeartbeatTimeout) {
+	for _, risk := range membership.VoterPlacementRisks(o.Witnesses, s.PlacedWitnesses(), o.HeartbeatTimeout) {
 		// A fatal risk is a resource that several voters share, and whose failure would cause a
 		// loss of quorum.
 		if risk.Fatal {

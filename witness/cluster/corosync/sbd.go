@@ -1,6 +1,7 @@
 package corosync
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -178,11 +179,16 @@ func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Problem =
 // time.
 func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
 	node, name := QuorumOf(c).Node(id), NodeName(c.Spec, id)
+	guest := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool {
+		return m.NodeID == id && state.IgnoresWatchdog(c, m.Host)
+	})
 	switch {
 	case !c.Spec.AcceptsEvidence(host.EvidenceSelfFenced):
 		return fmt.Errorf("cluster %s is not configured to count a reset by SBD as fencing. "+
 			"To change that, add `%s` to `accepted_evidence`",
 			c.Name, host.EvidenceSelfFenced)
+	case guest >= 0:
+		return errors.New(cluster.DescribeIgnoredWatchdog(c.Spec.Members[guest].Host))
 	case node != nil && node.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
 	case node == nil || node.SBD == nil:

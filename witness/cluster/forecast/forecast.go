@@ -81,6 +81,9 @@ func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.StandbyLag)
 	if err := v.State.CheckSyncPlacement(c); err != nil {
 		first.Warnings = []string{err.Error()}
 	}
+	for _, shared := range v.Clusters().SharedLocations(c) {
+		first.Warnings = append(first.Warnings, shared.Describe())
+	}
 	return first
 }
 

@@ -93,7 +93,8 @@ func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Evidence) {
 	s.Seconds = f.Seconds
 	s.MeasuredFailovers = f.MeasuredFailovers
 	s.Evidence = evidence
-	s.Assumption = evidence == host.EvidenceUnfenced || evidence == host.EvidenceAssumed
+	isGuestWatchdog := evidence == host.EvidenceSelfFenced && t.before.State.IsVM(t.host)
+	s.Assumption = evidence == host.EvidenceUnfenced || evidence == host.EvidenceAssumed || isGuestWatchdog
 	if off, _ := t.survivingFenceLevel(t.host); evidence.ConfirmsPowerOff() {
 		s.Untested = !off.Tested
 	}
@@ -157,6 +158,9 @@ func (t *trial) eligibleSurvivors() (names []string) {
 
 // describeFailure names the member, devices or site that fail in the trial, for use in a sentence.
 func (t *trial) describeFailure() string {
+	if t.failure.IsVM {
+		return t.failure.DescribeHypervisor()
+	}
 	switch t.failure.Scenario {
 	case cluster.ScenarioHostAndBMC:
 		return t.member + " and its host's BMC"

@@ -91,6 +91,13 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 			Text:    checkPromisesCanEnd(c).Error(),
 		})
 		recordBlockingRule(eval)
+	case s.IgnoresWatchdog(c, c.PrimaryHost):
+		eval.Require(false, health.Finding{
+			Rule:    "lease.self-fencing",
+			Verdict: health.No,
+			Text:    c.Primary + " may still be running. Reason: " + cluster.DescribeIgnoredWatchdog(c.PrimaryHost),
+		})
+		recordBlockingRule(eval)
 	default:
 		eval.Require(false,
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +

@@ -67,7 +67,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return newHealth(health.CauseUnfenced,
 			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
 			c.Primary, c.Name)
-	case !k.UsesFenceDevices(c.Spec) && !s.HasEvidence(c):
+	case !k.UsesFenceDevices(c.Spec) && !s.HasEvidence(c) && !s.IgnoresWatchdog(c, c.PrimaryHost):
 		return newHealth(health.CauseNoDevice,
 			"automatic failover is unavailable. The cluster uses no fence devices, "+
 				"and primary %s lacks the required self-fencing (such as a watchdog)", c.Primary)

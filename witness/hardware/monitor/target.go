@@ -74,7 +74,8 @@ func findTargets(cfg *witness.Config) map[string]*target {
 			if !slices.Contains(hostsByBMC[bmc], h.Name) {
 				hostsByBMC[bmc] = append(hostsByBMC[bmc], h.Name)
 			}
-			if device.Driver == "redfish" && targets[h.Name] == nil {
+			// The BMC of a hypervisor does not describe a VM, which can migrate.
+			if device.Driver == "redfish" && device.Hypervisor == "" && targets[h.Name] == nil {
 				raw, _ := json.Marshal(device) // A device holds only strings, so encoding cannot fail.
 				targets[h.Name] = &target{
 					host:     h.Name,

@@ -19,6 +19,8 @@ type HostCheck struct {
 	Host    string
 	State   fencing.PowerState // State is the power state of the host, as far as its devices agree.
 	Devices []DeviceCheck      // Devices is ordered by fencing level.
+	// Location is where the platform runs the host. It is zero if no device reports that.
+	Location host.Location
 
 	// isInconclusive is true if the host was alive after an Off reading, but a device has changed
 	// its state since that reading. Only another check can tell whether a device is wrong.
@@ -46,6 +48,18 @@ type DeviceCheck struct {
 	// WrongReason is set if the device reports Off while the host is alive. Such a device cannot be
 	// trusted, even if Ready is true.
 	WrongReason string
+
+	// isOtherMachine is true for the device of a hypervisor on which the host is not known to run.
+	// Its power state says nothing about the host.
+	isOtherMachine bool
+}
+
+// hostState returns what the device has reported about the power of the host itself.
+func (d *DeviceCheck) hostState() fencing.PowerState {
+	if d.isOtherMachine {
+		return fencing.PowerUnknown
+	}
+	return d.State
 }
 
 // Check tests whether each fence device of the named host could power it off now. It performs every
@@ -81,6 +95,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 			out.Devices[i].Ready = false
 		}
 	}
+	out.addLocation(s.Config, spec, res.Devices)
 	f.compareWithLiveness(ctx, s, &out, func() bool {
 		return out.wasPoweredOnBy(fencing.Check(f.restrictAddresses(ctx), opened, f.Timing).Devices)
 	})
@@ -89,7 +104,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 
 // hasOff reports whether any device has reported Off.
 func (c *HostCheck) hasOff() bool {
-	return slices.ContainsFunc(c.Devices, func(d DeviceCheck) bool { return d.State == fencing.PowerOff })
+	return slices.ContainsFunc(c.Devices, func(d DeviceCheck) bool { return d.hostState() == fencing.PowerOff })
 }
 
 // wasPoweredOnBy reports whether a device that reported Off is on, or is switching on, in a later
@@ -98,7 +113,7 @@ func (c *HostCheck) wasPoweredOnBy(later []fencing.DeviceState) bool {
 	for i := range later {
 		state := later[i].Reading.State
 		hasPower := state == fencing.PowerOn || state == fencing.PowerTransition
-		if c.Devices[i].State == fencing.PowerOff && hasPower {
+		if c.Devices[i].hostState() == fencing.PowerOff && hasPower {
 			return true
 		}
 	}

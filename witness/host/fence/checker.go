@@ -48,6 +48,9 @@ type Checker struct {
 	Fencer *Fencer
 	Timing CheckTiming
 	Log    *slog.Logger
+	// ListMACs returns the MAC addresses by which this witness finds its own VM. By default, they
+	// are those of this machine.
+	ListMACs func() ([]string, error)
 
 	mu sync.Mutex
 	// lastCheckFailed is keyed by the host name and the device name, joined with a NUL byte.
@@ -75,6 +78,9 @@ func (c *Checker) initDefaults() {
 		c.Timing.RetryInterval = min(15*time.Second, c.Timing.Interval)
 	}
 	c.Timing.Timeout = cmp.Or(max(c.Timing.Timeout, 0), 15*time.Second)
+	if c.ListMACs == nil {
+		c.ListMACs = listOwnMACs
+	}
 	c.lastCheckFailed = map[string]bool{}
 	c.lastReportIndex = map[string]uint64{}
 	c.busy = map[string]bool{}
@@ -83,11 +89,12 @@ func (c *Checker) initDefaults() {
 }
 
 // Run checks the devices until ctx ends, and returns after all running checks have finished. It
-// also watches the devices of primaries that seem to be down.
+// also watches the devices of primaries that seem to be down, and the location of this witness.
 func (c *Checker) Run(ctx context.Context) error {
 	c.initDefaults()
 	defer c.wg.Wait()
 	c.wg.Go(func() { (&suspectWatcher{node: c.Node, fencer: c.Fencer}).run(ctx) })
+	c.wg.Loop(ctx, func() { c.trackOwnLocation(ctx) })
 	ticker := time.NewTicker(min(time.Second, c.Timing.RetryInterval))
 	defer ticker.Stop()
 	return panics.Restart(ctx, func() error {
@@ -134,7 +141,7 @@ func (c *Checker) ReportTest(ctx context.Context, res *HostCheck) {
 	}
 	// These observations say whether a device seems to control this host or another machine.
 	trustItems, _ := c.trustObservations(res)
-	c.proposeObservations(ctx, append(items, trustItems...))
+	c.proposeObservations(ctx, slices.Concat(items, trustItems, c.changedLocation(c.Node.State(), res)))
 }
 
 // scheduleRecheck counts a failed test as the first of the two failures that a report requires, and
@@ -154,15 +161,16 @@ func (c *Checker) scheduleRecheck(host, device string) {
 // confirmation, or a device may control another machine.
 func (c *Checker) checkHost(ctx context.Context, host string) {
 	checkCtx, cancel := context.WithTimeout(ctx, c.Timing.Timeout)
-	wasInTouch := hasMemberInTouch(c.Node.State(), host)
-	res, err := c.Fencer.Check(checkCtx, c.Node.State(), host)
+	before := c.Node.State()
+	wasInTouch := hasMemberInTouch(before, host)
+	res, err := c.Fencer.Check(checkCtx, before, host)
 	cancel()
 	next := c.Timing.Interval*4/5 + rand.N(max(c.Timing.Interval*2/5, 1))
 	if err == nil && ctx.Err() == nil {
 		c.recordWarnings(&res)
 		items, needsRecheck := c.changedPaths(&res)
 		trustItems, hasWrongDevice := c.trustObservations(&res)
-		reported := c.proposeObservations(ctx, append(items, trustItems...))
+		reported := c.proposeObservations(ctx, slices.Concat(items, trustItems, c.changedLocation(before, &res)))
 		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
 		if !reported || needsRecheck || mayHaveWrongDevice {
 			next = c.Timing.RetryInterval

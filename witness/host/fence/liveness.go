@@ -72,7 +72,7 @@ func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res 
 	needsComparison := func(d DeviceCheck) bool {
 		trust := s.DeviceTrust(res.Host, d.Device)
 		isUnconfirmed := !trust.ReportedOn || trust.WrongReason != ""
-		return d.State == fencing.PowerOff || d.State == fencing.PowerOn && isUnconfirmed
+		return d.hostState() == fencing.PowerOff || d.hostState() == fencing.PowerOn && isUnconfirmed
 	}
 	if f.Liveness == nil || !slices.ContainsFunc(res.Devices, needsComparison) {
 		return
@@ -99,9 +99,9 @@ func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res 
 	}
 	for i := range res.Devices {
 		switch d := &res.Devices[i]; {
-		case d.State == fencing.PowerOn:
+		case d.hostState() == fencing.PowerOn:
 			d.ConfirmedOn = alive
-		case d.State == fencing.PowerOff && sign != "":
+		case d.hostState() == fencing.PowerOff && sign != "":
 			d.WrongReason = fmt.Sprintf("%s, although %s reports Off", sign, describeDevice(s.Config, d.Device))
 		}
 	}

@@ -35,6 +35,9 @@ type Fencer struct {
 	// ShortageSince describes a resource shortage since the given time that could have kept this
 	// witness from detecting signs of life. It returns "" if there was none. It may be nil.
 	ShortageSince func(since time.Time) string
+	// View returns the current state and the reachable witnesses. If it is nil, no hypervisor is
+	// powered off.
+	View func() witness.View
 
 	readings readingStore
 }
@@ -71,7 +74,10 @@ func (f *Fencer) Execute(
 	var watch *livenessWatch
 	if action.Kind == cluster.ActionFenceOff {
 		spec = withoutWrongLevels(s, spec)
-		watch = f.startLivenessWatch(ctx, s, spec)
+		watch = f.startLivenessWatch(ctx, s, withoutHypervisorLevels(s.Config, spec))
+	} else {
+		// A hypervisor that has failed may need a repair, so only an operator starts it.
+		spec = withoutHypervisorLevels(s.Config, spec)
 	}
 	opened := f.openHost(s.Config, spec)
 	opened.BeforeCommand = beforeCommand
@@ -84,6 +90,7 @@ func (f *Fencer) Execute(
 	switch action.Kind {
 	case cluster.ActionFenceOff:
 		opened.Histories = f.buildHistories(ctx, s, spec)
+		opened.CheckLevel = (&hypervisorGuard{fencer: f, config: s.Config, spec: spec, action: action}).checkLevel
 		res = fencing.Off(ctx, opened, f.Timing)
 	case cluster.ActionFenceOn:
 		res = fencing.On(ctx, opened, f.Timing)

@@ -135,7 +135,7 @@ func (r *Report) setTopology(s *witness.State) error {
 			})
 		}
 	}
-	m, err := topology.Analyze(s.Config).BuildMap(s, mapOptions)
+	m, err := topology.Analyze(s.PlacedConfig()).BuildMap(s, mapOptions)
 	r.Topology = &m
 	return err
 }

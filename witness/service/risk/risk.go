@@ -19,6 +19,7 @@ import (
 const (
 	KindSinglePoint    = "single-point"
 	KindWitnessQuorum  = "witness-quorum"
+	KindSharedLocation = "shared-location"
 	KindNoFailover     = "no-failover"
 	KindNoFencing      = "no-fencing"
 	KindNoStandby      = "no-standby"
@@ -44,7 +45,7 @@ var Kinds = []string{
 	KindSinglePoint, KindWitnessQuorum, KindNoFailover, KindNoFencing, KindNoStandby, KindSplitBrain,
 	KindSlowRecovery, KindSlowDependency, KindDataLoss, KindSlowLink, KindOldBackup, KindUntestedBackup,
 	KindShortRetention, KindLogicalSlot, KindOverdueDrill, KindDrift, KindResidency, KindPowerSupply, KindStorage,
-	KindContract,
+	KindContract, KindSharedLocation,
 }
 
 // Item is one root cause with everything that it affects. It is either a risk, or something that

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
 	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/recovery"
@@ -205,6 +206,24 @@ func TestRules(t *testing.T) {
 			want:    "single-point/hypervisor:kvm[shop]",
 		},
 		{
+			name:    "members have migrated to one hypervisor",
+			changes: vmsWithDrivers,
+			prepare: func(f *fixture) { f.reportLocation(host.Location{Hypervisor: "kvm"}, "o1", "o2") },
+			want:    "single-point/hypervisor:kvm[shop]",
+		},
+		{
+			name:    "a witness has migrated to the hypervisor of a member",
+			changes: vmsWithDrivers,
+			prepare: func(f *fixture) { f.reportLocation(host.Location{Hypervisor: "kvm"}, "o1", "") },
+			want:    "shared-location/hypervisor:kvm[shop]",
+		},
+		{
+			name:    "all members are in one availability zone",
+			changes: vmsWithDrivers,
+			prepare: func(f *fixture) { f.reportLocation(host.Location{Zone: "eu-1a"}, "o1", "o2") },
+			want:    "shared-location/zone:eu-1a[shop]",
+		},
+		{
 			name: "only an asynchronous replica survives",
 			changes: strings.Replace(thirdMember, "hosts: [",
 				"hosts: [{name: o2, site: north, addresses: [10.0.0.2], power_feeds: [b], uplinks: [y]}, ", 1),
@@ -369,6 +388,24 @@ services:
 			}
 			must.Equal(t, formatReport(t, f.analyze().Report(risk.Filter{})), c.want)
 		})
+	}
+}
+
+// vmsWithDrivers makes VMs of the hosts of the cluster orders. Their configured hypervisors differ.
+const vmsWithDrivers = `
+devices: [{name: vm1, driver: proxmox}, {name: vm2, driver: proxmox}]
+hosts:
+  - {name: o1, site: north, addresses: [10.0.0.1], power_feeds: [a], uplinks: [x], hypervisor: old1,
+     fence: [{level: 1, device: vm1}]}
+  - {name: o2, site: south, addresses: [10.0.0.2], power_feeds: [b], uplinks: [y], hypervisor: old2,
+     fence: [{level: 1, device: vm2}]}
+`
+
+// reportLocation makes w1 report a location for each host, or for itself if the name is empty.
+func (f *fixture) reportLocation(location host.Location, hosts ...string) {
+	for _, name := range hosts {
+		item := host.Observation{Host: name, Kind: host.SignalLocation, Location: location}
+		f.node.Must(f.t, host.Observe{Witness: "w1", Items: []host.Observation{item}})
 	}
 }
 

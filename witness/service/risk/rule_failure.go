@@ -60,6 +60,7 @@ func (a *analyzer) assessFailures(c *usedCluster) {
 	}
 	a.stops, a.recoveries = stops, recoveries
 	a.addStops(c, stops)
+	a.assessSharedLocations(c, stops)
 	if !slices.ContainsFunc(recoveries, func(f failure) bool { return f.Outcome == forecast.OutcomeFailsOver }) {
 		a.markUndecided(c.component, failoverKinds...)
 	}
@@ -161,6 +162,9 @@ func describeStop(c *usedCluster, f *failure) finding {
 		effect = "stops {services}, because the primary of {clusters} cannot be fenced"
 		out.remedy = "Add a fence device that still works after this failure, " +
 			"or set up a watchdog or synchronous replication."
+		if f.lost.Kind() == service.KindHypervisor {
+			out.remedy = "Set up synchronous replication, or choose another option in docs/guides/virtual-machines.md."
+		}
 	case f.Cause == forecast.CauseNoStandby:
 		out.kind = KindNoStandby
 		effect = "stops {services}, because commits on {clusters} wait for a missing synchronous standby"

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/service"
 )
 
 // assessHostPlacement reports hosts whose site, power feeds or uplinks are not configured. The
@@ -31,6 +32,36 @@ func (a *analyzer) assessHostPlacement(c *usedCluster) {
 			cluster:  c.Name,
 			services: c.services,
 		})
+	}
+}
+
+// assessSharedLocations reports an availability zone that contains all members, and a hypervisor
+// that runs a member together with another member or a witness. It omits a hypervisor whose loss
+// stops the cluster, because that failure is reported as a risk already.
+func (a *analyzer) assessSharedLocations(c *usedCluster, stops []failure) {
+	for _, shared := range a.view.Clusters().SharedLocations(c.Cluster) {
+		f := finding{
+			kind:     KindSharedLocation,
+			detail:   shared.Describe(),
+			command:  "witnessctl fence status",
+			cluster:  c.Name,
+			services: c.services,
+		}
+		if shared.Zone != "" {
+			f.subject = "zone:" + shared.Zone
+			f.text = "Losing availability zone " + shared.Zone + " stops {clusters}, and therefore {services}."
+			f.remedy = "Run a member in another availability zone."
+			a.addRisk(f)
+			continue
+		}
+		f.component = service.KindHypervisor.Named(shared.Hypervisor)
+		f.text = "Losing " + f.component.Describe() + " stops several VMs that protect {clusters}."
+		f.remedy = "Move one of the VMs to another hypervisor, and add an anti-affinity rule."
+		f.needsFullAccess = len(shared.Witnesses) > 0
+		f.isImplied = slices.ContainsFunc(stops, func(stop failure) bool {
+			return stop.lost == f.component && stop.Cause != forecast.CauseNoFencing
+		})
+		a.addRisk(f)
 	}
 }
 

@@ -121,7 +121,11 @@ func (b *builder) addDependencies() error {
 			for _, step := range h.Fence {
 				devices = append(devices, step.Device)
 			}
-			table.addRow(name, m.Name, h.Name, cmp.Or(h.Site, notRecorded), strings.Join(h.Addresses, ", "),
+			where := h.Name
+			if hypervisor := b.State.HostLocation(h.Name).Hypervisor; hypervisor != "" {
+				where += " (on " + hypervisor + ")"
+			}
+			table.addRow(name, m.Name, where, cmp.Or(h.Site, notRecorded), strings.Join(h.Addresses, ", "),
 				cmp.Or(strings.Join(devices, ", "), "none"))
 		}
 	}

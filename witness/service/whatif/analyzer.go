@@ -45,7 +45,12 @@ func NewAnalyzer(v witness.View, options Options) *Analyzer {
 	if options.Trials == nil {
 		options.Trials = &forecast.TrialCache{}
 	}
-	a := &Analyzer{view: v, config: v.State.Config, options: options, predictors: map[string]*forecast.Predictor{}}
+	a := &Analyzer{
+		view:       v,
+		config:     v.State.PlacedConfig(),
+		options:    options,
+		predictors: map[string]*forecast.Predictor{},
+	}
 	for _, name := range v.Voters {
 		spec := membership.WitnessSpec{Name: name}
 		for _, configured := range a.config.Witnesses {

@@ -95,6 +95,11 @@ func (s *Scenario) losesDevice(h *host.Host, d *host.Device) bool {
 	switch {
 	case s.lost.has(service.KindSite, site) || slices.Contains(s.cutOffSites, site):
 		return true
+	case d.Hypervisor != "":
+		// The device is used only for a failure of the hypervisor, and may share its power.
+		isOnlyHypervisor := s.lost.has(service.KindHypervisor, d.Hypervisor) && !s.lost.has(service.KindSite, h.Site)
+		hasLostPower := s.lost.has(service.KindFeed, d.PowerFeed) || s.lost.hasAll(service.KindFeed, h.PowerFeeds)
+		return !isOnlyHypervisor || hasLostPower
 	case s.lost.has(service.KindHypervisor, h.Hypervisor) && !d.SwitchesOutlet():
 		return true // Only the hypervisor can confirm that its VM is off.
 	case d.PowerFeed != "":

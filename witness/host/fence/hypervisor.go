@@ -1,0 +1,161 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+)
+
+// This file decides whether a VM may be fenced by powering off its whole hypervisor.
+//
+// Invariant: such a power-off confirms that the VM is off only if, after the hypervisor was read
+// as off, the rest of the platform reports that the VM can run nowhere else. The stored location
+// is never enough, because a VM that has migrated since the last check would keep running as a
+// second primary.
+//
+// The remaining rules limit the damage to the other guests.
+
+// withoutHypervisorLevels returns a copy of the host with only the devices that switch the host
+// itself.
+func withoutHypervisorLevels(cfg *witness.Config, spec *host.Host) *host.Host {
+	out := *spec
+	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(step host.FenceStep) bool {
+		return spec.LevelHypervisor(cfg, step.Level) != ""
+	})
+	return &out
+}
+
+// hypervisorGuard checks the hypervisor levels of one power-off.
+type hypervisorGuard struct {
+	fencer *Fencer
+	config *witness.Config
+	spec   *host.Host
+	action *cluster.Action
+}
+
+// checkLevel implements fencing.Host.CheckLevel.
+func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bool) error {
+	hypervisor := g.spec.LevelHypervisor(g.config, g.spec.FenceLevels()[position-1])
+	switch {
+	case hypervisor == "":
+		return nil
+	case isOff:
+		return g.checkOnlyOn(ctx, hypervisor)
+	case g.fencer.View == nil || g.fencer.Liveness == nil:
+		return errors.New("this witness cannot check whether the other guests of the hypervisor are running")
+	}
+	if err := g.checkState(hypervisor); err != nil {
+		return err
+	}
+	if err := g.checkOnlyOn(ctx, hypervisor); err != nil {
+		return err
+	}
+	if err := g.checkGuestsSilent(ctx, hypervisor); err != nil {
+		return err
+	}
+	// The failover may have continued on other evidence in the meantime.
+	return g.checkState(hypervisor)
+}
+
+// checkOnlyOn returns an error unless the platform reports now that the hypervisor is unreachable,
+// and that the VM can run nowhere else.
+func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) error {
+	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).UnreachableHypervisor
+	switch {
+	case reported == "":
+		return fmt.Errorf("the platform does not confirm that hypervisor %s is down and that %s can run nowhere else",
+			hypervisor, g.spec.Name)
+	case !strings.EqualFold(reported, hypervisor):
+		return fmt.Errorf("%s is on hypervisor %s, and not on %s", g.spec.Name, reported, hypervisor)
+	}
+	return nil
+}
+
+// checkState returns an error if the VM was not last seen on the hypervisor, or if the power-off is
+// not needed, or would stop this witness or the witness quorum.
+func (g *hypervisorGuard) checkState(hypervisor string) error {
+	v := g.fencer.View()
+	isReplaced, isAwaited := false, false
+	for c := range v.State.MembersOnHost(g.spec.Name) {
+		isReplaced = isReplaced || c.FormerPrimaryOn(g.spec.Name) != nil
+		isAwaited = isAwaited || c.PendingFence != nil && c.PendingFence.Host == g.spec.Name
+	}
+	lost := cluster.Failure{Witnesses: v.Clusters().WitnessesOn(hypervisor)}
+	switch {
+	// The platform cannot verify the ID of a VM on an unreachable hypervisor. The last check shows
+	// that the settings name a VM that really ran there.
+	case v.State.Host(g.spec.Name).Location.Hypervisor != hypervisor:
+		return fmt.Errorf("the last check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
+	case g.action.Request == 0 && isReplaced && !isAwaited:
+		return fmt.Errorf("the failover does not need a power-off of hypervisor %s", hypervisor)
+	case v.State.Registry.WitnessLocation(v.Self()).Hypervisor == hypervisor:
+		return fmt.Errorf("witness %s runs on hypervisor %s itself", v.Self(), hypervisor)
+	case lost.LosesQuorum(v.Presence):
+		return fmt.Errorf("the witnesses would lose their quorum without hypervisor %s", hypervisor)
+	}
+	return nil
+}
+
+// checkGuestsSilent returns an error if the VM, or another configured host on its hypervisor, shows
+// a sign of life. Only the management service of the hypervisor has failed then, and a power-off
+// would stop hosts that work, perhaps including the successor.
+func (g *hypervisorGuard) checkGuestsSilent(ctx context.Context, hypervisor string) error {
+	s := g.fencer.View().State
+	guests := g.findPossibleGuests(s, hypervisor)
+	errs := make([]error, len(guests))
+	began := time.Now()
+	var wg panics.Group
+	for i, guest := range guests {
+		wg.Go(func() {
+			sign := g.fencer.Liveness.SignOfLifeSince(ctx, guest.Name, began, longLivenessWindow)
+			if sign != "" && (guest.Name == g.spec.Name || g.locateGuest(ctx, s, guest) == hypervisor) {
+				errs[i] = fmt.Errorf("hypervisor %s still runs %s (%s)", hypervisor, guest.Name, sign)
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+// findPossibleGuests returns the VM, the hosts that were last seen on the hypervisor, and the other
+// members of the VM's clusters, which may have migrated there since their last check.
+func (g *hypervisorGuard) findPossibleGuests(s *witness.State, hypervisor string) (guests []*host.Host) {
+	isRelated := map[string]bool{g.spec.Name: true}
+	for c := range s.MembersOnHost(g.spec.Name) {
+		for _, m := range c.Spec.Members {
+			isRelated[m.Host] = s.IsVM(m.Host)
+		}
+	}
+	for i := range s.Config.Hosts {
+		if h := &s.Config.Hosts[i]; isRelated[h.Name] || s.HostLocation(h.Name).Hypervisor == hypervisor {
+			guests = append(guests, h)
+		}
+	}
+	return guests
+}
+
+// locateGuest returns the hypervisor of a host according to its platform, or else its stored one.
+func (g *hypervisorGuard) locateGuest(ctx context.Context, s *witness.State, guest *host.Host) string {
+	now := g.fencer.queryPlatform(ctx, s.Config, guest)
+	return cmp.Or(now.UnreachableHypervisor, now.Placement.Hypervisor, s.HostLocation(guest.Name).Hypervisor)
+}
+
+// queryPlatform checks the VM driver of a host. The result is zero if the host has none.
+func (f *Fencer) queryPlatform(ctx context.Context, cfg *witness.Config, spec *host.Host) fencing.Readiness {
+	device := spec.VMDevice(cfg)
+	if device == nil {
+		return fencing.Readiness{}
+	}
+	opened := fencing.Host{Name: spec.Name, Levels: []fencing.Level{{f.openDevice(cfg, device.Name)}}}
+	return *fencing.Check(ctx, opened, f.Timing).Devices[0].Readiness
+}

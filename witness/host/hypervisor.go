@@ -1,0 +1,102 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A VM driver cannot confirm a power-off while the VM's hypervisor is down. A host may therefore
+// have hypervisor levels: later fencing levels whose devices switch a whole hypervisor, and name it
+// in Device.Hypervisor. Package fence decides whether such a level may be used.
+
+// vmDrivers lists the drivers that fence a VM through its platform. The value is true if the
+// driver can show that a VM is on an unreachable hypervisor and nowhere else.
+var vmDrivers = map[string]bool{"libvirt": true, "proxmox": true, "vsphere": false, "ec2": false}
+
+// IsVMDriver reports whether the device fences a VM or a cloud instance through its platform.
+func (d *Device) IsVMDriver() bool {
+	_, ok := vmDrivers[d.Driver]
+	return ok
+}
+
+// VMDevice returns the host's first fence device with a VM driver, or nil.
+func (h *Host) VMDevice(cfg Config) *Device {
+	for _, step := range h.Fence {
+		if d := cfg.Device(step.Device); d != nil && d.IsVMDriver() {
+			return d
+		}
+	}
+	return nil
+}
+
+// IsVM reports whether the configuration shows that the named host is a VM, because the host has a
+// hypervisor or a VM driver.
+func (s *Inventory) IsVM(name string) bool {
+	spec := s.hostSpec[name]
+	return spec != nil && (spec.Hypervisor != "" || spec.VMDevice(s.Config) != nil)
+}
+
+// LevelHypervisor returns the hypervisor that a fencing level powers off, or "" if the level
+// switches only the host itself.
+func (h *Host) LevelHypervisor(cfg Config, level int) string {
+	for _, step := range h.Fence {
+		if step.Level != level {
+			continue
+		}
+		if d := cfg.Device(step.Device); d != nil && d.Hypervisor != "" {
+			return d.Hypervisor
+		}
+	}
+	return ""
+}
+
+// checkHypervisorDevice rejects a device that names a hypervisor but cannot switch one.
+func (v *Validator) checkHypervisorDevice(path string, d *Device) {
+	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {
+		v.Add(path+".hypervisor", "device %q cannot power off a hypervisor with the driver %s. "+
+			"Set `hypervisor` only on the BMC or the PDU outlets of a hypervisor", d.Name, d.Driver)
+	}
+}
+
+// checkHypervisorLevels rejects a hypervisor level that is mixed with other devices, that has no
+// suitable VM driver before it, or that comes before a level that spares the other guests.
+func (v *Validator) checkHypervisorLevels(path string, h *Host) {
+	for i, step := range h.Fence {
+		d := v.Config.Device(step.Device)
+		hypervisor := h.LevelHypervisor(v.Config, step.Level)
+		if d == nil || hypervisor == "" {
+			continue
+		}
+		at := fmt.Sprintf("%s.fence[%d]", path, i)
+		vm := h.VMDevice(v.Config)
+		isLaterOwnLevel := func(other FenceStep) bool {
+			own := v.Config.Device(other.Device)
+			return other.Level > step.Level && own != nil && own.switchesOnlyHost()
+		}
+		switch {
+		case d.Hypervisor != hypervisor:
+			v.Add(at, "fencing level %d of host %q powers off hypervisor %s, but device %q does not. "+
+				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
+		case vm == nil || !vmDrivers[vm.Driver]:
+			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
+				"Only the drivers libvirt and proxmox can show that a VM runs on no other hypervisor. "+
+				"Add such a device as level 1, or use synchronous replication instead", h.Name, d.Name)
+		case vm.Driver == "libvirt" && !vm.hasURLWithHost(hypervisor):
+			v.Add(at, "the failure of hypervisor %s could not be recognized. An unreachable libvirt daemon is "+
+				"known only by its address. Use that name in the `url` of device %q", hypervisor, vm.Name)
+		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
+			v.Add(at+".level", "device %q would power off hypervisor %s before the other devices of host %q "+
+				"are tried. Give it a higher level", d.Name, hypervisor, h.Name)
+		}
+	}
+}
+
+// switchesOnlyHost reports whether the device switches a host without affecting other guests.
+func (d *Device) switchesOnlyHost() bool { return d.Hypervisor == "" && !d.IsPassive() }
+
+// hasURLWithHost reports whether an entry of the device's setting url has the given host.
+func (d *Device) hasURLWithHost(name string) bool {
+	urls := d.Settings["url"]
+	return strings.Contains(urls, "//"+name+"/") || strings.Contains(urls, "//"+name+":")
+}
