@@ -102,8 +102,9 @@ func (c *LibvirtConfig) Timing() fencing.Timing {
 		// process. A VM is briefly shut off only if a client stops it and starts it again.
 		Linger: 2 * time.Second,
 		// A destroy is complete when it returns. If the VM still runs, it has moved to another
-		// hypervisor, so there is no reason to wait.
-		ResendInterval: time.Second,
+		// hypervisor. Only another command helps then, and frequent readings do not.
+		ResendInterval:   time.Second,
+		FastPollInterval: 500 * time.Millisecond,
 	}
 }
 

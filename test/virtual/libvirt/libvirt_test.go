@@ -183,9 +183,10 @@ func (e *environment) testBadInput(t *testing.T) {
 	} {
 		readiness, err := e.openDevice(t, settings).Check(t.Context())
 		result := fencing.Off(t.Context(), e.openHost(t, settings), fencing.Timing{})
+		showsSecret := strings.Contains(fmt.Sprint(readiness, err, result), "wrong-password")
 		err = errors.Join(lab.CheckContains(fmt.Sprint(readiness.Errors), want),
 			lab.ErrorUnless(result.Outcome == fencing.Refused, result.Reason),
-			lab.ErrorUnless(!strings.Contains(fmt.Sprint(readiness, err, result), "wrong-password"), "a secret is shown"))
+			lab.ErrorUnless(!showsSecret, "a secret is shown"))
 		if err != nil {
 			t.Errorf("%s: %v", want, err)
 		}

@@ -48,6 +48,7 @@ AuthorizedKeysFile %[2]s.pub
 StrictModes no
 MaxStartups 100
 PidFile none
+SetEnv LIBVIRT_DEFAULT_URI=qemu:///system
 `
 
 // bootScript gives a hypervisor its own accounts, configuration and state. Only /run is emptied at
@@ -75,10 +76,11 @@ func (h *Hypervisor) writeConfiguration(t testing.TB) {
 	cert, key := c.issueCert(t, h.Name(), x509.ExtKeyUsageServerAuth, net.ParseIP(h.IP()))
 	for name, text := range map[string]string{
 		"passwd": "root:x:0:0::/root:/bin/sh\nsshd:x:101:65534::/run/sshd:/usr/sbin/nologin\n" +
-			"libvirt-qemu:x:102:102::/:/usr/sbin/nologin\n" +
+			"libvirt-qemu:x:102:102::/:/usr/sbin/nologin\nmessagebus:x:104:104::/:/usr/sbin/nologin\n" +
+			"polkitd:x:105:105::/:/usr/sbin/nologin\n" +
 			User + ":x:2001:2001::/:/bin/sh\n" + ReadOnlyUser + ":x:2002:2002::/:/usr/sbin/nologin\n",
 		"group": "root:x:0:\ntty:x:5:\nlibvirt-qemu:x:102:\nlibvirt:x:103:" + User + "\n" +
-			User + ":x:2001:\n" + ReadOnlyUser + ":x:2002:\n",
+			"messagebus:x:104:\npolkitd:x:105:\n" + User + ":x:2001:\n" + ReadOnlyUser + ":x:2002:\n",
 		"shadow":                fmt.Sprintf("%[2]s:%[1]s:::::::\n%[3]s:%[1]s:::::::\n", hash, User, ReadOnlyUser),
 		"hosts":                 "127.0.0.1 localhost\n" + h.IP() + " " + h.Name() + "\n",
 		"sshd_config":           fmt.Sprintf(sshdConfig, h.dir, c.SSHKeyFile),
@@ -100,6 +102,13 @@ func (h *Hypervisor) writeConfiguration(t testing.TB) {
 func (h *Hypervisor) KnownHostsLine(t testing.TB, keyType string) string {
 	t.Helper()
 	return h.IP() + " " + lab.ReadFile(t, h.dir, "ssh_host_"+keyType+"_key.pub")
+}
+
+// SetShell changes the login shell of User, which is /bin/sh at first.
+func (h *Hypervisor) SetShell(t testing.TB, shell string) {
+	t.Helper()
+	const file, before = "etc/passwd", ":2001::/:"
+	lab.WriteFile(t, h.dir, file, strings.Replace(lab.ReadFile(t, h.dir, file), before+"/bin/sh", before+shell, 1))
 }
 
 func (h *Hypervisor) startServices(t testing.TB) {
@@ -126,15 +135,15 @@ func (h *Hypervisor) waitUntilReady(t testing.TB) {
 	h.WaitPort(t, lab.DefaultTimeout, h.IP()+":22")
 }
 
-// RestartDaemon kills libvirtd and starts it again. The guests keep running. extraConfig is appended
-// to libvirtd.conf first.
+// RestartDaemon kills libvirtd and starts it again. The guests keep running. extraConfig is added to
+// libvirtd.conf first, and overrides its settings.
 func (h *Hypervisor) RestartDaemon(t testing.TB, extraConfig string) {
 	t.Helper()
 	h.daemon.Kill()
 	// Process.Kill waits only for the process through which the daemon entered the namespaces.
 	lab.WaitFor(t, lab.DefaultTimeout, "the end of libvirtd", func() bool { return !h.hasProcess(t, "libvirtd\x00") })
 	const file = "etc/libvirt/libvirtd.conf"
-	lab.WriteFile(t, h.dir, file, lab.ReadFile(t, h.dir, file)+extraConfig)
+	lab.WriteFile(t, h.dir, file, extraConfig+lab.ReadFile(t, h.dir, file)) // The first value of a setting counts.
 	h.startDaemon(t)
 	h.waitUntilReady(t)
 }
