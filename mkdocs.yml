@@ -56,6 +56,7 @@ nav:
           - DRBD and storage: guides/storage.md
           - Custom services: guides/custom-services.md
       - guides/fence-devices.md
+      - guides/fence-libvirt.md
       - guides/fence-ec2.md
       - guides/failover-between-regions.md
       - guides/fence-proxmox.md
