@@ -203,6 +203,7 @@ func (a *API) testFenceDevices(
 			for i := range view.Devices {
 				name := view.Devices[i].Name
 				for _, text := range texts(found[name]) {
+					text = strings.ReplaceAll(text, "\n", " ") // Each message about a file is one line.
 					msg := fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent error: "))
 					out = append(out, host.ValidationError{Path: fmt.Sprintf("devices[%d].settings", i), Msg: msg})
 				}
