@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Boots systemd in a container that uses this machine's programs, and runs the packaged unit there.
 # It checks that `witnessctl init` starts the unit, that the witness works in the sandbox and
-# notifies the watchdog, and that systemd restarts a hung witness.
+# notifies the watchdog, that it can start witness-vmfence, and that systemd restarts a hung witness.
 # The script requires root, Debian and the package systemd-container.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -53,6 +53,14 @@ for _ in $(seq 120); do
 	[ "$(unit_property WatchdogTimestampMonotonic)" != "$first" ] && echo "the watchdog is fed" && break
 	sleep 0.5
 done
+# The test of this device fails, because the container has no network. It still starts witness-vmfence.
+witnessctl config validate --online -f - <<'DEVICE'
+devices:
+  - name: vm
+    driver: proxmox
+    settings: {url: "https://192.0.2.1", token_id: "quorate@pve!fence", token: secret, vmid: "101", uuid: 5c1f0a52-7e0b-4c55-9a41-0d6f3b8e2a17}
+DEVICE
+pgrep -x witness-vmfence -P "$(unit_property MainPID)" >/dev/null && echo "witness-vmfence is running"
 systemd-analyze security witnessd --no-pager | tail -1
 kill -STOP "$(unit_property MainPID)"
 wait_for_property NRestarts 1 && wait_for_property SubState running && echo "the hung witness was restarted"
@@ -68,9 +76,10 @@ ln -s ../check.service "$units/multi-user.target.wants/"
 timeout 600 systemd-nspawn -q -D "$root" -M "quorate-$$" --register=no --keep-unit --private-network \
 	--overlay="/usr:$work/package/usr:/usr" --boot </dev/null >"$work/console" 2>&1 || true
 cat "$root/root/result"
-for want in "the service is enabled" "| w1 " "the watchdog is fed" "was restarted" "exited with success"; do
+for want in "the service is enabled" "| w1 " "the watchdog is fed" "witness-vmfence is running" "was restarted" \
+	"exited with success"; do
 	grep -qF "$want" "$root/root/result" || {
-		tail -40 "$root/root/log" "$work/console"
+		tail -n 40 "$root/root/log" "$work/console"
 		echo "systemd-check: missing: $want" >&2
 		exit 1
 	}
