@@ -114,8 +114,9 @@ func New(c Config) (*Device, error) {
 	for i, plug := range c.Plugs {
 		if slices.Contains(c.Plugs[:i], plug) {
 			problems.Add("plug: %q is listed twice", plug)
-		} else if plug == "" || strings.ContainsAny(plug, "\r\n\x00=,") {
-			problems.Add("plug: %q is invalid. A plug must be one non-empty line without '=' or ','", plug)
+		} else if !isPlainWord(plug) || strings.ContainsAny(plug, "=,") {
+			problems.Add("plug: %q is invalid. A plug must be one word without quotes, '=', ',' or special "+
+				"characters of the shell. It must not start with '-'", plug)
 		}
 	}
 	c.OffEvidence = cmp.Or(c.OffEvidence, profile.evidence)

@@ -85,9 +85,13 @@ func TestFenceDummy(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "status")
 	must.WriteFile(t, file, "on")
+	// The driver rejects status_file, so a wrapper adds that option.
+	dir := writeAgentScript(t,
+		`printf 'action=%s\nstatus_file=%s\n' "$action" '`+file+`' | /usr/sbin/fence_dummy`)
+	must.NoError(t, os.Rename(filepath.Join(dir, "fence_test"), filepath.Join(dir, "fence_dummy")))
 	c := agent.Config{
 		Agent:          "fence_dummy",
-		Options:        map[string]string{"status_file": file},
+		Dir:            dir,
 		StatusTimeout:  time.Minute,
 		CallTimeout:    time.Minute,
 		AttemptTimeout: 2 * time.Minute,

@@ -1,12 +1,9 @@
 package agent
 
 import (
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/fencing"
-	"github.com/quorate/quorate/internal/options"
 )
 
 // riskLevel rates the risk that a fence agent reports a power-off that did not happen, despite the
@@ -18,7 +15,8 @@ const (
 	riskLow riskLevel = "low"
 	// riskMedium means that the agent is known to be wrong in cases that the settings can avoid.
 	riskMedium riskLevel = "medium"
-	// riskHigh means that the agent's status may come from a source other than the device.
+	// riskHigh means that the agent's status may be off for a machine that can still run,
+	// and that no setting prevents this.
 	riskHigh       riskLevel = "high"
 	riskUnassessed riskLevel = "unassessed" // riskUnassessed means that the agent has not been reviewed.
 )
@@ -65,7 +63,12 @@ var (
 	cloudProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium,
 		riskReason: "This agent relies on the cloud API, and stopping an instance can take minutes. " +
-			"Increase `attempt_timeout` to allow for that",
+			"Set the timeouts as docs/guides/fence-agents.md describes",
+	}
+	vmwareProfile = agentProfile{
+		evidence: fencing.EvidenceObservedOff, risk: riskHigh,
+		riskReason: "This agent reports a suspended VM as off, although the VM can resume. " +
+			"Use the vsphere driver instead",
 	}
 	fabricProfile = agentProfile{unsupportedReason: "it only cuts off access to storage and leaves the host running"}
 )
@@ -106,10 +109,9 @@ var knownAgents = map[string]agentProfile{
 	"fence_drac5":          machineProfile,
 	"fence_cisco_ucs":      machineProfile,
 	"fence_hpblade":        machineProfile,
-	"fence_virsh":          machineProfile,
 	"fence_pve":            machineProfile,
-	"fence_vmware_rest":    machineProfile,
-	"fence_vmware_soap":    machineProfile,
+	"fence_vmware_rest":    vmwareProfile,
+	"fence_vmware_soap":    vmwareProfile,
 	"fence_xenapi":         machineProfile,
 	"fence_rhevm":          machineProfile,
 	"fence_lpar":           machineProfile,
@@ -121,6 +123,11 @@ var knownAgents = map[string]agentProfile{
 	"fence_openstack":      cloudProfile,
 	"fence_ibm_vpc":        cloudProfile,
 	"fence_aliyun":         cloudProfile,
+	"fence_virsh": {
+		evidence: fencing.EvidenceObservedOff, risk: riskHigh,
+		riskReason: "This agent reports off for every response that it does not recognize, and for a guest that " +
+			"has migrated to another host. Use the libvirt driver instead",
+	},
 	"fence_dummy": {
 		evidence: fencing.EvidenceObservedOff, risk: riskHigh,
 		riskReason: "This agent only writes \"off\" to a file and reads it back. Use it only for testing",
@@ -135,6 +142,9 @@ var knownAgents = map[string]agentProfile{
 	"fence_compute":   {unsupportedReason: "it moves virtual machines and does not power anything off"},
 	"fence_heuristics_ping": {
 		unsupportedReason: "it only decides which node may fence and does not power anything off",
+	},
+	"fence_legacy": {
+		unsupportedReason: "its options select another program to run, and become the environment of that program",
 	},
 	"fence_kdump": {unsupportedReason: "it only waits for a crash dump and does not power anything off"},
 	"fence_ack_manual": {
@@ -161,50 +171,6 @@ func lookupProfile(name string) agentProfile {
 		risk:     riskUnassessed,
 		riskReason: "This agent has not been assessed for Quorate. " +
 			"Power the host off and on manually, and check that the agent reports each state correctly",
-	}
-}
-
-// reservedOptions maps each option that the settings must not contain to the explanation for the
-// operator. This package either sets the option itself, or the option would break a guarantee, for
-// example by delaying fencing, logging the password or running a script.
-var reservedOptions = map[string]string{
-	"action":                  "Quorate sets this option itself",
-	"option":                  "Quorate sets this option itself",
-	"plug":                    "Use the setting `plug` instead",
-	"port":                    "Use the setting `plug` instead",
-	"nodename":                "Quorate sets this option itself",
-	"delay":                   "Fencing must not be delayed after the witnesses have decided to fence",
-	"debug":                   "The debug file would contain the password",
-	"debug_file":              "The debug file would contain the password",
-	"verbose":                 "The output would contain the password",
-	"verbose_level":           "The output would contain the password",
-	"password_script":         "Device settings are not allowed to run programs",
-	"passwd_script":           "Device settings are not allowed to run programs",
-	"snmp_priv_passwd_script": "Device settings are not allowed to run programs",
-	"help":                    "The fence agent would only print text and exit",
-	"version":                 "The fence agent would only print text and exit",
-	"quiet":                   "Quorate needs the output of the fence agent to record the result of a power-off",
-}
-
-// checkOptions adds an error to problems for each option that is reserved, would make the power-off
-// unverifiable, or would corrupt the name=value lines that the agent reads.
-func (t agentProfile) checkOptions(problems *options.Errors, options map[string]string) {
-	for _, name := range slices.Sorted(maps.Keys(options)) {
-		value := options[name]
-		if reason := reservedOptions[name]; reason != "" {
-			problems.Add("option.%s is not allowed. %s", name, reason)
-		}
-		if slices.Contains(t.restrictedOptions, name) && value != "onoff" {
-			problems.Add("option.%s=%s is not allowed because it would prevent Quorate from confirming a power-off. "+
-				"Remove the option", name, value)
-		}
-		if strings.ContainsAny(value, "\r\n\x00") {
-			problems.Add("option.%s must be a single line. "+
-				"The fence agent would read further lines as additional options", name)
-		}
-		if name == "" || strings.ContainsAny(name, " \t=#\r\n\x00") {
-			problems.Add("option.%q is not a valid option name", name)
-		}
 	}
 }
 

@@ -491,7 +491,7 @@
   typical: true
   example: db1
 - key: devices[].settings(agent).option.NAME
-  text: An option for the fence agent, such as `option.ip`, `option.username` or `option.password`. Options that delay fencing, run scripts or write debug output are rejected.
+  text: An option for the fence agent, such as `option.ip`, `option.username` or `option.password`. Options that delay fencing, name a program, pass arguments to a program or write a file are rejected. Except for secrets and a few names, a value must be one word.
   example: hypervisor.example.org
 - key: devices[].settings(agent).evidence
   text: What the status `off` from the fence agent means. Use `observed-off` if the fence agent reports the state of the machine itself, and `feeds-off` if it reports the state of power outlets.
