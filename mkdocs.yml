@@ -61,6 +61,8 @@ nav:
       - guides/failover-between-regions.md
       - guides/fence-proxmox.md
       - guides/fence-vsphere.md
+      - guides/adopt-vms.md
+      - guides/fence-agents.md
       - Route clients:
           - guides/client-routing.md
           - guides/dns-zones.md

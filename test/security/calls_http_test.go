@@ -36,6 +36,7 @@ var httpInputs = map[string]string{
 	"fence":                    `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`,
 	"update-zone-key":          `{"ds_published":true}`,
 	"delete-config":            "?dry_run=1&name=site/nosuch",
+	"search-vms":               `{"driver":"none","settings":[]}`,
 	"sign-off-runbook":         `{"revision":"0","reason":"test"}`,
 	"epoch-token":              "?member=c1&nonce=0123456789abcdef",
 	"trace-name":               "?name=a.test",

@@ -65,6 +65,7 @@ func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 		FenceWarnings:    p.fenceChecker.Warnings,
 		TestHostFencing:  newHostFenceTester(p.node, p.fencer, p.fenceChecker),
 		TestFenceDevices: newDeviceTester(p.cfg.Name, p.fencer),
+		SearchVMs:        p.searchVMs,
 
 		ZoneFile:       p.zones.ZoneText,
 		ZoneWarnings:   view.Warnings,

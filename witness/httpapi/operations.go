@@ -734,6 +734,16 @@ func (a *API) operationTable() map[string][]operation {
 				summary:    "Validate a configuration, and list its errors or changes",
 			},
 			{
+				id:          "search-vms",
+				route:       "POST /v1/vm-search",
+				permission:  access.PermissionConfigure,
+				register:    serveJSON(a.searchVMs),
+				maxJSONBody: 128 << 10,
+				unavailable: errorIf(o.SearchVMs == nil, entry.CodeInvalid,
+					"fence drivers are not available on this witness"),
+				summary: "Search a virtualization platform for virtual machines, without changing anything",
+			},
+			{
 				id:         "list-changes",
 				route:      "GET /v1/changes",
 				permission: access.PermissionRead,

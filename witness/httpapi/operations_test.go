@@ -177,6 +177,7 @@ var calls = map[string]struct {
 	"patch-config":          {"/v1/config", "sites: [{name: new}]", admins},
 	"delete-config":         {"/v1/config?name=cluster/demo&confirm=demo", "", admins},
 	"validate-config":       {"/v1/config/validate", "sites: []", readers},
+	"search-vms":            {"/v1/vm-search", `{"driver":"none","settings":[]}`, admins},
 	"list-changes":          {"/v1/changes", "", readers},
 	"get-change":            {"/v1/changes/99999", "", readers},
 	"approve-change":        {"/v1/changes/99999/approve", `{"reason":"r"}`, []string{"admin", "approver"}},
@@ -308,6 +309,7 @@ func TestEveryChangeRecordsItsAuthor(t *testing.T) {
 	reads := map[string]string{
 		"validate-config":   "it only looks",
 		"fence-test":        "it only looks",
+		"search-vms":        "it changes nothing",
 		"test-receiver":     "it changes nothing",
 		"epoch-token":       "it signs what is so",
 		"acquire":           "the member is who",

@@ -123,6 +123,8 @@ type Options struct {
 	// TestFenceDevices tests from this witness whether the named fence devices could power off
 	// their machines. cfg need not be the current configuration. If it is nil, no device is tested.
 	TestFenceDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest
+	// SearchVMs searches a platform for virtual machines from this witness. It may be nil.
+	SearchVMs VMSearcher
 	// Receivers tests the receivers of alert notifications.
 	Receivers ReceiverTester
 	// Checker runs the synthetic health checks.

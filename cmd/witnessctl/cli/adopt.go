@@ -43,6 +43,7 @@ type adoptOptions struct {
 	corosync, algorithm string
 
 	pair pairOptions
+	vm   vmOptions
 }
 
 // adoptCluster defines the flags of `cluster adopt` and returns its action. Depending on the flags,
@@ -72,6 +73,7 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 		"Patroni: IP address of a host, as HOST=IP (default: resolve the host name)")
 	o.patroniAPI.addFlags(c)
 	o.pair.addFlags(c)
+	o.vm.addFlags(c)
 	c.Args = func(c *cobra.Command, args []string) error {
 		if o.corosync != "" || o.pair.isSelected() {
 			return cobra.NoArgs(c, args)
@@ -79,6 +81,9 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 		return cobra.MinimumNArgs(1)(c, args)
 	}
 	return func(ctx context.Context, args []string) error {
+		if err := o.checkVMFlags(); err != nil {
+			return err
+		}
 		if o.corosync != "" {
 			return a.adoptCorosync(ctx, o)
 		}
@@ -171,8 +176,8 @@ func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites ma
 // an existing cluster keeps its policy. It changes nothing if a name already belongs to a different
 // host or cluster.
 //
-// A discovered device replaces the settings of a configured device with the same name. An existing
-// host that has no fence devices takes the discovered ones.
+// A discovered device replaces the settings of a configured device with the same name, with a
+// warning. An existing host that has no fence devices takes the discovered ones.
 func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 	current, err := a.fetchConfig(ctx)
 	if err != nil {
@@ -182,7 +187,7 @@ func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 		Sites:   unconfiguredSites(found.Config.Sites, current.Config.Sites),
 		Devices: found.Config.Devices,
 	}
-	var errs []error
+	warnings, errs := checkDeviceConflicts(&found.Config, &current.Config)
 	for _, h := range found.Config.Hosts {
 		i := slices.IndexFunc(current.Config.Hosts, func(x host.Host) bool { return x.Name == h.Name })
 		switch {
@@ -218,6 +223,9 @@ func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+	for _, warning := range warnings {
+		a.printProgress("Warning: %s", warning)
+	}
 	_, err = a.patchConfig(ctx, &additions, current.Version, buildQuery("by", a.by, "file", "adopted"))
 	return err
 }
@@ -246,11 +254,8 @@ func writeAdopted(w io.Writer, found *adopt.Cluster) {
 // If optional is set, the operator may skip a host. That is for clusters that have their own fence
 // agents.
 func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[string]string, optional bool) error {
-	for name := range given {
-		if !slices.ContainsFunc(found.Config.Hosts, func(h host.Host) bool { return h.Name == name }) {
-			return fmt.Errorf("--bmc names the host %s, but the cluster has no such host. "+
-				"Use --dry-run to list its hosts", name)
-		}
+	if err := checkHostsExist(found, "--bmc", given); err != nil {
+		return err
 	}
 	for i := range found.Config.Hosts {
 		h := &found.Config.Hosts[i]
@@ -266,8 +271,8 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 			}
 			if err != nil || address == "" {
 				return fmt.Errorf("%s has no fence device. "+
-					"Use --bmc %[1]s=https://USER@ADDRESS, or --fencing self if the "+
-					"hosts have no BMC. For other devices, see docs/guides/fence-devices.md", h.Name)
+					"Use --bmc %[1]s=https://USER@ADDRESS, --vm-platform for virtual machines, or --fencing self "+
+					"if the hosts have no BMC. For other devices, see docs/guides/fence-devices.md", h.Name)
 			}
 		}
 		device, err := a.newBMCDevice(ctx, h.Name, address)
@@ -294,25 +299,15 @@ func (a *app) promptBMCAddress(h *host.Host, optional bool) (string, error) {
 // newBMCDevice returns the fence device for the BMC at address, and prompts for its password. An
 // https URL selects Redfish and pins the BMC's current TLS certificate. An ipmi URL selects IPMI.
 func (a *app) newBMCDevice(ctx context.Context, hostName, address string) (host.Device, error) {
-	u, err := url.Parse(address)
-	if err != nil || !isValidBMCURL(u) {
-		return host.Device{}, fmt.Errorf("the BMC address of %s is invalid. "+
-			"Use https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS", hostName)
-	}
-	if _, hasPassword := u.User.Password(); hasPassword {
-		return host.Device{}, fmt.Errorf("the BMC address of %s must not contain a password. "+
-			"Other users could see it in the process list. "+
-			"Remove the password from the address, and enter it at the prompt", hostName)
+	u, err := parseBMCURL(hostName, address)
+	if err != nil {
+		return host.Device{}, err
 	}
 	password, err := a.promptLine(fmt.Sprintf("Password for %s at %s: ", u.User.Username(), u.Host), true)
 	if err != nil {
 		return host.Device{}, err
 	}
-	device := host.Device{
-		Name:     "bmc-" + hostName,
-		Driver:   "ipmi",
-		Settings: map[string]string{"address": u.Host, "user": u.User.Username(), "password": password},
-	}
+	device := bmcDevice(hostName, u, password)
 	if u.Scheme == "https" {
 		pin, err := fetchCertFingerprint(ctx, u)
 		if err != nil {
@@ -320,15 +315,40 @@ func (a *app) newBMCDevice(ctx context.Context, hostName, address string) (host.
 		}
 		fmt.Fprintf(a.err, "Pinned the TLS certificate of %s (SHA-256 %s). "+
 			"The witnesses will accept only this certificate from the BMC.\n", u.Host, pin)
-		device.Driver = "redfish"
-		device.Settings = map[string]string{
-			"url":         "https://" + u.Host,
-			"user":        u.User.Username(),
-			"password":    password,
-			"cert_sha256": pin,
-		}
+		device.Settings["cert_sha256"] = pin
 	}
 	return device, nil
+}
+
+// parseBMCURL parses the address of a host's BMC, and rejects an address with a password.
+func parseBMCURL(hostName, address string) (*url.URL, error) {
+	u, err := url.Parse(address)
+	if err != nil || !isValidBMCURL(u) {
+		return nil, fmt.Errorf("the BMC address of %s is invalid. "+
+			"Use https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS", hostName)
+	}
+	if _, hasPassword := u.User.Password(); hasPassword {
+		return nil, fmt.Errorf("the BMC address of %s must not contain a password. "+
+			"Other users could see it in the process list. "+
+			"Remove the password from the address, and enter it at the prompt", hostName)
+	}
+	return u, nil
+}
+
+// bmcDevice returns the fence device for the BMC at u, without a pinned certificate.
+func bmcDevice(hostName string, u *url.URL, password string) host.Device {
+	device := host.Device{
+		Name:     "bmc-" + hostName,
+		Settings: map[string]string{"user": u.User.Username(), "password": password},
+	}
+	if u.Scheme == "https" {
+		device.Driver = "redfish"
+		device.Settings["url"] = "https://" + u.Host
+	} else {
+		device.Driver = "ipmi"
+		device.Settings["address"] = u.Host
+	}
+	return device
 }
 
 // isValidBMCURL reports whether u has a host, a user and a supported scheme.
@@ -371,13 +391,18 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 		for _, d := range tests[0].Test.Devices {
 			cause += strings.Join(d.Errors, "; ")
 		}
-		errs = append(errs, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing. Cause: %s", h.Name, cause))
+		kind := "BMC"
+		if h.Fence[0].Device == vmDeviceName(h.Name) {
+			kind = "VM platform"
+		}
+		errs = append(errs,
+			fmt.Errorf("the witnesses cannot use the %s of %s for fencing. Cause: %s", kind, h.Name, cause))
 	}
 	if len(errs) > 0 {
 		return &exitError{
 			code: ExitUnconfirmed,
 			err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
-				"Fix the BMC access and run the command again", errors.Join(errs...)),
+				"Fix the access to the fence devices and run the command again", errors.Join(errs...)),
 		}
 	}
 	return nil

@@ -51,12 +51,18 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 		return err
 	}
 	if o.dryRun {
+		if err := a.previewDevices(ctx, &found.Cluster, o); err != nil {
+			return err
+		}
 		return a.print(found.Cluster, func(w io.Writer) {
 			writeAdopted(w, &found.Cluster)
 			text, _ := found.WithQuorumDevice(quorumDeviceHost, o.algorithm)
 			fmt.Fprintf(w, "# The new corosync.conf would be:\n#   %s\n",
 				strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n#   "))
 		})
+	}
+	if err := a.assignVMs(ctx, &found.Cluster, o); err != nil {
+		return err
 	}
 	if o.corosync == "-" {
 		// Standard input was used for corosync.conf, so prompts read from the terminal if there is

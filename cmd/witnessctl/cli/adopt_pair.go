@@ -179,6 +179,9 @@ func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 		return errors.Join(a.print(p.report, p.report.writePlan), &exitError{ExitRefused, refusal})
 	}
 	if o.dryRun {
+		if err := a.previewDevices(ctx, p.found, o); err != nil {
+			return err
+		}
 		p.report.Config = &p.found.Config
 		return a.print(p.report, func(w io.Writer) {
 			p.report.writePlan(w)
@@ -186,6 +189,9 @@ func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 			writeAdopted(w, p.found)
 			fmt.Fprintln(w, "\nThis was a dry run. Nothing was changed.")
 		})
+	}
+	if err := a.assignVMs(ctx, p.found, o); err != nil {
+		return err
 	}
 	if err := p.confirmPlan(); err != nil {
 		return err
@@ -419,7 +425,7 @@ func (p *pairAdoption) writeSuccess(w io.Writer) {
 	fmt.Fprintf(w, "Status: %s (%s)\n", r.Health.Status, r.Health.Reason)
 	if p.options.fencing != cluster.FencingSelf {
 		fmt.Fprintln(w,
-			"Next, test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
+			"Next, test fencing in a maintenance window. The cluster is not protected until this test passes:")
 		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
 	}
 	for _, note := range p.found.Notes {

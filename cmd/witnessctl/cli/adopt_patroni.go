@@ -47,7 +47,7 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	spec := &found.Config.Clusters[0]
 	spec.Fencing = o.fencing
 	if o.dryRun {
-		return a.previewPatroni(found, o)
+		return a.previewPatroni(ctx, found, o)
 	}
 	if found.IsCitus {
 		return errors.New("nothing was changed, because " + citusAdvice)
@@ -76,7 +76,10 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 }
 
 // previewPatroni prints the configuration that an adoption would add, for --dry-run.
-func (a *app) previewPatroni(found *adopt.Cluster, o *adoptOptions) error {
+func (a *app) previewPatroni(ctx context.Context, found *adopt.Cluster, o *adoptOptions) error {
+	if err := a.previewDevices(ctx, found, o); err != nil {
+		return err
+	}
 	found.SetSiteFailover(adopt.SiteFailover(o.siteFailover))
 	if found.IsCitus {
 		found.Notes = append(found.Notes, citusAdvice)
@@ -112,7 +115,14 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use BMCs. To use --bmc, also "+
 			"pass `--fencing required`", spec.Name)
 	}
+	if spec.Fencing == cluster.FencingSelf && o.vm.platformFile != "" {
+		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use fence devices. "+
+			"To use --vm-platform, also pass `--fencing required`", spec.Name)
+	}
 	keepFenceDevices(found, current.Config.Hosts, o.bmcs)
+	if err := a.assignVMs(ctx, found, o); err != nil {
+		return nil, err
+	}
 	addresses, err := a.registerCluster(ctx, found, o.bmcs, false)
 	if err != nil {
 		return nil, err
@@ -197,7 +207,7 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	fmt.Fprintf(w, "4. Delete %s, which contains the private keys of all members.\n", o.Script)
 	if o.Fencing != cluster.FencingSelf {
 		fmt.Fprintln(w,
-			"5. Test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
+			"5. Test fencing in a maintenance window. The cluster is not protected until this test passes:")
 		fmt.Fprintf(w, "     witnessctl cluster test-fencing %s\n", o.Cluster)
 	}
 	for _, note := range o.Notes {

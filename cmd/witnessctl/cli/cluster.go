@@ -137,12 +137,13 @@ cluster's certificate and writes a script to run once on each node. The script m
 witnesses the quorum device, and removes settings that conflict with a quorum device, such
 as two_node.
 
-` + adoptPairHelp + exitHelp,
+` + adoptPairHelp + adoptVMHelp + exitHelp,
 				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n" +
 					"  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc " +
 					"pg2=https://fence@10.0.2.121\n" +
 					"  witnessctl cluster adopt pg1.yml pg2.yml --site pg1=north,pg2=south --site-failover sync " +
 					"--fencing self\n" +
+					"  witnessctl cluster adopt pg1.yml pg2.yml --site-failover sync --vm-platform platforms.yaml\n" +
 					"  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf\n" + adoptPairExamples,
 			},
 			a.pauseCommand(),

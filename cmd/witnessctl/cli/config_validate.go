@@ -196,17 +196,7 @@ func (a *app) validateOnline(
 	if err != nil {
 		return err
 	}
-	request := apiCall{
-		method:       http.MethodPost,
-		path:         "/v1/config/validate",
-		query:        url.Values{"devices": {"true"}, "receivers": {"true"}},
-		body:         raw,
-		contentType:  "application/yaml",
-		wait:         onlineValidationTimeout,
-		isRepeatable: true,
-		isHarmless:   true,
-	}
-	if err := a.send(ctx, request, checked); err != nil {
+	if err := a.send(ctx, onlineValidationCall(raw), checked); err != nil {
 		return locateErrorsInFiles(err, source, raw)
 	}
 	checked.Errors = source.LocateErrors(checked.Errors, raw)
@@ -220,4 +210,19 @@ func (a *app) validateOnline(
 		}
 	}
 	return nil
+}
+
+// onlineValidationCall returns the call with which a witness validates a configuration, and tests
+// its fence devices and alert receivers.
+func onlineValidationCall(config []byte) apiCall {
+	return apiCall{
+		method:       http.MethodPost,
+		path:         "/v1/config/validate",
+		query:        url.Values{"devices": {"true"}, "receivers": {"true"}},
+		body:         config,
+		contentType:  "application/yaml",
+		wait:         onlineValidationTimeout,
+		isRepeatable: true,
+		isHarmless:   true,
+	}
 }
