@@ -252,8 +252,8 @@ func ensureTrustedClock(ctx context.Context, providedText, source string) error 
 	}
 	if providedText == "" {
 		if clockIsEstimated.Load() {
-			return fmt.Errorf("this machine does not know the time. A restore or recovery requires the correct time. "+
-				"Set a time server with `ntp`, or provide the current time in %s", source)
+			return fmt.Errorf("the clock of this machine may be wrong, and a restore or recovery depends on it. "+
+				"Add a time server to the `ntp` setting, or provide the current time in %s", source)
 		}
 		return nil
 	}

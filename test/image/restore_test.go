@@ -235,7 +235,7 @@ func (rt *restoreTest) checkRestoreAfterPowerCut() {
 func (rt *restoreTest) checkRestoreViaSetupPage() {
 	disk := rt.flashDiskWithBackup("w8")
 	m := rt.startMachine(1, disk, "-rtc", "base=2001-01-01")
-	m.waitForConsole("this machine does not know the time")
+	m.waitForConsole("the clock of this machine may be wrong")
 	p := m.openSetupPage()
 	send := func(method, path string, body []byte) string {
 		text, err := sendHTTPRequest(rt.t.Context(), p.client, method, p.url+path,

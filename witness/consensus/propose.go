@@ -334,8 +334,8 @@ func (n *Node) enqueueCommand(
 	if len(raw) > maxCommand {
 		return nil, &entry.Error{
 			Code: entry.CodeExhausted,
-			Msg: fmt.Sprintf("the command %s is too large for the Raft log (%d bytes, limit %d). "+
-				"Split it into smaller changes", witness.CommandName(cmd), len(raw), maxCommand),
+			Msg: fmt.Sprintf("the change is too large for the Raft log (%d bytes, limit %d). "+
+				"Split it into smaller changes", len(raw), maxCommand),
 		}
 	}
 	wait := requestTimeout
