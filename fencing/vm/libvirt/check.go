@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -29,7 +30,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	details := make([]domainDetails, len(d.hypervisors))
 	s := d.surveyHypervisors(ctx)
 	reading, err := d.interpretSurvey(s)
-	readiness := fencing.Readiness{Reading: reading}
+	readiness := fencing.Readiness{Reading: reading, UnreachableHypervisor: d.findOnlyUnreachable(s)}
 
 	// A hypervisor that does not respond may have used up the time, and is reason enough to fail.
 	errs := s.errs
@@ -63,6 +64,26 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		}
 	}
 	return readiness, err
+}
+
+// findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,
+// if all others report that they do not have the VM active or saved. Otherwise it returns "".
+func (d *Device) findOnlyUnreachable(s survey) string {
+	var unreachable []*hypervisor
+	for i, h := range d.hypervisors {
+		err := s.errs[i]
+		switch {
+		case isResponse(err), isPermanent(err), s.statuses[i].powerState() != fencing.PowerOff:
+			return ""
+		case err != nil:
+			unreachable = append(unreachable, h)
+		}
+	}
+	if len(unreachable) != 1 {
+		return ""
+	}
+	name, _, _ := net.SplitHostPort(unreachable[0].Address) // A local socket has no address and no name.
+	return name
 }
 
 // checkWritable returns an error if the connection is read-only. It sends a destroy for a random

@@ -26,6 +26,10 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	if err != nil {
 		ready, _ := fencing.NewReadiness(d.newReading(observation{state: fencing.PowerUnknown}), err)
 		checkEndpoints(&ready, probes, err)
+		// Only its owner can run a VM. The HA manager would give the VM to another node.
+		if offline, ok := errors.AsType[offlineNodeError](err); ok && offline.guest.HAState == "" {
+			ready.UnreachableHypervisor = offline.guest.Node
+		}
 		return ready, err
 	}
 	vmid, config := d.config.VMID, d.location.config

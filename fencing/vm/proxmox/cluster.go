@@ -118,6 +118,8 @@ type resource struct {
 	VMID int    `json:"vmid"`
 	Node string `json:"node"`
 	Pool string `json:"pool"` // Pool is empty unless the token has Pool.Audit.
+	// HAState is empty unless the guest is an HA resource.
+	HAState string `json:"hastate"`
 }
 
 func (e *endpoint) listGuests(ctx context.Context) ([]resource, error) {
@@ -157,6 +159,14 @@ type location struct {
 	config vmConfig
 }
 
+// offlineNodeError means that a node with quorum has reported that an offline node owns the VM.
+type offlineNodeError struct{ guest resource }
+
+func (e offlineNodeError) Error() string {
+	return fmt.Sprintf("VM %d cannot be fenced because its node %s is offline. The VM may still be running",
+		e.guest.VMID, e.guest.Node)
+}
+
 // locateVM finds the node that owns the VM. It returns an error unless that node is in the part of
 // the cluster that has quorum, and the VM has the configured UUID.
 func (d *Device) locateVM(ctx context.Context) (*location, error) {
@@ -178,8 +188,7 @@ func (d *Device) locateVM(ctx context.Context) (*location, error) {
 		return nil, fmt.Errorf("%w: guest %d is a container, and the driver can fence only VMs. Check `vmid`",
 			fencing.ErrPermanent, vmid)
 	case !m.online[guests[i].Node]:
-		return nil, fmt.Errorf("VM %d cannot be fenced because its node %s is offline. The VM may still be running",
-			vmid, guests[i].Node)
+		return nil, offlineNodeError{guests[i]}
 	}
 	config, err := d.current.readConfig(ctx, guests[i])
 	if err != nil {

@@ -95,6 +95,9 @@ func (c *Cluster) listResources(name string) []object {
 			"type": "qemu", "vmid": v.options.ID, "name": v.options.Name,
 			"node": v.viewFrom(name).owner, "status": v.statistic,
 		}
+		if state := v.viewFrom(name).haState; state != "" {
+			entry["hastate"] = state
+		}
 		if v.options.Container {
 			entry["type"] = "lxc"
 		}
