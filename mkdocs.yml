@@ -57,6 +57,7 @@ nav:
           - Custom services: guides/custom-services.md
       - guides/fence-devices.md
       - guides/fence-libvirt.md
+      - guides/virtual-machines.md
       - guides/fence-ec2.md
       - guides/failover-between-regions.md
       - guides/fence-proxmox.md
