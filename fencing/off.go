@@ -45,7 +45,8 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 		}
 		if err := host.checkLevel(ctx, i+1, true); err != nil {
 			op.failureReasons = append(op.failureReasons, fmt.Sprintf(
-				"Fencing level %d (%s) reports off, which does not count: %v", i+1, joinDeviceNames(level), err))
+				"Fencing level %d (%s) reports off, but the power-off is not confirmed: %v",
+				i+1, joinDeviceNames(level), err))
 			continue
 		}
 		return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(

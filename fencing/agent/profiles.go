@@ -144,7 +144,7 @@ var knownAgents = map[string]agentProfile{
 		unsupportedReason: "it only decides which node may fence and does not power anything off",
 	},
 	"fence_legacy": {
-		unsupportedReason: "its options select another program to run, and become the environment of that program",
+		unsupportedReason: "its options could be used to run any program on the witness",
 	},
 	"fence_kdump": {unsupportedReason: "it only waits for a crash dump and does not power anything off"},
 	"fence_ack_manual": {

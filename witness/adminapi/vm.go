@@ -8,9 +8,9 @@ type VMSearchRequest struct {
 	Driver string `json:"driver" doc:"the fence driver of the platform, such as proxmox"`
 	// Settings is a list, because the values of a map cannot be as long as a private key.
 	Settings  []DriverSetting `json:"settings" doc:"the driver's settings for the address and the credentials of the platform. The witness does not store them"`
-	Names     []string        `json:"names,omitempty" maxItems:"256" doc:"VM names, which are compared without regard to case"`
-	Addresses []string        `json:"addresses,omitempty" maxItems:"256" doc:"IP addresses"`
-	MACs      []string        `json:"macs,omitempty" maxItems:"256" doc:"MAC addresses, such as 52:54:00:ab:cd:ef"`
+	Names     []string        `json:"names,omitempty" maxItems:"256" doc:"the VM names to search for (case-insensitive)"`
+	Addresses []string        `json:"addresses,omitempty" maxItems:"256" doc:"the IP addresses to search for"`
+	MACs      []string        `json:"macs,omitempty" maxItems:"256" doc:"the MAC addresses to search for, such as 52:54:00:ab:cd:ef"`
 }
 
 // DriverSetting is one setting of a fence driver.
@@ -29,7 +29,7 @@ type VMSearchResponse struct {
 // FoundVM describes a virtual machine or a cloud instance in a [VMSearchResponse].
 type FoundVM struct {
 	Name       string            `json:"name"`
-	Settings   map[string]string `json:"settings" doc:"the device settings that identify this VM, and no copy of it"`
+	Settings   map[string]string `json:"settings" doc:"the fence device settings that uniquely identify this VM, such as its UUID"`
 	Addresses  []string          `json:"addresses,omitempty" doc:"the IP addresses of the VM, if the platform knows them"`
 	MACs       []string          `json:"macs,omitempty"`
 	State      string            `json:"state" doc:"the power state that the platform reports"`

@@ -113,9 +113,10 @@ var serviceKinds = []Kind{
 		Title:       "VMs that must not fail together share a hypervisor or an availability zone",
 		IfIgnored:   "one failure could stop several members, or a member and a witness",
 		Impact: "If the hypervisor or the availability zone fails, the cluster loses several members at once, " +
-			"or a member together with a witness. In the first case, no member may be left to take over.",
-		LikelyCauses: "The platform or an operator has migrated a VM, or the VMs were created at the same place.",
-		Clears:       "after the next check of the fence devices finds the VMs at different places",
+			"or a member together with a witness. There might be no member left to take over.",
+		LikelyCauses: "The platform or an operator has migrated a VM, or the VMs were created " +
+			"on the same hypervisor or in the same availability zone.",
+		Clears: "after the next check of the fence devices finds that the VMs have been separated",
 		Steps: "Run `witnessctl fence status` to see where each VM runs.\n" +
 			"Move one of the VMs, and add an anti-affinity rule to the platform.",
 	},

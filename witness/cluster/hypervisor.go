@@ -26,7 +26,7 @@ func (s *Registry) IgnoresWatchdog(c *Cluster, hostName string) bool {
 
 // DescribeIgnoredWatchdog explains why the watchdog of a VM is no evidence.
 func DescribeIgnoredWatchdog(hostName string) string {
-	return "the watchdog of " + hostName + " does not count, because the host is a VM. " +
+	return "the watchdog of " + hostName + " does not count as fencing, because the host is a VM. " +
 		"A watchdog does not reset a VM that is paused"
 }
 
@@ -47,7 +47,7 @@ func (s *Registry) limitGuestWatchdog(c *Cluster, e *EvidenceStatus) {
 		}
 	case e.Available:
 		e.AssumesRunningVM = true
-		e.Reason += ". This assumes that the VM is not paused"
+		e.Reason += ". This assumes that the VM is not paused, because a watchdog does not reset a paused VM"
 	}
 }
 

@@ -269,7 +269,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 			"A replica would then be promoted without confirmation that the primary has stopped"
 		if !assumed {
 			assessment.Reason = "a failover risks split-brain if fencing fails. " +
-				"It would then rely on the watchdog of a VM, which does not reset a VM that is paused"
+				"The failover would then rely on the watchdog of a VM, which does not fire while the VM is paused"
 		}
 		assessment.NextSteps = EvidenceNextSteps(evidence)
 		return assessment
@@ -380,7 +380,7 @@ func (f *Failure) fencingSteps(c *Cluster, evidence []EvidenceStatus) []api.Reme
 		if f.IsVM {
 			return append(fix, api.Remedy{
 				Text: "with libvirt or Proxmox VE, you can add the hypervisor's BMC as a second fencing level. " +
-					"That powers off all its guests. See docs/guides/virtual-machines.md",
+					"That level powers off every VM on the hypervisor. See docs/guides/virtual-machines.md",
 			})
 		}
 		return append(fix,

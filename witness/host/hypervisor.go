@@ -83,11 +83,11 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 				"Only the drivers libvirt and proxmox can show that a VM runs on no other hypervisor. "+
 				"Add such a device as level 1, or use synchronous replication instead", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.hasURLWithHost(hypervisor):
-			v.Add(at, "the failure of hypervisor %s could not be recognized. An unreachable libvirt daemon is "+
-				"known only by its address. Use that name in the `url` of device %q", hypervisor, vm.Name)
+			v.Add(at, "Quorate would be unable to detect a failure of hypervisor %s. "+
+				"Use exactly this hypervisor name as a host name in the `url` of device %q", hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
 			v.Add(at+".level", "device %q would power off hypervisor %s before the other devices of host %q "+
-				"are tried. Give it a higher level", d.Name, hypervisor, h.Name)
+				"are tried. Give it a higher level number", d.Name, hypervisor, h.Name)
 		}
 	}
 }

@@ -29,8 +29,9 @@ var changeEffects = map[string]string{
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
 	"hosts.uplinks":       "this setting is used only to draw the topology and to find single points of failure",
-	"hosts.hypervisor":    "a host with a hypervisor is a VM, whose watchdog counts only with `guest_watchdog: assume`",
-	"hosts.depends_on":    "the services that use this host also depend on these components",
+	"hosts.hypervisor": "this setting marks the host as a VM. " +
+		"A failover then relies on its watchdog only with `guest_watchdog: assume`",
+	"hosts.depends_on": "the services that use this host also depend on these components",
 	"hosts.fence": "the host is fenced with these devices from now on. " +
 		"Test them with `witnessctl fence test HOST`",
 

@@ -40,7 +40,7 @@ func (o *vmOptions) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.platformFile, "vm-platform", "",
 		"YAML file with the virtualization platforms or clouds on which to find the VM of each host")
 	c.Flags().StringToStringVar(&o.selectors, "vm", nil,
-		"VM of a host that cannot be found automatically, as HOST=MAC or HOST=NAME. "+
+		"VM to use for a host if it is not found automatically, as HOST=MAC or HOST=NAME. "+
 			"To choose among the VMs that an error lists, use HOST=ID")
 }
 
@@ -126,7 +126,7 @@ func (a *app) readPlatforms(file string) (*manifest.Manifest, error) {
 		return nil, invalidConfigError(errs)
 	}
 	if len(source.Config.Devices) == 0 {
-		return nil, fmt.Errorf("the file of --vm-platform defines no platform. "+
+		return nil, fmt.Errorf("the --vm-platform file defines no platform. "+
 			"List the platforms under `devices` in %s (docs/guides/adopt-vms.md)", displayFileName(file))
 	}
 	return source, nil

@@ -109,7 +109,7 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	vm := candidates[0]
 	switch {
 	case method == matchedByName && hasIPAddressLike(vm, h.addresses):
-		return vmMatch{}, fmt.Errorf("the VM with the name of %s does not have its address (%s). "+
+		return vmMatch{}, fmt.Errorf("a VM is named like host %s, but does not have the host's IP address (%s). "+
 			"It may be another machine. %s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
 	case method != matchedBySelector && vm.State != string(fencing.PowerOn):
 		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. It may be a copy. %s%s",

@@ -43,7 +43,7 @@ func TestMatchVM(t *testing.T) {
 		"copy with the address": {
 			"", []platformVM{renamed, newTestVM("db1", "b2", "off", address)}, "  - db1 on lab (uuid b2): power off",
 		},
-		"other address": {"", []platformVM{newTestVM("db1", "a1", "on", "10.0.9.9")}, "does not have its address"},
+		"other address": {"", []platformVM{newTestVM("db1", "a1", "on", "10.0.9.9")}, "does not have the host's IP"},
 		"stopped":       {"", []platformVM{newTestVM("db1", "a1", "off", address)}, "is not running"},
 		"selected MAC":  {"52-54-00-00-00-B2", []platformVM{renamed, copied}, "(uuid b2), matched by --vm"},
 		"selected ID":   {"b2", []platformVM{renamed, copied}, "(uuid b2), matched by --vm"},

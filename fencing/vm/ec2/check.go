@@ -62,7 +62,8 @@ func (d *Device) warnAboutRestarts(ready *fencing.Readiness, instance *types.Ins
 	maintenance := instance.MaintenanceOptions
 	if maintenance != nil && maintenance.AutoRecovery == types.InstanceAutoRecoveryStateDefault {
 		ready.AddWarning("EC2 can boot %[1]s again after a hardware failure, because automatic recovery is on. "+
-			"The database must never start as a writable primary. To turn automatic recovery off, run "+
+			"Make sure that the database does not start as a writable primary at boot, "+
+			"or turn automatic recovery off with "+
 			"`aws ec2 modify-instance-maintenance-options --instance-id %[1]s --auto-recovery disabled`", id)
 	}
 }
@@ -88,7 +89,7 @@ func (d *Device) checkAutoScaling(instance *types.Instance) error {
 	if group == "" {
 		return nil
 	}
-	return newPermanentError("%s is not fenced, because its Auto Scaling group would terminate it. "+
+	return newPermanentError("%s cannot be fenced, because its Auto Scaling group would terminate it. "+
 		"Detach the instance from the group %q", d.config.InstanceID, group)
 }
 
@@ -109,11 +110,11 @@ func (d *Device) checkInstanceStore(ctx context.Context, instance *types.Instanc
 		return d.explainError("DescribeInstanceTypes", err)
 	}
 	if len(output.InstanceTypes) != 1 || output.InstanceTypes[0].InstanceStorageSupported == nil {
-		return fmt.Errorf("a stop might erase local disks. "+
+		return fmt.Errorf("stopping the instance might erase local disks. "+
 			"EC2 did not report whether the type %q has an instance store", instance.InstanceType)
 	}
 	if *output.InstanceTypes[0].InstanceStorageSupported {
-		return newPermanentError("%s is not fenced, because a stop would erase its instance store. "+
+		return newPermanentError("%s cannot be fenced, because a stop would erase its instance store. "+
 			"The type %s has local disks. If they hold no data that you need, set `allow_instance_store_loss`",
 			d.config.InstanceID, instance.InstanceType)
 	}

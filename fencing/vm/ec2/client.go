@@ -131,5 +131,6 @@ type metadataError struct{ cause error }
 
 func (e metadataError) Error() string {
 	return "this witness cannot get the credentials of its instance role. It must run on EC2 with the metadata " +
-		"service enabled. In a container, the service needs a hop limit of 2\n" + e.cause.Error()
+		"service enabled. " +
+		"If the witness runs in a container, set the metadata hop limit of the instance to 2\n" + e.cause.Error()
 }

@@ -48,7 +48,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, err := range errs {
 		if isPermanent(err) {
-			readiness.AddError(fmt.Errorf("the VM cannot be fenced. Problem with %w", err))
+			readiness.AddError(fmt.Errorf("the VM cannot be fenced because of an error on %w", err))
 		} else if err != nil {
 			readiness.AddError(fmt.Errorf("the VM cannot be confirmed off until every hypervisor responds. "+
 				"Repair the hypervisor, or remove it from `url` if the VM cannot run there.\n%w", err))
@@ -143,7 +143,7 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 				name, h.Label)
 		}
 		if status.isActive() && !details[i].persistent {
-			readiness.AddWarning("the VM is transient, so its hypervisor forgets it when it is fenced. "+
+			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. "+
 				"Quorate could not start it there again, and may be unable to confirm an interrupted power-off. "+
 				"Define %s on %s, and migrate it with `--persistent`", name, h.Label)
 		}

@@ -88,7 +88,7 @@ func (h *hypervisor) call(ctx context.Context, calls func() error) error {
 			"Use libvirt's read-write socket.\n%w", err)
 	case hasCode(err, golibvirt.ErrAccessDenied):
 		return newPermanentError("the account lacks a privilege. "+
-			"Allow it the polkit actions that the libvirt guide lists.\n%w", err)
+			"Grant it the polkit actions that docs/guides/fence-libvirt.md lists.\n%w", err)
 	}
 	return err
 }

@@ -99,7 +99,7 @@ func (h *hypervisor) wrapError(err error) error {
 // withCallTimeout returns a context that ends after the setting call_timeout.
 func (d *Device) withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, d.config.CallTimeout,
-		fmt.Errorf("`call_timeout` (%v) has passed", d.config.CallTimeout))
+		fmt.Errorf("the time limit `call_timeout` (%v) was exceeded", d.config.CallTimeout))
 }
 
 // formatUUID returns a UUID in its usual text form.

@@ -46,14 +46,15 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if config.textOf("onboot") == "1" {
 		ready.AddWarning("VM %d starts whenever its node boots, even if it was fenced. "+
-			"Make sure that its database never starts as a primary, or run `qm set %[1]d --onboot 0`", vmid)
+			"Make sure that its database does not start as a primary at boot, or run `qm set %[1]d --onboot 0`", vmid)
 	}
 	if script := config.textOf("hookscript"); script != "" {
 		ready.AddWarning("VM %d has a hook script, which can delay fencing. "+
 			"Make sure that %s returns quickly and never starts the VM", vmid, script)
 	}
 	if err := d.checkBackupJobs(ctx, &ready); err != nil {
-		ready.AddWarning("It is unknown whether backup jobs lock VM %d, because they could not be read.\n%v", vmid, err)
+		ready.AddWarning("The backup jobs could not be read. A backup of VM %d would block fencing while it runs.\n%v",
+			vmid, err)
 	}
 	return ready, nil
 }

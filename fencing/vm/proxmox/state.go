@@ -138,7 +138,8 @@ func (d *Device) verifyStopped(ctx context.Context, first vmStatus) (observation
 		return observation{}, err
 	}
 	if d.location.Node != guest.Node || status.HA.Managed != first.HA.Managed {
-		return observation{}, responseError{errors.New("the node or the HA setting of the VM has just changed")}
+		return observation{}, responseError{errors.New(
+			"the power state is unknown, because the VM's node or HA setting changed during the query")}
 	}
 	return classifyStatus(status, d.location.config), nil
 }
@@ -155,7 +156,8 @@ func (o observation) checkStoppable(vmid int) error {
 	case o.wasKilled:
 		// More stop tasks would push the evidence out of the node's task list.
 		return fmt.Errorf("VM %d may still be writing to its disk. Proxmox VE sent SIGKILL to QEMU, but does not "+
-			"check that it exits. Look for the process on the node, and then confirm the power-off manually", vmid)
+			"check that it exits. Verify on the node that the process is gone, "+
+			"and then run `witnessctl fence confirm-off`", vmid)
 	case o.status.HA.State == "error":
 		return fmt.Errorf("VM %d cannot be fenced because its HA resource is in the state error. "+
 			"To clear the error and stop the VM, run `ha-manager set vm:%[1]d --state disabled`", vmid)

@@ -30,7 +30,7 @@ const (
 // or credentials that a client library would pick up.
 var inheritedVariables = []string{"SSL_CERT_FILE", "SSL_CERT_DIR", "GODEBUG"}
 
-var errHung = errors.New(ProgramName + " stopped responding and was killed. It starts again at the next call")
+var errHung = errors.New(ProgramName + " stopped responding and was killed. It restarts when it is next needed")
 
 // child is one process of the program.
 type child struct {
@@ -95,7 +95,7 @@ func (c *child) runProcess(path string) error {
 	}
 	_ = cmd.Process.Kill() // The process may have closed its output without exiting.
 	_ = cmd.Wait()
-	return fmt.Errorf("%s exited unexpectedly (%v). It starts again at the next call. "+
+	return fmt.Errorf("%s exited unexpectedly (%v). It restarts when it is next needed. "+
 		"See the log of the witness for the cause", ProgramName, cmd.ProcessState)
 }
 

@@ -181,7 +181,7 @@ func (s *server) executeRequest(ctx context.Context, served *servedDevice, req *
 func (s *server) createDevice(req *request) (vm.Device, error) {
 	parse, build := vm.Parsers[req.Driver], s.drivers[req.Driver]
 	if parse == nil || build == nil {
-		return nil, fmt.Errorf("%w: %s does not contain the driver %q. Install the same version as that of witnessd",
+		return nil, fmt.Errorf("%w: %s does not contain the driver %q. Install the version that matches witnessd",
 			fencing.ErrPermanent, ProgramName, req.Driver)
 	}
 	config, err := parse(req.Settings, req.Purpose)

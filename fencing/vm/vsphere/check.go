@@ -43,9 +43,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		subject string
 		check   func(context.Context) error
 	}{
-		{"the account may switch the VM", c.checkPrivileges},
+		{"the account may power the VM off and on", c.checkPrivileges},
 		{"the ESXi license allows API commands", c.checkLicense},
-		{"the VM starts together with its host", c.checkHost},
+		{"the VM starts automatically when its ESXi host boots", c.checkHost},
 		{"vSphere HA would restart the VM", c.checkHA},
 		{"vCenter runs on the same host as the VM", c.checkVCenterPlacement},
 	} {
@@ -83,7 +83,7 @@ func (c *readinessCheck) checkRuntime() {
 		c.result.AddWarning("the VM cannot be powered on. %v", errMethodDisabled)
 	}
 	if c.vm.runtime.Question != nil {
-		c.result.AddWarning("a power-off may fail, because the VM is waiting for the answer to a question. " +
+		c.result.AddWarning("a power-off may fail, because the VM is waiting for the answer to a vSphere question. " +
 			"Answer the question in the vSphere Client")
 	}
 }
@@ -159,7 +159,7 @@ func (c *readinessCheck) checkHost(ctx context.Context) (err error) {
 	})
 	if startsVM && valueOf(valueOf(config.Defaults).Enabled) {
 		c.result.AddWarning("a fenced VM starts again when its ESXi host boots, because autostart is enabled. " +
-			"Disable autostart for the VM, or make sure that the database never starts as a primary by itself")
+			"Disable autostart for the VM, or make sure that the database does not start as a primary at boot")
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func (c *readinessCheck) checkHA(ctx context.Context) error {
 	if restarts {
 		c.result.AddWarning("vSphere HA restarts the VM if its host fails, even after a replica has been promoted. " +
 			"Add a VM override with the restart priority Disabled, " +
-			"or make sure that the database never starts as a primary by itself")
+			"or make sure that the database does not start as a primary at boot")
 	}
 	return err
 }
@@ -213,7 +213,7 @@ func (c *readinessCheck) checkVCenterPlacement(ctx context.Context) error {
 			return err
 		}
 		if property[reference](vCenter, "runtime.host").Value == c.vm.runtime.Host.Value {
-			c.result.AddWarning("no VM can be fenced through vCenter if this VM's host fails. vCenter (VM %s) "+
+			c.result.AddWarning("no VM can be fenced through vCenter if this VM's ESXi host fails. vCenter (VM %s) "+
 				"runs on the same host. Separate the two VMs with an anti-affinity rule",
 				property[string](vCenter, "name"))
 			break

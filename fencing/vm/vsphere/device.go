@@ -106,7 +106,7 @@ func (d *Device) On(ctx context.Context) error {
 	if err := d.switchPower(ctx, current.ref, poweredOff); err != nil && !errors.Is(err, fencing.ErrAlreadyInState) {
 		return err
 	}
-	return errors.New("the VM was suspended, so its saved memory was discarded before the power-on")
+	return errors.New("the VM is not powered on yet. It was suspended, so its saved memory was discarded first")
 }
 
 // prepareCommand returns the status of a VM to which a command can be sent.
@@ -119,7 +119,7 @@ func (d *Device) prepareCommand(ctx context.Context) (status, error) {
 }
 
 func newConnectionError(current status) error {
-	return fmt.Errorf("the VM cannot be switched, because vSphere reports it as %q. "+
+	return fmt.Errorf("the VM cannot be powered off or on, because vSphere reports it as %q. "+
 		"Check its ESXi host and its datastore", current.runtime.ConnectionState)
 }
 

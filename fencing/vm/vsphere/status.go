@@ -101,7 +101,7 @@ func (s *session) findByUUID(ctx context.Context) (reference, error) {
 	case 1:
 		return matches[0], nil
 	default:
-		return reference{}, fmt.Errorf("%w: the VM is ambiguous, because %d VMs have its instance UUID. They include "+
+		return reference{}, fmt.Errorf("%w: the instance UUID is ambiguous, because %d VMs have it. They include "+
 			"%s and %s. Remove the copies from the inventory, or give them other instance UUIDs",
 			fencing.ErrPermanent, len(matches), matches[0].Value, matches[1].Value)
 	}

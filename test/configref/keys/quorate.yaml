@@ -48,7 +48,7 @@
   text: A label for the network link or provider that connects this witness to the other witnesses.
   example: carrier-a
 - key: witnesses[].hypervisor
-  text: A label for the physical machine, if the witness is a VM. If the witness finds its own VM on the platform of a fence device, the reported hypervisor is used instead.
+  text: A label for the physical machine, if the witness is a VM. Each witness also searches the platforms of the fence devices for its own VM. If a platform reports the hypervisor, that name overrides this label.
   example: esx1
 - key: witnesses[].power_feed
   text: A label for the power feed of the witness.
@@ -81,7 +81,7 @@
   text: Labels for the redundant network links of the host. Quorate uses these labels only to find single points of failure.
   example: [switch-a, switch-b]
 - key: hosts[].hypervisor
-  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure, and prefers the hypervisor that a VM driver reports. Use the same label for a witness on that machine. The watchdog of a VM counts only with `guest_watchdog` set to `assume`.
+  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure. Use the same label for a witness on that machine. If the host's fence device reports the hypervisor, that name overrides this label. A failover relies on the watchdog of a VM only if the cluster sets `guest_watchdog` to `assume`.
   example: esx1
 - key: hosts[].depends_on
   text: What the host needs in order to work, such as a DNS resolver. Each entry is `third-party:NAME`, `service:NAME` or `cluster:NAME`.
@@ -113,7 +113,7 @@
   default_text: the site of the host
   example: north
 - key: devices[].hypervisor
-  text: The platform's name for the hypervisor whose power this device switches. VMs with the driver `libvirt` or `proxmox` can share such a device as a later fencing level. It is used only if that hypervisor is unreachable, and it powers off all guests.
+  text: The hypervisor that this device powers off, with all its VMs. Use the name that the platform reports. VMs that are fenced with the driver `libvirt` or `proxmox` can share the device as a later fencing level. The device is used only if the hypervisor is unreachable.
   example: pve1
 - key: devices[].power_feed
   text: A label for the power feed of the device itself. It is used only to warn about single points of failure.
@@ -491,7 +491,7 @@
   typical: true
   example: db1
 - key: devices[].settings(agent).option.NAME
-  text: An option for the fence agent, such as `option.ip`, `option.username` or `option.password`. Options that delay fencing, name a program, pass arguments to a program or write a file are rejected. Except for secrets and a few names, a value must be one word.
+  text: An option for the fence agent, such as `option.ip`, `option.username` or `option.password`. Options that delay fencing, name a program, pass arguments to a program or write a file are rejected. Most values must be one word without quotes or special characters of the shell. Passwords are exempt from that rule.
   example: hypervisor.example.org
 - key: devices[].settings(agent).evidence
   text: What the status `off` from the fence agent means. Use `observed-off` if the fence agent reports the state of the machine itself, and `feeds-off` if it reports the state of power outlets.
@@ -573,7 +573,7 @@
   text: Allows the driver to stop an instance whose type has local disks (an instance store). Every power-off, including a test, erases those disks.
   example: true
 - key: devices[].settings(ec2).url
-  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use the compatible API of another cloud, because it may execute the dry run of a stop.
+  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use the compatible API of another cloud, because it may really stop the instance when Quorate requests only a dry run.
   default_text: the standard endpoint of `region`
   example: https://ec2.eu-west-1.api.aws
 - key: devices[].settings(ec2).ca_file
@@ -608,7 +608,7 @@
 - key: devices[].settings(vsphere).insecure
   like: devices[].settings(redfish).insecure
 - key: devices[].settings(vsphere).call_timeout
-  text: The timeout for one reading including the login, or for one command including its task. A power-off attempt may last three times as long.
+  text: How long one query of the power state may take, including the login. The same limit applies to one power command, including its vSphere task. A power-off attempt may last three times as long.
   default: 10s
   example: 15s
 - key: devices[].settings(vsphere).name
@@ -722,7 +722,7 @@
   default_text: "`0s` for Patroni, `1s` for a lease"
   example: 5s
 - key: clusters[].guest_watchdog
-  text: Whether the watchdog of a VM counts as evidence that a failed primary has stopped. A host is a VM if it has a `hypervisor` or a VM driver. A watchdog does not reset a paused VM, so `assume` risks split-brain.
+  text: Whether the watchdog of a VM counts as evidence that a failed primary has stopped. A host counts as a VM if it has the `hypervisor` key, or a fence device with the driver `libvirt`, `proxmox`, `vsphere` or `ec2`. A watchdog does not reset a paused VM, so `assume` risks split-brain.
   values: [ignore, assume]
   default: ignore
   example: assume

@@ -95,7 +95,7 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 	// The platform cannot verify the ID of a VM on an unreachable hypervisor. The last check shows
 	// that the settings name a VM that really ran there.
 	case v.State.Host(g.spec.Name).Location.Hypervisor != hypervisor:
-		return fmt.Errorf("the last check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
+		return fmt.Errorf("the last device check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
 	case g.action.Request == 0 && isReplaced && !isAwaited:
 		return fmt.Errorf("the failover does not need a power-off of hypervisor %s", hypervisor)
 	case v.State.Registry.WitnessLocation(v.Self()).Hypervisor == hypervisor:

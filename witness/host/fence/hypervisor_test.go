@@ -185,7 +185,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 		{"the platform restarts the VM elsewhere", func(_ *testing.T, p *platform) {
 			p.crash("kvm1")
 			p.afterPowerOff = func() { p.locations["h1"] = "kvm3" }
-		}, "kvm1 off", "reports off, which does not count"},
+		}, "kvm1 off", "reports off, but the power-off is not confirmed"},
 		{"only the management service is down", func(_ *testing.T, p *platform) {
 			p.unreachable["kvm1"] = true
 		}, "", "hypervisor kvm1 still runs h1"},
@@ -332,7 +332,7 @@ func TestLocationIsDroppedWithItsSource(t *testing.T) {
 func TestInvalidHypervisorLevels(t *testing.T) {
 	for want, edit := range map[string]func(*witness.Config){
 		"Only the drivers libvirt and proxmox": func(c *witness.Config) { c.Devices[0].Driver = "ec2" },
-		"Use that name in the `url`":           func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
+		"as a host name in the `url`":           func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
 		"Give it a higher level":               func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 9 },
 		"Give each hypervisor its own level":   func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
 		"cannot power off a hypervisor":        func(c *witness.Config) { c.Devices[1].Driver = "manual" },
