@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -279,6 +280,57 @@ func TestPowerOnUsesTheHypervisorThatRanTheVM(t *testing.T) {
 		must.NoError(t, device.On(t.Context()))
 		must.Equal(t, [2]bool{f.hv1.IsRunning(), f.hv2.IsRunning()}, [2]bool{false, true})
 	})
+}
+
+// overdueContext is the context of a process that was suspended beyond its deadline. It has ended,
+// but has not yet closed any connection.
+type overdueContext struct {
+	context.Context
+	isOverdue atomic.Bool
+}
+
+func (c *overdueContext) Err() error {
+	if c.isOverdue.Load() {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+func TestPowerOnIsNotSentAfterItsDeadline(t *testing.T) {
+	runWithFixture(t, func(t *testing.T, f *fixture) {
+		f.hv1.ShutDown()
+		ctx := &overdueContext{Context: context.Background()}
+		interceptOnce(f.hv1, fakelibvirt.GetState, func() fakelibvirt.Fault {
+			ctx.isOverdue.Store(true)
+			return fakelibvirt.Fault{}
+		})
+		err := f.openDevice(f.Hosts...).On(ctx)
+		must.Equal(t, errors.Is(err, fencing.ErrNotSent), true, err)
+		must.Equal(t, f.hv1.IsRunning(), false)
+	})
+}
+
+func TestSearchReadsOnlyTheAddressesThatItNeeds(t *testing.T) {
+	for name, c := range map[string]struct {
+		query        fencing.VMQuery
+		wantVMs      int
+		wantsAddress bool
+	}{
+		"the MAC address of another VM": {fencing.VMQuery{MACs: []string{"52:54:00:ab:cd:ef"}}, 0, false},
+		"the name of the VM":            {fencing.VMQuery{Names: []string{"db1"}}, 1, true},
+		"an IP address":                 {fencing.VMQuery{Addresses: []string{"192.0.2.1"}}, 0, true},
+	} {
+		runWithFixture(t, func(t *testing.T, f *fixture) {
+			wasAsked := false
+			interceptOnce(f.hv1, fakelibvirt.InterfaceAddresses, func() fakelibvirt.Fault {
+				wasAsked = true
+				return fakelibvirt.Fault{}
+			})
+			found := must.Get(f.openDevice(f.Hosts...).FindVMs(t.Context(), c.query))(t)
+			must.Equal(t, len(found), c.wantVMs, name)
+			must.Equal(t, wasAsked, c.wantsAddress, name)
+		})
+	}
 }
 
 func TestLocalAddressesAreRefused(t *testing.T) {

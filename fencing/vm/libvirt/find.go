@@ -49,7 +49,7 @@ func (d *Device) FindVMs(ctx context.Context, query fencing.VMQuery) ([]fencing.
 			return err
 		}
 		return d.query(ctx, h, func() (err error) {
-			lists[i], err = listVMs(h.client)
+			lists[i], err = listVMs(h.client, query)
 			return err
 		})
 	})
@@ -88,7 +88,7 @@ func matchesQuery(found fencing.VM, query fencing.VMQuery) bool {
 }
 
 // listVMs describes all VMs of one hypervisor.
-func listVMs(client *golibvirt.Libvirt) ([]fencing.VM, error) {
+func listVMs(client *golibvirt.Libvirt, query fencing.VMQuery) ([]fencing.VM, error) {
 	hostname, err := client.ConnectGetHostname()
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func listVMs(client *golibvirt.Libvirt) ([]fencing.VM, error) {
 		if !status.exists {
 			continue
 		}
-		found, err := describeVM(client, status, hostname)
+		found, err := describeVM(client, status, hostname, query)
 		if err == nil {
 			list = append(list, found)
 		} else if !golibvirt.IsNotFound(err) {
@@ -116,8 +116,12 @@ func listVMs(client *golibvirt.Libvirt) ([]fencing.VM, error) {
 	return list, nil
 }
 
-// describeVM reads the network interfaces of a VM, and returns its description.
-func describeVM(client *golibvirt.Libvirt, status domainStatus, hostname string) (fencing.VM, error) {
+// describeVM reads the network interfaces of a VM, and returns its description. It omits the IP
+// addresses of a VM that cannot match the query. Each witness regularly searches for its own VM, and
+// must not wait for the guest agents of all other VMs.
+func describeVM(
+	client *golibvirt.Libvirt, status domainStatus, hostname string, query fencing.VMQuery,
+) (fencing.VM, error) {
 	found := fencing.VM{
 		Name:     status.domain.Name,
 		Settings: map[string]string{"uuid": formatUUID(status.domain.UUID)},
@@ -138,6 +142,9 @@ func describeVM(client *golibvirt.Libvirt, status domainStatus, hostname string)
 		return found, nil
 	}
 	found.Placement.Hypervisor = hostname
+	if len(query.Addresses) == 0 && !matchesQuery(found, query) {
+		return found, nil
+	}
 	sources := []golibvirt.DomainInterfaceAddressesSource{
 		golibvirt.DomainInterfaceAddressesSrcLease, golibvirt.DomainInterfaceAddressesSrcArp,
 	}

@@ -63,7 +63,7 @@ func (d *Device) stopOn(ctx context.Context, h *hypervisor) (changed bool, err e
 	ctx, cancel = context.WithTimeoutCause(ctx, vm.LibvirtDestroyLimit, fmt.Errorf(
 		"the VM did not stop within %v, so its storage may be blocked", vm.LibvirtDestroyLimit))
 	defer cancel()
-	err = h.call(ctx, func() (err error) {
+	err = h.sendCommand(ctx, func() (err error) {
 		if changed, err = h.destroyDomain(domain); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (d *Device) stopOn(ctx context.Context, h *hypervisor) (changed bool, err e
 	if golibvirt.IsNotFound(err) {
 		return changed, nil
 	}
-	return changed, markUnanswered(err)
+	return changed, err
 }
 
 // destroyDomain ends the QEMU process of the VM, and reports whether there was one. It never uses
@@ -102,9 +102,16 @@ func (h *hypervisor) recordStopped() {
 	h.stoppingSince = time.Time{}
 }
 
-// markUnanswered wraps the error of a command in [fencing.ErrNoResponse], unless libvirt has sent
-// that error.
-func markUnanswered(err error) error {
+// sendCommand runs calls that change the VM. It wraps their error in [fencing.ErrNoResponse], unless
+// libvirt has sent that error.
+//
+// It sends nothing if ctx has ended. The connection is closed only a moment later, so a process that
+// was suspended could otherwise start a VM that another witness has fenced in the meantime.
+func (h *hypervisor) sendCommand(ctx context.Context, calls func() error) error {
+	if err := ctx.Err(); err != nil {
+		return fencing.WrapNotSent(err)
+	}
+	err := h.call(ctx, calls)
 	if err == nil || isResponse(err) {
 		return err
 	}
@@ -139,10 +146,10 @@ func (d *Device) On(ctx context.Context) error {
 		return fencing.WrapNotSent(h.wrapError(err))
 	}
 	d.destroyed = false
-	return h.wrapError(markUnanswered(h.call(ctx, func() error {
+	return h.wrapError(h.sendCommand(ctx, func() error {
 		_, err := h.client.DomainCreateWithFlags(s.statuses[best].domain, uint32(golibvirt.DomainStartForceBoot))
 		return err
-	})))
+	}))
 }
 
 // rankForStart is higher for a hypervisor on which the VM is more likely to have run last.

@@ -18,6 +18,7 @@ const (
 	ConnectOpen         Procedure = 1
 	ConnectClose        Procedure = 2
 	Destroy             Procedure = 12
+	GetXMLDesc          Procedure = 14
 	GetAutostart        Procedure = 15
 	LookupByUUID        Procedure = 24
 	GetHostname         Procedure = 59
@@ -27,6 +28,8 @@ const (
 	ManagedSaveRemove   Procedure = 184
 	CreateWithFlags     Procedure = 196
 	GetState            Procedure = 212
+	ListAllDomains      Procedure = 273
+	InterfaceAddresses  Procedure = 353
 )
 
 // ErrorCode is a value of virErrorNumber.
@@ -200,7 +203,11 @@ func (h *Host) executeCall(procedure Procedure, arguments []byte) ([]byte, Error
 	if !h.waitUntil(&h.lockedUntil) {
 		return nil, InternalError
 	}
-	if !bytes.Contains(arguments, rawUUID) || (!h.defined && h.process == nil) {
+	exists := h.defined || h.process != nil
+	if procedure == ListAllDomains && !exists {
+		return appendNumbers(nil, 0, 0), 0
+	}
+	if !exists || (procedure != ListAllDomains && !bytes.Contains(arguments, rawUUID)) {
 		return nil, NoDomain
 	}
 	return h.executeDomainCall(procedure, arguments)
@@ -212,6 +219,12 @@ func (h *Host) executeDomainCall(procedure Procedure, arguments []byte) ([]byte,
 	switch procedure {
 	case LookupByUUID:
 		return domain, 0
+	case ListAllDomains:
+		return appendNumbers(append(appendNumbers(nil, 1), domain...), 1), 0
+	case GetXMLDesc:
+		return appendString(nil, "<domain/>"), 0
+	case InterfaceAddresses:
+		return appendNumbers(nil, 0), 0 // The VM has no network interface.
 	case GetState:
 		if h.process != nil {
 			return appendNumbers(nil, h.process.state, reasonUnknown), 0
