@@ -28,7 +28,6 @@ packages="$packages $vip_manager"
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
 	qemu-utils cloud-image-utils
-	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients
 	rsyslog rsyslog-gnutls dnsmasq-base
 	openssh-client openssh-server
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients dbus-daemon polkitd

@@ -32,6 +32,7 @@ jobs:
           - integration RUN=pairs
           - integration RUN=recovery
           - integration RUN=patronistack
+          - integration RUN=virtual
     steps:
       - uses: actions/checkout@v4
         with:
