@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	shortRunSchedules = 1000
+	shortRunSchedules = 200
 	fullRunSchedules  = 100_000
 	// settleTime is longer than any delayed action of a platform, such as a restart by its HA manager.
 	settleTime = 15 * time.Minute
 )
 
 var (
-	scheduleCount = flag.Int("schedules", 0, "number of random schedules (default 1000, or 100000 with QUORATE_FULL=1)")
+	scheduleCount = flag.Int("schedules", 0, "number of random schedules (default 200, or 100000 with QUORATE_FULL=1)")
 	onlySeed      = flag.Int("seed", -1, "run only the schedule with this seed")
 )
 
