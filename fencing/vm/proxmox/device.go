@@ -76,12 +76,16 @@ func (d *Device) newReading(o observation) fencing.Reading {
 // Off implements [fencing.Device]. It sends no command while the VM is locked.
 func (d *Device) Off(ctx context.Context) error {
 	d.location = nil // A command names only the VMID, so the UUID is checked just before it.
-	o, err := d.observeVM(ctx)
+	o, err := d.observeBeforeStop(ctx)
 	if err == nil {
 		err = o.checkStoppable(d.config.VMID)
 	}
 	if err != nil {
 		return fencing.WrapNotSent(err)
+	}
+	if o.state == fencing.PowerUnknown {
+		// The next reading must contact the node first, to tell a slow status from a lost node.
+		defer func() { d.location = nil }()
 	}
 	// The task sends SIGTERM if QEMU has not exited after this many seconds. The default is 60.
 	parameters := map[string]int{"timeout": 1}

@@ -4,6 +4,7 @@ package proxmox
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -60,6 +61,29 @@ func TestDeadAddressDoesNotDelayFencing(t *testing.T) {
 		l.cluster.SetCondition("pve2", fake.Dead)
 		must.Equal(t, l.expectFenced(t) < l.devices[0].config.DialTimeout, true)
 	})
+}
+
+// TestUnresponsiveQEMUIsStopped delays the status as Proxmox VE does if QEMU does not respond.
+func TestUnresponsiveQEMUIsStopped(t *testing.T) {
+	for _, isHAResource := range []bool{false, true} {
+		runWithVM(t, fake.VMOptions{HA: isHAResource}, func(t *testing.T, l *lab) {
+			l.beforeRequest = func(r *http.Request) int {
+				if strings.HasSuffix(r.URL.Path, "/status/current") && l.vm.CouldWrite(time.Now(), time.Now()) {
+					time.Sleep(8 * time.Second)
+				}
+				return 0
+			}
+			l.expectReading(t, fencing.PowerUnknown, "QEMU may not be responding")
+			ready, _ := l.newDevice().Check(t.Context())
+			must.Equal(t, ready.Ready(), false)
+			must.Equal(t, errors.Is(l.newDevice().On(t.Context()), fencing.ErrNotSent), true)
+			l.vm.Backup(time.Minute, false)
+			must.Contain(t, fmt.Sprint(l.newDevice().Off(t.Context())), "locked (backup)")
+			l.expectNoCommand(t)
+			time.Sleep(time.Minute)
+			l.expectFenced(t)
+		})
+	}
 }
 
 func TestOldStatisticIsNotOff(t *testing.T) {

@@ -12,6 +12,10 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
+// errStatusTimeout means that the VM's node responds, but does not report the status in time. The
+// node queries QEMU for the status, and waits about 8 s for a QEMU process that does not respond.
+var errStatusTimeout = errors.New("the node did not report the VM's status in time. QEMU may not be responding")
+
 // vmStatus is the live status of a VM, from the node that owns it.
 type vmStatus struct {
 	// Status is "running" if the node has a QEMU process for the VM, and otherwise "stopped".
@@ -79,10 +83,14 @@ func (d *Device) observeVM(ctx context.Context) (o observation, err error) {
 			d.current, d.location = nil, nil
 		}
 	}()
+	contactsNode := d.location == nil
 	if err = d.ensureLocation(ctx); err != nil {
 		return o, err
 	}
 	status, err := d.current.readStatus(ctx, d.location.resource)
+	if contactsNode && errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return o, responseError{errStatusTimeout}
+	}
 	if err != nil {
 		return o, err
 	}
@@ -90,6 +98,20 @@ func (d *Device) observeVM(ctx context.Context) (o observation, err error) {
 		return o, nil
 	}
 	return d.verifyStopped(ctx, status)
+}
+
+// observeBeforeStop is like observeVM, but does not require the status. A VM whose QEMU process
+// does not respond must still be stopped, so the observation then contains only the lock.
+func (d *Device) observeBeforeStop(ctx context.Context) (observation, error) {
+	o, err := d.observeVM(ctx)
+	if !errors.Is(err, errStatusTimeout) {
+		return o, err
+	}
+	if err := d.ensureLocation(ctx); err != nil {
+		d.current, d.location = nil, nil
+		return observation{}, err
+	}
+	return observation{state: fencing.PowerUnknown, status: vmStatus{Lock: d.location.config.textOf("lock")}}, nil
 }
 
 // ensureLocation locates the VM unless its location is known.
