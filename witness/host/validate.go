@@ -195,6 +195,12 @@ func (v *Validator) CheckOutlets(list []Host) {
 			}
 			for _, target := range d.PowerTargets() {
 				isSameHypervisor := d.Hypervisor != "" && hypervisorByTarget[target] == d.Hypervisor
+				if named := hypervisorByTarget[target]; named != "" && d.Hypervisor != "" && !isSameHypervisor {
+					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j),
+						"hypervisors %s and %s are both powered off through %s. "+
+							"Configure the correct outlet or BMC for each hypervisor", named, d.Hypervisor, target)
+					break
+				}
 				if other, used := hostByTarget[target]; used && other != h.Name && !isSameHypervisor {
 					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j),
 						"hosts %[1]q and %[3]q are both fenced through %[2]s. "+

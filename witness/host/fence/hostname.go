@@ -23,6 +23,14 @@ func checkReportedHostName(cfg *witness.Config, device string, state *fencing.De
 	if state.Readiness == nil || state.Readiness.HostName == "" {
 		return nil
 	}
+	if d := cfg.Device(device); d != nil && d.Hypervisor != "" {
+		if isSameHostName(d.Hypervisor, state.Readiness.HostName) {
+			return nil
+		}
+		if err := checkNotOtherHypervisor(cfg, d, state.Readiness.HostName); err != nil {
+			return err
+		}
+	}
 	other := ""
 	for i := range cfg.Hosts {
 		h := &cfg.Hosts[i]
@@ -41,6 +49,19 @@ func checkReportedHostName(cfg *witness.Config, device string, state *fencing.De
 		" (%s). Correct the device's address or the host's `fence` list. "+
 		"If the reported name is just outdated, set `hostname: %s` on the device",
 		state.Readiness.HostName, other, state.Readiness.HostName)
+}
+
+// checkNotOtherHypervisor returns an error if the name that the device of a hypervisor has reported
+// in place of its own is that of a configured hypervisor. No test powers off a hypervisor, so
+// swapped BMCs would otherwise go unnoticed.
+func checkNotOtherHypervisor(cfg *witness.Config, device *host.Device, reported string) error {
+	isReported := func(d host.Device) bool { return d.Hypervisor != "" && isSameHostName(d.Hypervisor, reported) }
+	if !slices.ContainsFunc(cfg.Devices, isReported) {
+		return nil
+	}
+	return fmt.Errorf("the device of hypervisor %[1]s controls a machine called %[2]q, "+misnamedMarker+
+		". Correct the device's address. If the reported name is just outdated, set `hostname: %[2]s` on the device",
+		device.Hypervisor, reported)
 }
 
 // disableMisnamedDevices prevents commands to devices that control another host. It rechecks each

@@ -45,7 +45,8 @@ type hypervisorGuard struct {
 
 // checkLevel implements fencing.Host.CheckLevel.
 func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bool) error {
-	hypervisor := g.spec.LevelHypervisor(g.config, g.spec.FenceLevels()[position-1])
+	level := g.spec.FenceLevels()[position-1]
+	hypervisor := g.spec.LevelHypervisor(g.config, level)
 	switch {
 	case hypervisor == "":
 		return nil
@@ -53,7 +54,10 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 		return g.checkOnlyOn(ctx, hypervisor)
 	case g.fencer.View == nil || g.fencer.Liveness == nil:
 		return errors.New("this witness cannot check whether the other guests of the hypervisor are running")
+	case g.fencer.View().State.LevelHasWrongDevice(g.spec.Name, level):
+		return fmt.Errorf("a fence device of hypervisor %s seems to control another machine", hypervisor)
 	}
+	began := time.Now()
 	if err := g.checkState(hypervisor); err != nil {
 		return err
 	}
@@ -62,6 +66,12 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 	}
 	if err := g.checkGuestsSilent(ctx, hypervisor); err != nil {
 		return err
+	}
+	// To an overloaded witness, a working hypervisor and its guests can seem to be down.
+	if g.fencer.ShortageSince != nil {
+		if shortage := g.fencer.ShortageSince(began); shortage != "" {
+			return fmt.Errorf("this witness could not verify that hypervisor %s is down (%s)", hypervisor, shortage)
+		}
 	}
 	// The failover may have continued on other evidence in the meantime.
 	return g.checkState(hypervisor)
@@ -90,12 +100,15 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 		isReplaced = isReplaced || c.FormerPrimaryOn(g.spec.Name) != nil
 		isAwaited = isAwaited || c.PendingFence != nil && c.PendingFence.Host == g.spec.Name
 	}
+	state := v.State.Host(g.spec.Name)
 	lost := cluster.Failure{Witnesses: v.Clusters().WitnessesOn(hypervisor)}
 	switch {
 	// The platform cannot verify the ID of a VM on an unreachable hypervisor. The last check shows
 	// that the settings name a VM that really ran there.
-	case v.State.Host(g.spec.Name).Location.Hypervisor != hypervisor:
+	case state.Location.Hypervisor != hypervisor:
 		return fmt.Errorf("the last device check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
+	case state.IsOff() && state.FencedIndex > g.action.Index:
+		return fmt.Errorf("%s has been confirmed off in the meantime", g.spec.Name)
 	case g.action.Request == 0 && isReplaced && !isAwaited:
 		return fmt.Errorf("the failover does not need a power-off of hypervisor %s", hypervisor)
 	case v.State.Registry.WitnessLocation(v.Self()).Hypervisor == hypervisor:
@@ -118,7 +131,7 @@ func (g *hypervisorGuard) checkGuestsSilent(ctx context.Context, hypervisor stri
 	for i, guest := range guests {
 		wg.Go(func() {
 			sign := g.fencer.Liveness.SignOfLifeSince(ctx, guest.Name, began, longLivenessWindow)
-			if sign != "" && (guest.Name == g.spec.Name || g.locateGuest(ctx, s, guest) == hypervisor) {
+			if sign != "" && (guest.Name == g.spec.Name || g.mayRunOn(ctx, s, guest, hypervisor)) {
 				errs[i] = fmt.Errorf("hypervisor %s still runs %s (%s)", hypervisor, guest.Name, sign)
 			}
 		})
@@ -137,17 +150,25 @@ func (g *hypervisorGuard) findPossibleGuests(s *witness.State, hypervisor string
 		}
 	}
 	for i := range s.Config.Hosts {
-		if h := &s.Config.Hosts[i]; isRelated[h.Name] || s.HostLocation(h.Name).Hypervisor == hypervisor {
+		h := &s.Config.Hosts[i]
+		if isRelated[h.Name] || strings.EqualFold(s.HostLocation(h.Name).Hypervisor, hypervisor) {
 			guests = append(guests, h)
 		}
 	}
 	return guests
 }
 
-// locateGuest returns the hypervisor of a host according to its platform, or else its stored one.
-func (g *hypervisorGuard) locateGuest(ctx context.Context, s *witness.State, guest *host.Host) string {
+// mayRunOn reports whether a host may run on the hypervisor, according to its platform or else to
+// its stored location.
+func (g *hypervisorGuard) mayRunOn(ctx context.Context, s *witness.State, guest *host.Host, hypervisor string) bool {
 	now := g.fencer.queryPlatform(ctx, s.Config, guest)
-	return cmp.Or(now.UnreachableHypervisor, now.Placement.Hypervisor, s.HostLocation(guest.Name).Hypervisor)
+	stored := s.HostLocation(guest.Name).Hypervisor
+	// An unreachable libvirt daemon is known only by its address, so an unexpected name may be
+	// another name of the same hypervisor.
+	if now.UnreachableHypervisor != "" && !strings.EqualFold(now.UnreachableHypervisor, stored) {
+		return true
+	}
+	return strings.EqualFold(cmp.Or(now.Placement.Hypervisor, stored), hypervisor)
 }
 
 // queryPlatform checks the VM driver of a host. The result is zero if the host has none.

@@ -197,6 +197,43 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 			p.reportLocation(t, "w1", "h2", "kvm1")
 			p.crash("kvm1")
 		}, "kvm1 off", ""},
+		{"the successor's driver knows the hypervisor by its address", func(t *testing.T, p *platform) {
+			p.reportLocation(t, "w1", "h2", "kvm1")
+			p.move("h2", "10.0.0.101")
+			p.unreachable["10.0.0.101"] = true
+			p.crash("kvm1")
+		}, "", "hypervisor kvm1 still runs h2"},
+		{"the executor is overloaded", func(_ *testing.T, p *platform) {
+			p.fencer.ShortageSince = func(time.Time) string { return "too many open files" }
+			p.crash("kvm1")
+		}, "", "could not verify that hypervisor kvm1 is down"},
+		{"the VM becomes silent before the command", func(_ *testing.T, p *platform) {
+			p.unreachable["kvm1"] = true
+			time.AfterFunc(time.Millisecond, func() {
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				p.crash("kvm1")
+			})
+		}, "kvm1 off", ""},
+		{"all devices control other machines", func(t *testing.T, p *platform) {
+			for _, device := range []string{"vm1", "bmc1", "bmc2"} {
+				p.node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{
+					{Host: "h1", Kind: host.SignalPower, Device: device, Down: true, Detail: "h1 responds"},
+				}})
+			}
+			p.crash("kvm1")
+		}, "", "seems to control another machine"},
+		{"an operator has just confirmed the power-off", func(_ *testing.T, p *platform) {
+			p.fencer.View = func() witness.View {
+				v := p.node.View()
+				v.State = new(*v.State)
+				h := *v.State.Host("h1")
+				h.Fenced, h.FencedIndex = true, v.State.Index
+				host.Tx{State: &v.State.Inventory}.SetHost(&h)
+				return v
+			}
+			p.crash("kvm1")
+		}, "", "confirmed off in the meantime"},
 		{"the executor runs on the hypervisor", func(t *testing.T, p *platform) {
 			p.reportLocation(t, "w1", "", "kvm1")
 			p.crash("kvm1")
@@ -234,10 +271,21 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 				must.Equal(t, p.commands(), c.commands)
 				for _, path := range res.Paths {
 					must.Equal(t, path.Down && path.Device != "vm1", false, "a skipped BMC is reported as broken")
+					must.Equal(t, path.FollowsHost, false, path.Device+" is reported as tested")
 				}
 			})
 		})
 	}
+}
+
+func TestSwappedBMCsOfHypervisorsAreDetected(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+		newPlatform(t, node)
+		for name, isSwapped := range map[string]bool{"kvm1.example.com": false, "localhost": false, "KVM2": true} {
+			state := fencing.DeviceState{Readiness: &fencing.Readiness{HostName: name}}
+			must.Equal(t, checkReportedHostName(node.State().Config, "bmc1", &state) != nil, isSwapped, name)
+		}
+	})
 }
 
 func TestPowerOnLeavesTheHypervisorOff(t *testing.T) {
@@ -337,6 +385,7 @@ func TestInvalidHypervisorLevels(t *testing.T) {
 		"Give each hypervisor its own level":   func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
 		"cannot power off a hypervisor":        func(c *witness.Config) { c.Devices[1].Driver = "manual" },
 		"are both fenced through machine":      func(c *witness.Config) { c.Devices[1].Hypervisor = "" },
+		"are both powered off through":         func(c *witness.Config) { c.Devices[3].Settings["url"] = "kvm1" },
 		"are both fenced through VM h1":        func(c *witness.Config) { c.Devices[2].Settings["uuid"] = "H1" },
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {

@@ -291,6 +291,10 @@ func (w *livenessWatch) verifyPowerOff(
 			spec.Name, w.shortageSince(began))
 	case initial.isAlive:
 		for _, device := range reportedOn {
+			// A hypervisor is powered off only after the host has become silent, which tests nothing.
+			if d := s.Config.Device(device); d != nil && d.Hypervisor != "" {
+				continue
+			}
 			out.Paths = append(out.Paths, host.Observation{
 				Host: spec.Name, Kind: host.SignalPower, Device: device, FollowsHost: true,
 			})
