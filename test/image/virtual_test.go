@@ -90,8 +90,7 @@ func addInjectorAsInit(t *testing.T, a image.Appliance) *image.Appliance {
 	t.Helper()
 	data := buildProgram(t, a.Version, "./faultinjector")
 	a.KernelArgs = "rdinit=/faultinjector"
-	a.Programs = append(slices.Clone(a.Programs), executableFile("/faultinjector", data),
-		executableFile("/bin/witness-init", a.Programs[0].Data))
+	a.Programs = append(slices.Clone(a.Programs), executableFile("/faultinjector", data))
 	return &a
 }
 

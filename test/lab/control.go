@@ -17,6 +17,9 @@ import (
 // requestTimeout limits one request to one server, which may be down or isolated.
 const requestTimeout = 3 * time.Second
 
+// applianceTimeout replaces requestTimeout for an appliance, which runs in an emulator.
+const applianceTimeout = time.Minute
+
 // Status contains the fields of GET /v1/status that tests use. They exist in every release.
 type Status struct {
 	Node, Leader string
@@ -47,6 +50,9 @@ func (s Status) Voters() (names []string) {
 // connects from the witness's own host, so that an isolated witness responds too.
 func (n *Node) Get(ctx context.Context, path string, into any) error {
 	api := n.Host.APIClient(requestTimeout, n.admin.TLS())
+	if n.applianceClient != nil {
+		api = n.applianceClient.APIClient(applianceTimeout, n.admin.TLS())
+	}
 	api.Token = n.token
 	return api.CallOK(ctx, "GET", n.URL()+path, "", into)
 }

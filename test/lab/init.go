@@ -100,6 +100,19 @@ func (l *Lab) InitWitnesses(t testing.TB, opts WitnessOptions) *WitnessCluster {
 	return wc
 }
 
+// InitAppliance sets up a cluster of the single witness w1 with `witnessctl init`, but does not start
+// it. The test must boot a VM that has the address of the node's host and the files in its Dir.
+func (l *Lab) InitAppliance(t testing.TB) *WitnessCluster {
+	t.Helper()
+	wc := &WitnessCluster{Lab: l, Client: l.AddHost(t, "client", 50), CtlPath: Build(t, "cmd/witnessctl")}
+	host := l.AddHost(t, "w1", 11)
+	wc.Client.Run(t, wc.CtlPath, "init", "--dir", l.dataDir, "--witness", "w1="+host.IP()+"=north")
+	wc.Admin = loadIdentity(t, filepath.Join(l.dataDir, "client"), "admin")
+	dir := filepath.Join(l.dataDir, "w1")
+	wc.Nodes = []*Node{{Name: "w1", Host: host, Dir: dir, admin: wc.Admin, applianceClient: wc.Client}}
+	return wc
+}
+
 // WaitUpToDate waits until each witness has contact with a quorum and has applied all committed
 // entries.
 func (wc *WitnessCluster) WaitUpToDate(t testing.TB) {

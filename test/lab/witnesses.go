@@ -40,6 +40,8 @@ type Node struct {
 	number int
 	token  string
 	admin  *Identity // admin is nil unless `witnessctl init` has set up the node.
+	// applianceClient is the host from which Get connects to an appliance. It is nil for other nodes.
+	applianceClient *Host
 }
 
 // Addr returns the address of one of the node's ports as host:port.

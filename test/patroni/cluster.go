@@ -44,6 +44,11 @@ type Settings struct {
 	Size int
 	// LoopWait is Patroni's loop_wait in seconds. The default is the value that the benchmarks use.
 	LoopWait int
+	// TTL and RetryTimeout are Patroni's ttl and retry_timeout in seconds. The defaults are the
+	// values that the benchmarks use.
+	TTL, RetryTimeout int
+	// Identity is Patroni's client certificate for the store. If it is nil, Patroni uses no TLS.
+	Identity *lab.Identity
 	// HostOffset is the number of hosts that other clusters in the test environment have. The names
 	// and addresses of this cluster are numbered after those.
 	HostOffset int
@@ -79,6 +84,10 @@ type Member struct {
 	tags    string // These are Patroni's tags, as YAML.
 	patroni *lab.Process
 }
+
+// Dir is the directory that contains all files of the member. PostgreSQL's data is in its
+// subdirectory "data".
+func (m *Member) Dir() string { return m.dir }
 
 // SocketDir is the directory of the member's PostgreSQL socket.
 func (m *Member) SocketDir() string { return filepath.Join(m.dir, "sock") }
@@ -117,6 +126,11 @@ func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster
 			tags:   defaultTags,
 		}
 		host.Run(t, "install", "-d", "-o", postgresUser, "-g", postgresUser, m.dir, m.SocketDir())
+		if id := s.Identity; id != nil {
+			for name, source := range map[string]string{"ca.pem": id.CA, "client.pem": id.Cert, "client.key": id.Key} {
+				host.Run(t, "install", "-o", postgresUser, "-m", "600", source, filepath.Join(m.dir, name))
+			}
+		}
 		if s.Watchdog {
 			m.Watchdog = host.AddWatchdog(t)
 		}

@@ -80,6 +80,13 @@ tags: TAGS
 watchdog: WATCHDOG
 `
 
+// storeTLSTemplate continues the etcd3 section of configTemplate.
+const storeTLSTemplate = `
+  protocol: https
+  cacert: DIR/ca.pem
+  cert: DIR/client.pem
+  key: DIR/client.key`
+
 // renderConfig returns the content of the member's patroni.yml.
 func (m *Member) renderConfig(s Settings) string {
 	watchdog := `{mode: "off"}`
@@ -94,13 +101,18 @@ func (m *Member) renderConfig(s Settings) string {
 	if s.LogicalWAL {
 		walLevel = "logical"
 	}
+	endpoints := yamlList(s.Endpoints)
+	if s.Identity != nil {
+		endpoints += strings.ReplaceAll(storeTLSTemplate, "DIR", m.dir)
+	}
 	loopWait := cmp.Or(s.LoopWait, loopSeconds)
 	return strings.NewReplacer(
 		"KEEP", keep, "SEGMENT", segment, "LEVEL", walLevel,
 		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
-		"IP", m.Host.IP(), "BIN", m.binDir, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", yamlList(s.Endpoints),
+		"IP", m.Host.IP(), "BIN", m.binDir, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", endpoints,
 		"FAILSAFE", strconv.FormatBool(s.Failsafe),
-		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(loopWait), "RETRY", strconv.Itoa(retrySeconds),
+		"TTL", strconv.Itoa(cmp.Or(s.TTL, ttlSeconds)), "LOOP", strconv.Itoa(loopWait),
+		"RETRY", strconv.Itoa(cmp.Or(s.RetryTimeout, retrySeconds)),
 	).Replace(configTemplate)
 }

@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -37,6 +38,8 @@ type SplitBrainProbe struct {
 	Targets []Target
 	// Interval is the time between two attempts on one host, e.g. 20 ms.
 	Interval time.Duration
+	// Timeout limits one attempt. The default is one second.
+	Timeout time.Duration
 
 	mu       sync.Mutex
 	accepted []AcceptedWrite
@@ -77,7 +80,7 @@ func (w *SplitBrainProbe) probeTarget(ctx context.Context, target Target) {
 	defer tick.Stop()
 	series, accepting := 0, false
 	for ctx.Err() == nil {
-		write, err := tryWrite(ctx, &conn, target, accepting)
+		write, err := w.tryWrite(ctx, &conn, target, accepting)
 		if err == nil {
 			if !accepting {
 				series++
@@ -103,11 +106,14 @@ func (w *SplitBrainProbe) probeTarget(ctx context.Context, target Target) {
 // tryWrite writes one row, and connects first if *conn is nil. Unless the host accepted the
 // previous write, tryWrite first checks whether the host is in recovery, so that the host's log
 // does not fill up with refused writes.
-func tryWrite(ctx context.Context, conn **pgx.Conn, target Target, accepting bool) (AcceptedWrite, error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+func (w *SplitBrainProbe) tryWrite(
+	ctx context.Context, conn **pgx.Conn, target Target, accepting bool,
+) (AcceptedWrite, error) {
+	timeout := cmp.Or(w.Timeout, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if *conn == nil {
-		c, err := connectNode(ctx, nil, target.SocketDir, target.Port)
+		c, err := connectNode(ctx, nil, target.SocketDir, target.Port, timeout)
 		if err != nil {
 			return AcceptedWrite{}, err
 		}

@@ -135,7 +135,7 @@ var errRecovery = errors.New("in recovery")
 func connectIfPrimary(ctx context.Context, dial DialFunc, node, port string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, err := connectNode(ctx, dial, node, port)
+	conn, err := connectNode(ctx, dial, node, port, statementTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -146,10 +146,11 @@ func connectIfPrimary(ctx context.Context, dial DialFunc, node, port string) (*p
 }
 
 // connectNode connects to a host's PostgreSQL, regardless of its role. If node is a path, it is the
-// directory of a Unix socket.
-func connectNode(ctx context.Context, dial DialFunc, node, port string) (*pgx.Conn, error) {
+// directory of a Unix socket. The server cancels a statement after the timeout.
+func connectNode(ctx context.Context, dial DialFunc, node, port string, timeout time.Duration) (*pgx.Conn, error) {
 	config, err := pgx.ParseConfig("host=" + node + " port=" + port +
-		" user=postgres dbname=postgres sslmode=disable application_name=probe statement_timeout=1000")
+		" user=postgres dbname=postgres sslmode=disable application_name=probe statement_timeout=" +
+		fmt.Sprint(timeout.Milliseconds()))
 	if err != nil {
 		return nil, err
 	}

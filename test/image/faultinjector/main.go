@@ -20,7 +20,6 @@ import (
 )
 
 const (
-	realInit  = "/bin/witness-init"
 	cgroupDir = "/run/groups"
 
 	// blockMarker is the file whose existence blocks the patched witness of watchdog_test.go.
@@ -39,6 +38,10 @@ func main() {
 		console := &syscall.ProcAttr{Files: []uintptr{0, 1, 2}}
 		if _, err := syscall.ForkExec(os.Args[0], os.Args[:1], console); err != nil {
 			panic(err)
+		}
+		realInit := "/init"
+		if os.Args[0] == realInit { // The injector has taken the place of the real init.
+			realInit = "/bin/witness-init"
 		}
 		panic(syscall.Exec(realInit, []string{realInit}, os.Environ()))
 	}
@@ -60,6 +63,8 @@ func main() {
 			err = triggerPowerOff()
 		case "block":
 			err = os.WriteFile(blockMarker, nil, 0o644)
+		case "vmfence":
+			err = reportVMFenceUsage()
 		}
 		reportResult(in.Text(), err)
 	}
