@@ -52,7 +52,7 @@ func (a *api) authorizeUnary(
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
 	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
-		a.reportRejection(ctx, acc, "its request timed out")
+		a.reportRejection(ctx, acc, "the witness could not respond in time")
 	}
 	a.quotas.forAccount(acc).chargeResponse(res)
 	return res, err

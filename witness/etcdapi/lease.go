@@ -27,13 +27,13 @@ type leaseService struct {
 // many low-priority requests run at once, so that lease renewals stay fast.
 func (l *leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if !l.hasLeaseQuota(accountOf(ctx)) {
-		l.reportRejection(ctx, accountOf(ctx), "its lease quota is used up")
+		l.reportRejection(ctx, accountOf(ctx), "the host has reached its limit of leases")
 		l.onDenied(accountOf(ctx).ownerName(), "too many leases", remoteIPOf(ctx))
 		return nil, rpctypes.ErrGRPCNoSpace
 	}
 	if isFromGateway(ctx) {
 		if err := l.overload.acquireSlot(ctx, grantWait); err != nil {
-			l.reportRejection(ctx, accountOf(ctx), "its request for a new lease timed out")
+			l.reportRejection(ctx, accountOf(ctx), "the witness could not create a lease in time")
 			return nil, err
 		}
 		defer l.overload.releaseSlot()
@@ -170,7 +170,7 @@ func (l *leaseService) renewLease(ctx context.Context, id int64) (*pb.LeaseKeepA
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 		if ctx.Err() != nil {
-			l.reportRejection(ctx, accountOf(ctx), "its lease renewal timed out")
+			l.reportRejection(ctx, accountOf(ctx), "the witness could not renew a lease in time")
 		}
 		return nil, toStatus(err)
 	}

@@ -216,8 +216,9 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "unauthenticated":
-			c.Text += " used by unauthenticated connections. Configured hosts and known clients are not affected, " +
-				"because they have a separate quota"
+			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections (%s allowed). "+
+				"Configured hosts and known clients are not affected, because they have a separate limit",
+				u.Port, amount)
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "block the sources of the unauthenticated connections with a firewall. " +

@@ -50,7 +50,7 @@ const (
 
 // [Measure] returns these errors if the attempts allow no measurement.
 var (
-	ErrNotSteady    = errors.New("test writes have not succeeded consistently since the primary changed")
+	ErrNotSteady    = errors.New("the new primary does not reliably accept test writes")
 	ErrNoPriorWrite = errors.New("this witness had no successful test write before the primary changed")
 )
 
