@@ -95,7 +95,7 @@ func TestErrorClassesCrossTheBoundary(t *testing.T) {
 		err := openTestDevice(t, p, "off", name).Off(t.Context())
 		must.Equal(t, fmt.Sprint(err), want.Error()+": details")
 		for _, class := range errorClasses {
-			must.Equal(t, errors.Is(err, class), class == want, name, class)
+			must.Equal(t, errors.Is(err, class), errors.Is(want, class), name, class)
 		}
 	}
 }
