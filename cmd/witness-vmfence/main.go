@@ -21,7 +21,7 @@ import (
 var version = "dev"
 
 const helpText = `witness-vmfence runs the fence drivers for virtual machines and cloud instances.
-witnessd starts this program when it is needed. Install both in the same directory.
+The witness starts this program when it is needed. Install it in the same directory as witnessd.
 To test a fence device, run 'witnessctl config validate -f FILE --online'.
 
 Drivers: %s
