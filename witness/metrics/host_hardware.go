@@ -21,7 +21,9 @@ var hostHardwareMetrics = map[string]metric{
 	"contract_end_timestamp_seconds": newGauge(
 		"End of the last valid day of the warranty, license or support contract, as a Unix timestamp.",
 		"contract", "kind"),
-	"contract_cost": newGauge("Cost of renewing the contract. Absent if the cost is unknown.", "contract", "currency"),
+	"contract_cost": newGauge(
+		"Cost of renewing a warranty, license or support contract, in the currency of the label. "+
+			"Absent if the cost is unknown.", "contract", "currency"),
 }
 
 // NewHostHardwareCollector returns a collector for the hardware health of the hosts, and for the
