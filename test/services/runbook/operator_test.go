@@ -44,7 +44,8 @@ func newOperator(t *testing.T, witnesses *lab.WitnessCluster, markdown string) *
 			o.commands = append(o.commands, &printedCommand{section: section, line: line})
 		case strings.HasPrefix(line, "#"):
 			section = strings.TrimLeft(line, "# ")
-		case commandInText.MatchString(line):
+		// "The number that witnessctl printed" names the program, and is not a command.
+		case commandInText.MatchString(strings.ReplaceAll(line, "that witnessctl printed", "")):
 			t.Errorf("section %q has a command outside a code block: %s", section, line)
 		}
 	}
