@@ -21,7 +21,7 @@ import (
 const (
 	dialTimeout     = 3 * time.Second
 	responseTimeout = 10 * time.Second
-	// maxResponseBytes leaves room for a full page of a search.
+	// maxResponseBytes is large enough for a full page of search results.
 	maxResponseBytes = 8 << 20
 
 	credentialsPath = "/latest/meta-data/iam/security-credentials/"

@@ -66,7 +66,7 @@ func classifyStatus(status vmStatus, config vmConfig) observation {
 	case status.HA.Managed == "0", status.isHAResource() && status.HA.State == "stopped":
 		o.state = fencing.PowerOff
 	default:
-		// The HA manager restarts a VM that has stopped by itself.
+		// The HA manager restarts a VM that has stopped unexpectedly.
 		o.summary += ", HA state " + cmp.Or(status.HA.State, "unknown")
 	}
 	if status.Lock != "" {

@@ -226,7 +226,7 @@ func (c *child) executeRequest(ctx context.Context, req *request) (*response, er
 }
 
 // cancelRequest returns the response to a request whose context has ended. If there is none within
-// hangTimeout, it kills the process and returns nil. The process notices a deadline by itself, so
+// hangTimeout, it kills the process and returns nil. The process enforces deadlines itself, so
 // only a cancellation needs a message.
 func (c *child) cancelRequest(id uint64, needsMessage bool, result <-chan *response) *response {
 	var requests chan *request

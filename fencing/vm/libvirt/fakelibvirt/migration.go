@@ -23,7 +23,7 @@ var phaseNames = [...]string{"begun", "prepared", "transferred", "finished", "co
 // String returns the name of the phase.
 func (p Phase) String() string { return phaseNames[p] }
 
-// Migration is a live migration that advances only when it is told to.
+// Migration is a live migration that advances only when a test advances it.
 type Migration struct {
 	// Persistent defines the VM on the target, and undefines it on the source.
 	Persistent bool
