@@ -228,11 +228,16 @@ func (d *Device) PowerTargets() []string {
 		return ""
 	}
 	if d.IsVMDriver() {
-		// The ID is unique, whichever server of the platform is queried.
-		if id := firstSetting("uuid", "instance_id"); id != "" {
-			return []string{"VM " + strings.ToLower(id)}
+		// The ID is the same, whichever server of the platform is queried.
+		id := strings.ToLower(firstSetting("uuid", "instance_id"))
+		if id == "" {
+			return nil
 		}
-		return nil
+		// In Proxmox VE, a VM that was restored under another VMID can have the UUID of the original.
+		if vmid := strings.TrimLeft(d.Settings["vmid"], "+0"); vmid != "" {
+			return []string{"VM " + vmid + " with UUID " + id}
+		}
+		return []string{"VM " + id}
 	}
 	location := firstSetting("url", "address", "option.ip", "option.ipaddr", "chip")
 	if u, err := url.Parse(location); err == nil && u.Host != "" {
