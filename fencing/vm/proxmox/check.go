@@ -17,7 +17,7 @@ import (
 // Check implements [fencing.Device]. It sends only GET requests.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	d.current, d.location = nil, nil
-	probes := d.probeEndpoints(ctx, func() {})
+	probes := d.probeEndpoints(ctx, func(*endpoint) {})
 	var o observation
 	err := d.selectEndpoint(probes)
 	if err == nil {
@@ -40,7 +40,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	checkEndpoints(&ready, probes, nil)
 	ready.AddError(d.current.checkPrivilege(ctx, "VM.PowerMgmt", fmt.Sprintf("/vms/%d", vmid)))
 	ready.AddError(o.checkStoppable(vmid))
-	if o.status.isHAResource() {
+	// While HA is disarmed, the status reports no HA resource, but the list of guests still does.
+	if haState := d.location.HAState; o.status.isHAResource() || (haState != "" && haState != "ignored") {
 		ready.AddWarning("VM %d is an HA resource, so Proxmox VE restarts it on another node if its node fails. "+
 			"Fencing can also take 30 s. Run `ha-manager remove vm:%[1]d`", vmid)
 	}
@@ -66,10 +67,8 @@ func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported err
 		switch {
 		case probe.err != nil && errors.Is(reported, probe.err):
 		case probe.err != nil:
-			// The text of AddError has no marker for permanent errors.
-			var cause fencing.Readiness
-			cause.AddError(probe.err)
-			ready.AddWarning("The node at %s cannot be used for fencing.\n%s", probe.endpoint.host, cause.Errors[0])
+			ready.AddWarning("The node at %s cannot be used for fencing.\n%s",
+				probe.endpoint.host, describeError(probe.err))
 		case first == nil:
 			first = &probe
 		case probe.membership.cluster != first.membership.cluster:

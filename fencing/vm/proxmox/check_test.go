@@ -54,6 +54,11 @@ func TestCheckReportsEachProblemWithoutSwitching(t *testing.T) {
 		},
 		"container":   {guest: fake.VMOptions{Container: true}, wantError: "is a container"},
 		"HA resource": {guest: fake.VMOptions{HA: true}, wantWarning: "ha-manager remove vm:101"},
+		"HA is disarmed": {
+			guest:       fake.VMOptions{HA: true},
+			prepare:     func(l *lab) { l.rewrite = strings.NewReplacer(`"managed":1`, `"managed":0`) },
+			wantWarning: "ha-manager remove vm:101",
+		},
 		"HA error": {
 			guest: fake.VMOptions{HA: true},
 			prepare: func(l *lab) {

@@ -34,6 +34,8 @@ type endpoint struct {
 	transport *http.Transport
 	client    *pve.Client
 	timeout   time.Duration // timeout limits one request, including its complete response.
+	// hasFailed is true if this node has not responded, or could not reach the node of the VM.
+	hasFailed bool
 }
 
 func newEndpoint(config *vm.ProxmoxConfig, node vm.ProxmoxNode) *endpoint {
@@ -109,6 +111,13 @@ func (e *endpoint) explainError(err error) error {
 		return fmt.Errorf("the response of %s is incomplete:\n%w", e.host, err)
 	}
 	return responseError{err}
+}
+
+// describeError returns the text of err without the marker for permanent errors.
+func describeError(err error) string {
+	var described fencing.Readiness
+	described.AddError(err)
+	return described.Errors[0]
 }
 
 func nodePath(node string) string { return "/nodes/" + url.PathEscape(node) }

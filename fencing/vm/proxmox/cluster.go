@@ -10,10 +10,14 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/panics"
 )
+
+// alternativeWait is how long an endpoint that has failed before waits for another one to respond.
+const alternativeWait = 500 * time.Millisecond
 
 // membership is the view that a node with quorum has of its cluster.
 type membership struct {
@@ -68,7 +72,7 @@ type probeResult struct {
 
 // probeEndpoints queries all configured nodes concurrently. It calls onQuorum, possibly
 // concurrently, for each node that has quorum.
-func (d *Device) probeEndpoints(ctx context.Context, onQuorum func()) []probeResult {
+func (d *Device) probeEndpoints(ctx context.Context, onQuorum func(*endpoint)) []probeResult {
 	results := make([]probeResult, len(d.endpoints))
 	var group panics.Group
 	for i, e := range d.endpoints {
@@ -76,7 +80,7 @@ func (d *Device) probeEndpoints(ctx context.Context, onQuorum func()) []probeRes
 			m, err := e.readMembership(ctx)
 			results[i] = probeResult{endpoint: e, membership: m, err: err}
 			if err == nil {
-				onQuorum()
+				onQuorum(e)
 			}
 		})
 	}
@@ -84,21 +88,30 @@ func (d *Device) probeEndpoints(ctx context.Context, onQuorum func()) []probeRes
 	return results
 }
 
-// selectEndpoint makes the first node with quorum the current endpoint. If there is none, the error
-// is permanent only if every node has failed permanently.
+// selectEndpoint makes the first node with quorum the current endpoint. It prefers a node that has
+// not failed, because a node can have quorum and still be unable to forward requests.
 func (d *Device) selectEndpoint(results []probeResult) error {
-	for _, result := range results {
-		if result.err == nil {
-			d.current = result.endpoint
-			return nil
-		}
+	i := slices.IndexFunc(results, func(r probeResult) bool { return r.err == nil && !r.endpoint.hasFailed })
+	if i < 0 {
+		i = slices.IndexFunc(results, func(r probeResult) bool { return r.err == nil })
 	}
-	for _, result := range results {
-		if !errors.Is(result.err, fencing.ErrPermanent) {
-			return result.err
-		}
+	if i < 0 {
+		return combineProbeErrors(results)
 	}
-	return results[0].err
+	d.current = results[i].endpoint
+	return nil
+}
+
+// combineProbeErrors explains why no node can be used. The error is permanent only if every node has
+// failed permanently. It always describes a permanent failure, so that a node that is down does not
+// hide a wrong token.
+func combineProbeErrors(results []probeResult) error {
+	permanent := slices.IndexFunc(results, func(r probeResult) bool { return errors.Is(r.err, fencing.ErrPermanent) })
+	temporary := slices.IndexFunc(results, func(r probeResult) bool { return !errors.Is(r.err, fencing.ErrPermanent) })
+	if permanent < 0 || temporary < 0 {
+		return results[0].err
+	}
+	return fmt.Errorf("%s\nIn addition, %w", describeError(results[permanent].err), results[temporary].err)
 }
 
 // ensureEndpoint selects an endpoint unless one is selected. It does not wait for slow nodes.
@@ -108,7 +121,22 @@ func (d *Device) ensureEndpoint(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return d.selectEndpoint(d.probeEndpoints(ctx, cancel))
+	return d.selectEndpoint(d.probeEndpoints(ctx, func(e *endpoint) {
+		if e.hasFailed {
+			panics.AfterFunc(alternativeWait, cancel)
+		} else {
+			cancel()
+		}
+	}))
+}
+
+// forgetEndpoint makes the next call select an endpoint and locate the VM again, after the error err.
+func (d *Device) forgetEndpoint(err error) {
+	hasResponded := errors.As(err, new(responseError)) || errors.As(err, new(offlineNodeError))
+	if d.current != nil && !hasResponded {
+		d.current.hasFailed = true
+	}
+	d.current, d.location = nil, nil
 }
 
 // resource is an entry of the cluster's list of guests. Its field "status" is deliberately omitted,

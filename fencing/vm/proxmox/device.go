@@ -145,6 +145,7 @@ func (d *Device) sendCommand(ctx context.Context, goal fencing.PowerState, actio
 func (d *Device) Close(context.Context) error {
 	d.current, d.location, d.command = nil, nil, command{}
 	for _, e := range d.endpoints {
+		e.hasFailed = false
 		e.transport.CloseIdleConnections()
 	}
 	return nil

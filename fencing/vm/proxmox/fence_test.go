@@ -63,6 +63,36 @@ func TestDeadAddressDoesNotDelayFencing(t *testing.T) {
 	})
 }
 
+// TestNodeThatCannotForwardIsAvoided makes the fastest node unable to reach the node of the VM, as
+// after the failure of a management network that corosync does not use.
+func TestNodeThatCannotForwardIsAvoided(t *testing.T) {
+	for _, delay := range []time.Duration{0, 30 * time.Second} {
+		runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+			l.urls = []string{"pve3", "pve1"}
+			l.beforeRequest = func(r *http.Request) int {
+				if r.Host != "pve3" {
+					time.Sleep(20 * time.Millisecond)
+				} else if strings.Contains(r.URL.Path, "/nodes/pve1/") {
+					time.Sleep(delay)
+					return 595
+				}
+				return 0
+			}
+			l.expectFenced(t)
+		})
+	}
+}
+
+func TestDeadAddressDoesNotHideAWrongToken(t *testing.T) {
+	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+		l.token = "wrong"
+		l.cluster.SetCondition("pve3", fake.Dead)
+		_, err := l.newDevice().FindVMs(t.Context(), fencing.VMQuery{Names: []string{"db1"}})
+		must.Contain(t, fmt.Sprint(err), "rejected the API token", "pve3 failed")
+		must.Equal(t, errors.Is(err, fencing.ErrPermanent), false)
+	})
+}
+
 // TestUnresponsiveQEMUIsStopped delays the status as Proxmox VE does if QEMU does not respond.
 func TestUnresponsiveQEMUIsStopped(t *testing.T) {
 	for _, isHAResource := range []bool{false, true} {

@@ -80,7 +80,7 @@ func classifyStatus(status vmStatus, config vmConfig) observation {
 func (d *Device) observeVM(ctx context.Context) (o observation, err error) {
 	defer func() {
 		if err != nil {
-			d.current, d.location = nil, nil
+			d.forgetEndpoint(err)
 		}
 	}()
 	contactsNode := d.location == nil
@@ -108,7 +108,7 @@ func (d *Device) observeBeforeStop(ctx context.Context) (observation, error) {
 		return o, err
 	}
 	if err := d.ensureLocation(ctx); err != nil {
-		d.current, d.location = nil, nil
+		d.forgetEndpoint(err)
 		return observation{}, err
 	}
 	return observation{state: fencing.PowerUnknown, status: vmStatus{Lock: d.location.config.textOf("lock")}}, nil
