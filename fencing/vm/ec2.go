@@ -3,7 +3,7 @@ package vm
 import (
 	"cmp"
 	"crypto/tls"
-	"errors"
+	"fmt"
 	"net/url"
 	"regexp"
 	"strings"
@@ -19,6 +19,10 @@ var (
 	// of the witness's instance role.
 	ec2RegionPattern   = regexp.MustCompile(`^([a-z]{2}|eusc)(-[a-z]+){1,2}-[0-9]{1,2}$`)
 	ec2InstancePattern = regexp.MustCompile(`^i-([0-9a-f]{8}|[0-9a-f]{17})$`)
+
+	errEC2PinMismatch = fmt.Errorf("%w: the certificate of the EC2 endpoint does not match `cert_sha256`. "+
+		"Someone may be intercepting the connection. If the certificate was renewed, update the fingerprint",
+		fencing.ErrPermanent)
 )
 
 // EC2Config describes one Amazon EC2 instance.
@@ -62,7 +66,7 @@ func ParseEC2(settings map[string]string, purpose Purpose) (Config, error) {
 		errs.Add("url: must have the form https://host[:port]")
 	}
 	c.checkCredentials(&errs, trust)
-	c.TLS = trust.TLSConfig(&errs, errors.New("the certificate of the EC2 endpoint does not match `cert_sha256`"))
+	c.TLS = trust.TLSConfig(&errs, errEC2PinMismatch)
 	if err := errs.Err(); err != nil {
 		return nil, err
 	}

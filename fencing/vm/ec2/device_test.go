@@ -239,9 +239,11 @@ func TestConnectionsOverTLS(t *testing.T) {
 	}
 
 	_, err := open(server.URL, "").Read(t.Context())
-	must.Contain(t, fmt.Sprint(err), "unknown authority")
+	must.Contain(t, fmt.Sprint(err), "unknown authority", "set `ca_file`")
+	must.Equal(t, isPermanent(err), true, err)
 	_, err = open(server.URL, strings.Repeat("ab", 32)).Read(t.Context())
-	must.Contain(t, fmt.Sprint(err), "does not match `cert_sha256`")
+	must.Contain(t, fmt.Sprint(err), "does not match `cert_sha256`", "update the fingerprint")
+	must.Equal(t, isPermanent(err), true, err)
 	_, err = open(server.URL, pin).Read(fencing.WithRemoteOnly(t.Context()))
 	must.Equal(t, isPermanent(err), true, err)
 	reading, _ := open(redirector.URL, pin).Read(t.Context())

@@ -3,6 +3,7 @@
 package ec2
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"strings"
@@ -43,6 +44,10 @@ func (d *Device) explainError(action string, err error) error {
 	}
 	if metadata, ok := errors.AsType[metadataError](err); ok {
 		return metadata
+	}
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return newPermanentError("the certificate of the EC2 endpoint is not trusted. Check the clock of the "+
+			"witness. If a private CA has issued the certificate, set `ca_file`\n%v", untrusted)
 	}
 	response, ok := errors.AsType[smithy.APIError](err)
 	if !ok {

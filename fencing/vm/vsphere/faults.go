@@ -60,7 +60,7 @@ func requireResponse[T any](response *T, err error) (*T, error) {
 // the fix. It returns other errors unchanged.
 func explainError(err error) error {
 	switch fault := faultOf(err).(type) {
-	case *types.InvalidLogin:
+	case types.BaseInvalidLogin: // This includes the fault PasswordExpired.
 		return fmt.Errorf("%w: vSphere refused the login. Check `user` and `password`, and that the account is "+
 			"not locked or expired", fencing.ErrPermanent)
 	case *types.NoPermission:

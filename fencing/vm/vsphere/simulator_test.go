@@ -262,6 +262,14 @@ func TestSimulatorBadInputSwitchesNothing(t *testing.T) {
 	}
 }
 
+func TestSimulatorExpiredPasswordIsNotRetried(t *testing.T) {
+	s := startESXi(t)
+	s.faults["Login"] = &types.PasswordExpired{}
+	result := fencetest.Fence(t, fencetest.LongTiming, openDevice(t, s.settings))
+	must.Contain(t, result.Reason, "not locked or expired")
+	must.Equal(t, s.countCalls("Login"), 1)
+}
+
 func TestSimulatorCheck(t *testing.T) {
 	for name, tc := range map[string]struct {
 		isESXi                 bool
