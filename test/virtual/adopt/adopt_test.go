@@ -57,6 +57,8 @@ func startPlatform(t *testing.T, l *lab.Lab, name, ip string, privileges ...stri
 		{ID: 202, Name: "pg2", Config: map[string]any{"net0": "virtio=BC:24:11:00:02:02,bridge=vmbr0"}},
 		{ID: 103, Name: "n1"},
 		{ID: 104, Name: "files-2"},
+		{ID: 105, Name: "cache-1", Config: map[string]any{"ipconfig0": "ip=10.0.1.21/24"}},
+		{ID: 106, Name: "db2"},
 	} {
 		vm.UUID = uuidOf(vm.ID)
 		vm.Node = name
@@ -79,6 +81,13 @@ func (p *platform) deviceFile(vmid int) string {
 	return p.file + fmt.Sprintf("      vmid: \"%d\"\n      uuid: %s\n", vmid, uuidOf(vmid))
 }
 
+func (p *platform) expectNoCommand(t *testing.T) {
+	t.Helper()
+	if trace := p.Trace(); !strings.Contains(trace, "GET ") || strings.Contains(trace, "POST ") {
+		t.Errorf("want only GET requests at the platform, got:\n%s", trace)
+	}
+}
+
 func withWrongToken(file string) string {
 	return strings.Replace(file, fakeproxmox.Token, "ffffffff-0000-4000-8000-5ec2e75ec2e7", 1)
 }
@@ -92,6 +101,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	l := lab.Open(t)
+	lab.Build(t, "cmd/witness-vmfence")
 	f := &fixture{
 		witnesses: l.InitWitnesses(t, lab.WitnessOptions{}),
 		complete:  startPlatform(t, l, "pve1", "10.0.1.151"),
@@ -194,9 +204,6 @@ func TestAdoptVMs(t *testing.T) {
 		f.expectVMs(t, map[string]int{"n1": 103, "n2": 104})
 	})
 
-	for _, p := range []*platform{f.complete, f.readOnly} {
-		if trace := p.Trace(); !strings.Contains(trace, "GET ") || strings.Contains(trace, "POST ") {
-			t.Errorf("want only GET requests at the platform, got:\n%s", trace)
-		}
-	}
+	f.complete.expectNoCommand(t)
+	f.readOnly.expectNoCommand(t)
 }
