@@ -151,6 +151,8 @@ func (c *ProxmoxConfig) Timing() fencing.Timing {
 		ContactTimeout:   2 * c.CallTimeout,
 		CallTimeout:      2 * c.CallTimeout,
 		FastPollInterval: 500 * time.Millisecond,
+		// A reading of a stopped VM takes at least six requests.
+		SlowPollInterval: 2 * time.Second,
 		ConfirmDelay:     250 * time.Millisecond,
 		// The driver recognizes a reboot by its task. The wait only has to cover a script that stops
 		// the VM and starts it again.
