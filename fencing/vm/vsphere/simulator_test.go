@@ -369,6 +369,12 @@ func TestSimulatorFindVMs(t *testing.T) {
 	s.vm.Runtime.PowerState = poweredOn
 	s.vm.Guest.HostName = "pg1.example"
 	s.vm.Guest.Net = []types.GuestNicInfo{{IpAddress: []string{"10.0.1.21", "2001:db8:0::21"}}}
+	// The simulator sometimes gives two VMs the same MAC address.
+	for _, hardware := range s.vm.Config.Hardware.Device {
+		if card, ok := hardware.(types.BaseVirtualEthernetCard); ok {
+			card.GetVirtualEthernetCard().MacAddress = "00:50:56:00:00:21"
+		}
+	}
 	s.other.Summary.Config.Template = true
 	var everyName []string
 	for _, entity := range s.registry.All("VirtualMachine") {
