@@ -46,7 +46,7 @@ func TestCheckReportsProblemsAndSwitchesNothing(t *testing.T) {
 		"no metadata service": {
 			prepare: func(f *fixture) {
 				f.useInstanceRole()
-				_ = f.listener.Close()
+				f.isUnreachable = true
 			},
 			errors: []string{"It must run on EC2"},
 		},

@@ -3,10 +3,15 @@
 package ec2
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
 	"io"
 	"maps"
+	"net"
 	"net/http"
+	"net/http/httptest"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +20,6 @@ import (
 	"github.com/quorate/quorate/fencing/fencetest"
 	"github.com/quorate/quorate/fencing/vm"
 	"github.com/quorate/quorate/fencing/vm/ec2/fakeec2"
-	"github.com/quorate/quorate/fencing/vm/vmtest"
 )
 
 const instanceID = "i-0123456789abcdef0"
@@ -28,9 +32,7 @@ type fixture struct {
 	role     string // role is the IAM role of the witness.
 	// If hidden is not empty, the driver gets shown instead of that text in each response.
 	hidden, shown string
-
-	listener *vmtest.Listener
-	server   *http.Server
+	isUnreachable bool // isUnreachable makes every connection fail.
 }
 
 func newFixture() *fixture {
@@ -38,18 +40,14 @@ func newFixture() *fixture {
 		ID: instanceID, Type: "m7i.large", Zone: "eu-west-1a", Tags: map[string]string{"Name": "db1"},
 		StopTime: 8 * time.Second, StartTime: 5 * time.Second,
 	}
-	f := &fixture{
+	return &fixture{
 		cloud:    &fakeec2.Cloud{Instances: []*fakeec2.Instance{instance}},
 		instance: instance,
 		settings: map[string]string{
 			"region": fakeec2.Region, "instance_id": instanceID,
 			"access_key": fakeec2.AccessKey, "secret": fakeec2.Secret,
 		},
-		listener: vmtest.NewListener(),
 	}
-	f.server = &http.Server{Handler: f}
-	go func() { _ = f.server.Serve(f.listener) }()
-	return f
 }
 
 // ServeHTTP serves only the two hosts to which the driver may send requests by default.
@@ -64,11 +62,8 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Close also waits for delayed requests, which virtual time must outlast.
-func (f *fixture) Close() {
-	_ = f.server.Close()
-	time.Sleep(time.Hour)
-}
+// Close waits for delayed requests, which virtual time must outlast.
+func (f *fixture) Close() { time.Sleep(time.Hour) }
 
 func (f *fixture) newDevice() *Device {
 	config, err := vm.ParseEC2(f.settings, vm.ForFencing)
@@ -76,31 +71,65 @@ func (f *fixture) newDevice() *Device {
 		panic(err)
 	}
 	device := New(config.(*vm.EC2Config))
-	transport := memoryTransport{&http.Transport{DialContext: f.listener.Dial}, f}
-	device.http.transport = transport
-	device.role.http.transport = transport
+	device.http.transport = f
+	device.role.http.transport = f
 	return device
 }
 
-// memoryTransport sends requests to the fixture without TLS.
-type memoryTransport struct {
-	*http.Transport
-	fixture *fixture
+// RoundTrip passes a request to the fixture and returns its response, both in the wire format of
+// HTTP. It uses no connection, which would add much to the CPU time of a schedule. As on a real
+// server, the request is executed even if the client gives up.
+func (f *fixture) RoundTrip(request *http.Request) (*http.Response, error) {
+	ctx := request.Context()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if f.isUnreachable {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	}
+	var sent, received bytes.Buffer
+	if err := request.Write(&sent); err != nil {
+		return nil, err
+	}
+	served := make(chan error, 1)
+	go func() { served <- f.serveRequest(&sent, &received) }()
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case err := <-served:
+		if err != nil {
+			return nil, err
+		}
+		return http.ReadResponse(bufio.NewReaderSize(&received, received.Len()), request)
+	}
 }
 
-func (m memoryTransport) RoundTrip(request *http.Request) (*http.Response, error) {
-	request = request.Clone(request.Context())
-	request.URL.Scheme = "http"
-	response, err := m.Transport.RoundTrip(request)
-	if err != nil || m.fixture.hidden == "" {
-		return response, err
+// serveRequest reads one request and writes its response. If the handler aborts the response, the
+// error is io.EOF, which a client also gets when the server closes the connection.
+func (f *fixture) serveRequest(input, output *bytes.Buffer) (err error) {
+	defer func() {
+		value := recover()
+		if cause, _ := value.(error); errors.Is(cause, http.ErrAbortHandler) {
+			err = io.EOF
+		} else if value != nil {
+			panic(value)
+		}
+	}()
+	request, err := http.ReadRequest(bufio.NewReaderSize(input, input.Len()))
+	if err != nil {
+		return err
 	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	changed := *response
-	body = bytes.ReplaceAll(body, []byte(m.fixture.hidden), []byte(m.fixture.shown))
-	changed.Body = io.NopCloser(bytes.NewReader(body))
-	return &changed, err
+	recorder := httptest.NewRecorder()
+	f.ServeHTTP(recorder, request)
+	body := recorder.Body.Bytes()
+	if f.hidden != "" {
+		body = bytes.ReplaceAll(body, []byte(f.hidden), []byte(f.shown))
+	}
+	response := http.Response{
+		ProtoMajor: 1, ProtoMinor: 1, StatusCode: recorder.Code, Header: recorder.Header(),
+		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body)),
+	}
+	return response.Write(output)
 }
 
 func runWithFixture(t *testing.T, test func(*testing.T, *fixture)) {

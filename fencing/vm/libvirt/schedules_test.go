@@ -171,7 +171,6 @@ func useOneCore(t *testing.T) {
 }
 
 func TestSchedules(t *testing.T) {
-	useOneCore(t)
 	vmtest.RunSchedules(t, func(random *rand.Rand) vmtest.Platform {
 		return newRandomPlatform(random, func(f *fixture) fencing.Device { return f.openDevice(f.Hosts...) })
 	})

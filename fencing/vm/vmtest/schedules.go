@@ -7,6 +7,9 @@ import (
 	"flag"
 	"math/rand/v2"
 	"os"
+	"runtime"
+	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +20,8 @@ import (
 const (
 	shortRunSchedules = 200
 	fullRunSchedules  = 100_000
+	// progressInterval is the number of schedules between two progress messages.
+	progressInterval = 5000
 	// settleTime is longer than any delayed action of a platform, such as a restart by its HA manager.
 	settleTime = 15 * time.Minute
 )
@@ -46,21 +51,30 @@ type Platform interface {
 // RunSchedules fences the VM of many random platforms in virtual time. The test fails if a power-off
 // is confirmed although the VM can write then or later. It also fails if so few or so many
 // power-offs are confirmed that the schedules cannot have tested the driver.
+//
+// The schedules run on all CPU cores, so platforms must not share any state. The flag -seed runs
+// one schedule alone.
 func RunSchedules(t *testing.T, newPlatform func(*rand.Rand) Platform) {
-	first, count := 0, countSchedules()
+	tuneRuntime(t)
+	run := &scheduleRun{newPlatform: newPlatform, count: countSchedules()}
 	if *onlySeed >= 0 {
-		first, count = *onlySeed, 1
+		run.firstSeed, run.count = *onlySeed, 1
 	}
-	confirmed := 0
-	for seed := first; seed < first+count; seed++ {
-		result, violation := runSchedule(t, seed, newPlatform)
-		if violation != "" {
-			t.Fatalf("seed %d: the VM could write after its power-off was confirmed (%s)\n%s",
-				seed, result.Reason, violation)
+	// This subtest returns only after all of its parallel subtests have ended.
+	t.Run("workers", func(workers *testing.T) {
+		for i := range min(runtime.GOMAXPROCS(0), run.count) {
+			workers.Run(strconv.Itoa(i), func(worker *testing.T) {
+				worker.Parallel()
+				run.runWorker(worker, workers.Failed)
+			})
 		}
-		if result.Outcome == fencing.Confirmed {
-			confirmed++
-		}
+	})
+	if t.Failed() {
+		return
+	}
+	count, confirmed := int(run.finished.Load()), int(run.confirmed.Load())
+	if count != run.count {
+		t.Fatalf("only %d of %d schedules were run. The flag -run must not exclude subtests", count, run.count)
 	}
 	t.Logf("%d schedules, %d confirmed power-offs, no false confirmation", count, confirmed)
 	if count >= 100 && (confirmed < count/4 || confirmed > count*19/20) {
@@ -68,9 +82,40 @@ func RunSchedules(t *testing.T, newPlatform func(*rand.Rand) Platform) {
 	}
 }
 
+// scheduleRun distributes consecutive seeds among workers, and counts the results.
+type scheduleRun struct {
+	newPlatform      func(*rand.Rand) Platform
+	firstSeed, count int
+
+	started, finished, confirmed atomic.Int64
+}
+
+// runWorker runs schedules until no seed is left, or until any worker has failed.
+func (r *scheduleRun) runWorker(t *testing.T, hasAnyFailed func() bool) {
+	for !hasAnyFailed() {
+		index := int(r.started.Add(1)) - 1
+		if index >= r.count {
+			return
+		}
+		seed := r.firstSeed + index
+		result, violation := runSchedule(t, seed, r.newPlatform)
+		if violation != "" {
+			t.Fatalf("seed %d: the VM could write after its power-off was confirmed (%s)\n%s",
+				seed, result.Reason, violation)
+		}
+		if result.Outcome == fencing.Confirmed {
+			r.confirmed.Add(1)
+		}
+		if finished := int(r.finished.Add(1)); finished%progressInterval == 0 && finished < r.count {
+			t.Logf("%d of %d schedules have passed", finished, r.count)
+		}
+	}
+}
+
 // ExpectViolation fails the test unless a schedule finds a false confirmation. Tests call it with a
 // driver that lacks one of its safety rules, to show that the schedules cover that rule.
 func ExpectViolation(t *testing.T, newPlatform func(*rand.Rand) Platform) {
+	tuneRuntime(t)
 	for seed := range fullRunSchedules / 10 {
 		if _, violation := runSchedule(t, seed, newPlatform); violation != "" {
 			return

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -226,7 +225,6 @@ func newRandomFailures(random *rand.Rand) func(string) failure {
 }
 
 func TestSchedules(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // Each collection scans govmomi's type tables.
 	vmtest.RunSchedules(t, func(random *rand.Rand) vmtest.Platform { return newRandomPlatform(random) })
 }
 

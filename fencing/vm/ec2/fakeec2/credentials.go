@@ -3,9 +3,11 @@ package fakeec2
 import (
 	"crypto/hmac"
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 )
 
 const (
@@ -64,13 +66,29 @@ func isSignatureValid(r *http.Request, body []byte) bool {
 	canonical = append(canonical, "", fields["SignedHeaders"], fmt.Sprintf("%x", sha256.Sum256(body)))
 	digest := sha256.Sum256([]byte(strings.Join(canonical, "\n")))
 	textToSign := fmt.Sprintf("%s\n%s\n%s\n%x", algorithm, timestamp, scope, digest)
+	signature := computeHMAC(deriveSigningKey(secret, scope), textToSign)
+	return fields["Credential"] == accessKey+"/"+scope && fields["Signature"] == hex.EncodeToString(signature)
+}
 
-	// Each part of the scope derives the next key, and the last key signs the text.
-	result := []byte("AWS4" + secret)
-	for _, part := range append(strings.Split(scope, "/"), textToSign) {
-		mac := hmac.New(sha256.New, result)
-		mac.Write([]byte(part))
-		result = mac.Sum(nil)
+// signingKeys caches the results of deriveSigningKey, which change only once a day.
+var signingKeys sync.Map
+
+// deriveSigningKey returns the key that signs all requests with the given scope.
+func deriveSigningKey(secret, scope string) []byte {
+	id := [2]string{secret, scope}
+	if key, found := signingKeys.Load(id); found {
+		return key.([]byte)
 	}
-	return fields["Credential"] == accessKey+"/"+scope && fields["Signature"] == fmt.Sprintf("%x", result)
+	key := []byte("AWS4" + secret)
+	for part := range strings.SplitSeq(scope, "/") {
+		key = computeHMAC(key, part)
+	}
+	signingKeys.Store(id, key)
+	return key
+}
+
+func computeHMAC(key []byte, text string) []byte {
+	mac := hmac.New(sha256.New, key)
+	mac.Write([]byte(text))
+	return mac.Sum(nil)
 }

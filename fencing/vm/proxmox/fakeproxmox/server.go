@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log"
@@ -58,7 +57,8 @@ func (c *Cluster) Handler(name string) http.Handler {
 			w.WriteHeader(f.status)
 			response = object{"data": nil, "message": f.message + "\n"}
 		}
-		_ = json.NewEncoder(w).Encode(response) // The client may have disconnected.
+		text := appendJSON(make([]byte, 0, 512), response)
+		_, _ = w.Write(append(text, '\n')) // The client may have disconnected.
 	})
 }
 
