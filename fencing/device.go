@@ -212,6 +212,9 @@ type Readiness struct {
 	Errors []string `json:"errors,omitempty"`
 	// Warnings lists the problems that deserve attention. Off is still tried.
 	Warnings []string `json:"warnings,omitempty"`
+	// Unverified lists the requirements that only a real power-off can test. They never go away, so
+	// they are shown when a configuration is validated, and not after routine checks.
+	Unverified []string `json:"unverified,omitempty"`
 	// HostName is the name that the machine has reported to its BMC, if the settings do not
 	// identify the machine.
 	HostName string `json:"hostname,omitempty"`

@@ -95,6 +95,9 @@ type DeviceEvidence struct {
 	// History.
 	SkippedLinger bool `json:"skipped_linger,omitempty"`
 
+	// UnfinishedStop is the History.UnfinishedStop for the next power-off. The caller stores it.
+	UnfinishedStop string `json:"-"`
+
 	confirmedSince time.Time // confirmedSince is Evidence.ConfirmedSince for this device alone.
 
 	deviceTime time.Duration // deviceTime is the exact value of DeviceTimeSeconds, for calculations.

@@ -37,6 +37,33 @@ type History struct {
 	// HostUnreachable reports whether the host has shown no sign of life since the operation
 	// started. It may block briefly.
 	HostUnreachable func(context.Context) bool
+
+	// UnfinishedStop is the DeviceEvidence.UnfinishedStop of the previous power-off, which may have
+	// run in another process. The caller must pass it on, or a retry could confirm a host that can
+	// still write. See [StopTracker].
+	UnfinishedStop string
+}
+
+// StopTracker is a [Device] that can give up on a power-off and then report Off, although the host
+// can still write. Only an attempt that has seen the slow power-off can tell, so each attempt passes
+// that knowledge to the next one.
+type StopTracker interface {
+	Device
+	// UnfinishedStop names the places, such as hypervisors, at which a power-off was not seen to
+	// finish. It returns "" if there are none.
+	UnfinishedStop() string
+	// RecallUnfinishedStop gives the device an earlier result of UnfinishedStop, before the device
+	// connects. The device must not report Off until it knows that those power-offs have finished.
+	RecallUnfinishedStop(places string)
+}
+
+// setHistory gives the attempt and its device the caller's earlier observations.
+func (a *attempt) setHistory(history History) {
+	a.history = history
+	a.evidence.UnfinishedStop = history.UnfinishedStop
+	if tracker, ok := a.dev.(StopTracker); ok {
+		tracker.RecallUnfinishedStop(history.UnfinishedStop)
+	}
 }
 
 // adoptHistory drops the caller's series of Off readings unless the attempt's first reading

@@ -108,7 +108,7 @@ func (op *operation) newRuns(number int, devices Level, want PowerState) (runs [
 			},
 		}
 		if want == PowerOff && len(op.histories) > 0 {
-			runs[i].history = op.histories[0]
+			runs[i].setHistory(op.histories[0])
 			op.histories = op.histories[1:]
 		}
 		if end := runs[i].deadline().Add(timing.Linger); end.After(until) {

@@ -72,15 +72,17 @@ func (h Host) checkLevel(ctx context.Context, level int, isOff bool) error {
 
 // skipLevel records that the devices of a fencing level were not contacted, and why.
 func (op *operation) skipLevel(number int, level Level, cause error) {
-	op.histories = op.histories[min(len(level), len(op.histories)):]
+	histories := make([]History, len(level))
+	op.histories = op.histories[copy(histories, op.histories):]
 	op.failureReasons = append(op.failureReasons,
 		fmt.Sprintf("Fencing level %d (%s) was skipped: %v", number, joinDeviceNames(level), cause))
 	now := time.Now()
-	for _, dev := range level {
+	for i, dev := range level {
 		op.evidence.Devices = append(op.evidence.Devices, DeviceEvidence{
 			Device: clipText(dev.Name(), maxText), Level: number, Kind: EvidenceUnknown,
 			Steps: []Step{}, Readings: []Reading{}, Started: now, Finished: now,
 			Error: clipText(cause.Error(), maxText), Canceled: true,
+			UnfinishedStop: histories[i].UnfinishedStop,
 		})
 	}
 }
@@ -124,6 +126,9 @@ func (op *operation) recordRun(r *deviceRun) {
 	op.commandSent = op.commandSent || r.commandSent
 	// The device counts as off from the request of the first of its consecutive Off readings.
 	r.evidence.confirmedSince = r.streakRequestedAt
+	if tracker, ok := r.dev.(StopTracker); ok {
+		r.evidence.UnfinishedStop = tracker.UnfinishedStop()
+	}
 	if r.err != nil {
 		r.evidence.Error = clipText(errorText(r.err), maxText)
 		r.evidence.Canceled = errors.Is(r.err, errLevelFailed)

@@ -171,6 +171,8 @@ func (tx *applier) applyObservations(o host.Observe) {
 			// Observations of a host that is not configured are ignored.
 		case item.Kind == host.SignalFence:
 			tx.hostTx().ObservePath(o.Witness, item)
+		case item.Kind == host.SignalUnfinishedStop:
+			tx.hostTx().ObserveUnfinishedStop(item)
 		case item.Kind == host.SignalPower:
 			tx.hostTx().ObservePower(o.Witness, item)
 			// If this report shows that a fence device claims Off for a running host, an earlier

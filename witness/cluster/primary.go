@@ -116,6 +116,7 @@ func (tx Tx) markFenced(host string, release Release) {
 	h.SignOfLife = message.None
 	h.SignOfLifeIndex = 0
 	tx.SetHost(&h)
+	tx.ForgetUnfinishedStops(host)
 	// Remember which members may have been primary on this host, so that promotions are blocked if
 	// the host turns out to be running.
 	tx.trackFenced(host)

@@ -86,9 +86,9 @@ func (tx Tx) ObservePath(witness string, item Observation) {
 }
 
 // RecordFenceAttempt records what the executor of a power-off (the witness that performed it)
-// observed about the host's fence devices: whether each device worked (SignalFence), and whether
-// its reading matched the host's signs of life (SignalPower). Observations about other hosts are
-// ignored.
+// observed about the host's fence devices: whether each device worked (SignalFence), whether
+// its reading matched the host's signs of life (SignalPower), and whether its power-off has finished
+// (SignalUnfinishedStop). Observations about other hosts are ignored.
 func (tx Tx) RecordFenceAttempt(host, executor string, paths []Observation) {
 	for _, item := range paths {
 		switch {
@@ -97,6 +97,8 @@ func (tx Tx) RecordFenceAttempt(host, executor string, paths []Observation) {
 			tx.ObservePath(executor, item)
 		case item.Kind == SignalPower:
 			tx.ObservePower(executor, item)
+		case item.Kind == SignalUnfinishedStop:
+			tx.ObserveUnfinishedStop(item)
 		}
 	}
 }

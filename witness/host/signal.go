@@ -45,7 +45,7 @@ type Observation struct {
 	Cluster string `json:"cluster,omitempty"`
 	Kind    string `json:"kind"`
 	Down    bool   `json:"down"`
-	Device  string `json:"device,omitempty"` // Device is set for SignalFence and SignalPower.
+	Device  string `json:"device,omitempty"` // Device is set for the signals about a fence device.
 	Pool    string `json:"pool,omitempty"`   // Pool and Target are set for SignalCheck.
 	Target  string `json:"target,omitempty"`
 	Detail  string `json:"detail,omitempty"`

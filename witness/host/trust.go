@@ -33,7 +33,11 @@ type DeviceTrust struct {
 	// WrongReason is set if the device reported Off while the host was alive, and describes that
 	// observation. An Off reading of such a device confirms nothing.
 	WrongReason string `json:"wrong,omitempty"`
-	// Witness is the witness that reported the latest change.
+	// UnfinishedStop names the places at which a power-off was not seen to finish. The device may
+	// report Off for them although the host can still write. See [Tx.ObserveUnfinishedStop].
+	UnfinishedStop string `json:"unfinished_stop,omitempty"`
+	// Witness is the witness that reported the latest change of ReportedOn, FollowsHost or
+	// WrongReason.
 	Witness string     `json:"witness,omitempty"`
 	Since   entry.Time `json:"since"`
 	Index   uint64     `json:"index"` // Index is the index of the log entry that recorded that change.
@@ -48,6 +52,13 @@ func (h *HostState) deviceTrust(device string) DeviceTrust {
 		}
 	}
 	return DeviceTrust{Device: device}
+}
+
+// setDeviceTrust replaces the trust record of a device. h must be a copy of the stored state.
+func (h *HostState) setDeviceTrust(trust DeviceTrust) {
+	h.Trust = slices.DeleteFunc(slices.Clone(h.Trust), func(t DeviceTrust) bool { return t.Device == trust.Device })
+	h.Trust = append(h.Trust, trust)
+	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
 }
 
 // WrongDevices returns the trust records of the host's devices that reported Off while the host was
@@ -114,15 +125,13 @@ func (tx Tx) ObservePower(witness string, item Observation) {
 	updated.Since = tx.State.Now
 	updated.Index = tx.Entry.Index
 	h := *old
-	h.Trust = slices.DeleteFunc(slices.Clone(old.Trust), func(t DeviceTrust) bool { return t.Device == item.Device })
-	h.Trust = append(h.Trust, updated)
+	h.setDeviceTrust(updated)
 	// The device that may have confirmed the power-off is wrong. Recording a sign of life makes
 	// IsOff false.
 	if updated.WrongReason != "" && h.IsOff() {
 		h.SignOfLife = message.Text(updated.WrongReason)
 		h.SignOfLifeIndex = tx.Entry.Index
 	}
-	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
 	tx.SetHost(&h)
 	cluster, _, _ := tx.State.MemberOn(item.Host)
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.device-test"}

@@ -41,9 +41,14 @@ type device struct {
 	// from that command is lost, and could have been a reason to distrust an Off reading. Off is
 	// therefore not reported until the platform has accepted the command from the new child.
 	mustRepeatOff bool
+	// unfinishedStop is the driver's latest UnfinishedStop. A new child starts with this value.
+	unfinishedStop string
 }
 
-var _ fencing.TimingOverrider = (*device)(nil)
+var (
+	_ fencing.TimingOverrider = (*device)(nil)
+	_ fencing.StopTracker     = (*device)(nil)
+)
 
 // Open returns a device of the named driver in [vm.Parsers]. It validates the settings without
 // starting the child. The error lists all invalid settings at once.
@@ -87,6 +92,9 @@ func (p *program) openDevice(driver string, settings map[string]string, purpose 
 
 func (d *device) Name() string                    { return d.config.DeviceName() }
 func (d *device) TimingOverrides() fencing.Timing { return d.timing }
+
+func (d *device) UnfinishedStop() string             { return d.unfinishedStop }
+func (d *device) RecallUnfinishedStop(places string) { d.unfinishedStop = places }
 
 // Addresses returns the servers to which the driver connects, so that they can be validated.
 func (d *device) Addresses() []string { return d.config.Addresses() }
@@ -185,6 +193,7 @@ func (d *device) callDriver(ctx context.Context, req *request) (*response, error
 	req.Driver = d.driver
 	req.Settings = d.settings
 	req.Purpose = d.purpose
+	req.UnfinishedStop = d.unfinishedStop
 	req.Deadline = encodeDeadline(ctx)
 	req.RemoteOnly = fencing.IsRemoteOnly(ctx)
 	d.offSent = d.offSent || req.Method == methodOff
@@ -197,6 +206,7 @@ func (d *device) callDriver(ctx context.Context, req *request) (*response, error
 	}
 	if resp.Timing != nil {
 		d.timing = *resp.Timing
+		d.unfinishedStop = resp.UnfinishedStop
 	}
 	if resp.Error != nil {
 		return resp, resp.Error

@@ -57,6 +57,16 @@ func (testConfig) Timing() fencing.Timing { return fencing.Timing{Linger: time.H
 type testDevice struct {
 	config testConfig
 	reads  int
+	// unfinishedStop grows with each power-off.
+	unfinishedStop string
+}
+
+func (d *testDevice) UnfinishedStop() string             { return d.unfinishedStop }
+func (d *testDevice) RecallUnfinishedStop(places string) { d.unfinishedStop = places }
+
+func (d *testDevice) Off(ctx context.Context) error {
+	d.unfinishedStop += "+"
+	return d.executeMethod(ctx, "off")
 }
 
 func (d *testDevice) executeMethod(ctx context.Context, name string) error {
@@ -127,6 +137,5 @@ func (d *testDevice) TimingOverrides() fencing.Timing {
 	return fencing.Timing{Linger: time.Millisecond}
 }
 func (d *testDevice) Name() string                    { return d.config.DeviceName() }
-func (d *testDevice) Off(ctx context.Context) error   { return d.executeMethod(ctx, "off") }
 func (d *testDevice) On(ctx context.Context) error    { return d.executeMethod(ctx, "on") }
 func (d *testDevice) Close(ctx context.Context) error { return d.executeMethod(ctx, "close") }

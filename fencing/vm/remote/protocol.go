@@ -18,7 +18,7 @@ const (
 	ServeArgument = "serve"
 
 	// protocolVersion must be increased whenever the meaning of a request or a response changes.
-	protocolVersion = 1
+	protocolVersion = 2
 	// maxLineBytes limits one request or response.
 	maxLineBytes = 16 << 20
 )
@@ -56,6 +56,8 @@ type request struct {
 	Driver   string            `json:"driver,omitempty"`
 	Settings map[string]string `json:"settings,omitempty"`
 	Purpose  vm.Purpose        `json:"purpose,omitempty"`
+	// UnfinishedStop is used only when the child creates the device. See [fencing.StopTracker].
+	UnfinishedStop string `json:"unfinished_stop,omitempty"`
 
 	// Deadline is a value of readSharedClock, or nil if the call has no deadline.
 	Deadline   *time.Duration  `json:"deadline,omitempty"`
@@ -72,6 +74,8 @@ type response struct {
 	VMs       []fencing.VM      `json:"vms,omitempty"`
 	// Timing holds the device's overrides after the call. It is nil if the device was not called.
 	Timing *fencing.Timing `json:"timing,omitempty"`
+	// UnfinishedStop is the device's value after the call. It is valid only if Timing is set.
+	UnfinishedStop string `json:"unfinished_stop,omitempty"`
 }
 
 // errorClasses holds the errors that [errors.Is] recognizes on both sides, by their names in the

@@ -262,3 +262,13 @@ func TestSuspendedChildEndsWithItsParent(t *testing.T) {
 	must.Equal(t, pid > 0, true)
 	waitUntil(t, "the child has exited", func() bool { return hasProcessState(pid, "XZ") })
 }
+
+func TestUnfinishedStopOutlastsTheDeviceInTheChild(t *testing.T) {
+	d := openTestDevice(t, newTestProgram(t))
+	d.RecallUnfinishedStop("hv1")
+	must.NoError(t, d.Off(t.Context()))
+	must.Equal(t, d.UnfinishedStop(), "hv1+")
+	must.NoError(t, d.Close(t.Context()))
+	must.NoError(t, d.Off(t.Context()))
+	must.Equal(t, d.UnfinishedStop(), "hv1++")
+}

@@ -188,7 +188,11 @@ func (s *server) createDevice(req *request) (vm.Device, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s rejects the settings of the device: %w", fencing.ErrPermanent, ProgramName, err)
 	}
-	return build(config), nil
+	device := build(config)
+	if tracker, ok := device.(fencing.StopTracker); ok {
+		tracker.RecallUnfinishedStop(req.UnfinishedStop)
+	}
+	return device, nil
 }
 
 // callDevice calls the method of the request, unless ctx has ended, and stores the results in resp.
@@ -211,6 +215,9 @@ func callDevice(ctx context.Context, device vm.Device, req *request, resp *respo
 		err = fmt.Errorf("%w: %s does not know the method %q", fencing.ErrPermanent, ProgramName, req.Method)
 	}
 	resp.Timing = new(device.TimingOverrides())
+	if tracker, ok := device.(fencing.StopTracker); ok {
+		resp.UnfinishedStop = tracker.UnfinishedStop()
+	}
 	return err
 }
 

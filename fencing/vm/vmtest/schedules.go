@@ -142,12 +142,15 @@ func runSchedule(
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		platform := newPlatform(random)
 		defer platform.Close()
-		// A retry has a new device, because it may run on another witness.
+		// A retry has a new device, because it may run on another witness. It knows only what the
+		// witnesses replicate.
+		histories := make([]fencing.History, 1)
 		for range 1 + random.IntN(2) {
-			host := fencing.Host{Name: "db1", Levels: []fencing.Level{{platform.NewDevice()}}}
+			host := fencing.Host{Name: "db1", Levels: []fencing.Level{{platform.NewDevice()}}, Histories: histories}
 			if result = fencing.Off(context.Background(), host, fencing.Timing{}); result.Outcome == fencing.Confirmed {
 				break
 			}
+			histories[0].UnfinishedStop = result.Evidence.Devices[0].UnfinishedStop
 		}
 		if result.Outcome != fencing.Confirmed {
 			return

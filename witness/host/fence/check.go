@@ -154,7 +154,7 @@ func evaluateDeviceState(cfg *witness.Config, step host.FenceStep, state *fencin
 
 // CheckDevices checks the named fence devices with their settings in cfg, which need not be the
 // applied configuration. It sends no power command. The result is keyed by device name and omits
-// passive devices.
+// passive devices. Its warnings include the requirements that a device could not verify.
 func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceCheck {
 	cfg = cfg.Indexed()
 	results := map[string]DeviceCheck{}
@@ -171,9 +171,11 @@ func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []
 			defer func() { <-slots }()
 			state := fencing.Check(f.restrictAddresses(ctx), fencing.Host{Name: name, Levels: []fencing.Level{{dev}}},
 				f.Timing)
+			result := evaluateDeviceState(cfg, host.FenceStep{Device: name, Level: 1}, &state.Devices[0])
+			result.Warnings = append(result.Warnings, state.Devices[0].Readiness.Unverified...)
 			mu.Lock()
 			defer mu.Unlock()
-			results[name] = evaluateDeviceState(cfg, host.FenceStep{Device: name, Level: 1}, &state.Devices[0])
+			results[name] = result
 		})
 	}
 	wg.Wait()

@@ -170,6 +170,7 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 		c.recordWarnings(&res)
 		items, needsRecheck := c.changedPaths(&res)
 		trustItems, hasWrongDevice := c.trustObservations(&res)
+		trustItems = append(trustItems, obsoleteUnfinishedStops(before, &res)...)
 		reported := c.proposeObservations(ctx, slices.Concat(items, trustItems, c.changedLocation(before, &res)))
 		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
 		if !reported || needsRecheck || mayHaveWrongDevice {

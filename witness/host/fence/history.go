@@ -88,6 +88,7 @@ func (f *Fencer) buildHistories(ctx context.Context, s *witness.State, spec *hos
 	for _, step := range sortedSteps(spec) {
 		past := f.readings.get(newDeviceKey(s.Config, spec.Name, step.Device))
 		history := fencing.History{OffSince: past.offSince, OffUntil: past.offUntil}
+		history.UnfinishedStop = s.DeviceTrust(spec.Name, step.Device).UnfinishedStop
 		wasOn := !past.bootTime.IsZero() && time.Since(past.onAt) <= maxOnReadingAge
 		if bootIsHarmless && wasOn && s.DeviceTrust(spec.Name, step.Device).FollowsHost {
 			if hostSilent == nil {
@@ -99,6 +100,33 @@ func (f *Fencer) buildHistories(ctx context.Context, s *witness.State, spec *hos
 		out = append(out, history)
 	}
 	return out
+}
+
+// changedUnfinishedStops returns an observation for each device whose power-off has changed its
+// unfinished stop. s is the state at the start of that power-off.
+func changedUnfinishedStops(s *witness.State, spec *host.Host, devices []fencing.DeviceEvidence) []host.Observation {
+	var items []host.Observation
+	for i, step := range sortedSteps(spec)[:len(devices)] {
+		if places := devices[i].UnfinishedStop; places != s.DeviceTrust(spec.Name, step.Device).UnfinishedStop {
+			items = append(items, host.Observation{
+				Host: spec.Name, Kind: host.SignalUnfinishedStop, Device: step.Device, Detail: places,
+			})
+		}
+	}
+	return items
+}
+
+// obsoleteUnfinishedStops returns the observations that drop the unfinished stops of a host that a
+// check has found running again. They would otherwise block the next failover. before is the state
+// at the start of the check, because an older reading says nothing about a newer power-off.
+func obsoleteUnfinishedStops(before *witness.State, res *HostCheck) []host.Observation {
+	var items []host.Observation
+	for i := range res.Devices {
+		if d := &res.Devices[i]; d.ConfirmedOn && before.DeviceTrust(res.Host, d.Device).UnfinishedStop != "" {
+			items = append(items, host.Observation{Host: res.Host, Kind: host.SignalUnfinishedStop, Device: d.Device})
+		}
+	}
+	return items
 }
 
 // listenForHost makes all witnesses check for signs of life while the executor logs in to the

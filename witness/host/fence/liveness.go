@@ -66,12 +66,12 @@ func awaitRenewalAfterOff(ctx context.Context, liveness LivenessChecker, host st
 // while the host is alive, and WrongReason for a device that reports Off while the host is alive.
 //
 // The witnesses check the host only if a device reports Off, or reports On without having been
-// confirmed before. wasPoweredOn must read the devices again and report whether one that reported
-// Off has been switched on since.
+// confirmed before or after an unfinished power-off. wasPoweredOn must read the devices again and
+// report whether one that reported Off has been switched on since.
 func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res *HostCheck, wasPoweredOn func() bool) {
 	needsComparison := func(d DeviceCheck) bool {
 		trust := s.DeviceTrust(res.Host, d.Device)
-		isUnconfirmed := !trust.ReportedOn || trust.WrongReason != ""
+		isUnconfirmed := !trust.ReportedOn || trust.WrongReason != "" || trust.UnfinishedStop != ""
 		return d.hostState() == fencing.PowerOff || d.hostState() == fencing.PowerOn && isUnconfirmed
 	}
 	if f.Liveness == nil || !slices.ContainsFunc(res.Devices, needsComparison) {

@@ -121,6 +121,7 @@ func (f *Fencer) Execute(
 	}
 	if action.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
 		out.Paths = pathObservations(spec, &opened, res.Evidence.Devices)
+		out.Paths = append(out.Paths, changedUnfinishedStops(s, spec, res.Evidence.Devices)...)
 	}
 	if action.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
 		watch.verifyPowerOff(ctx, s, spec, &res, &out)

@@ -1,0 +1,98 @@
+package fence
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+)
+
+// blockedVM is a VM whose platform gives up on a power-off, and then reports Off.
+type blockedVM struct {
+	*bmc
+	unfinished string
+}
+
+func (v *blockedVM) UnfinishedStop() string             { return v.unfinished }
+func (v *blockedVM) RecallUnfinishedStop(places string) { v.unfinished = places }
+
+func (v *blockedVM) Off(ctx context.Context) error {
+	if r, _ := v.bmc.Read(ctx); r.State == fencing.PowerOn {
+		v.unfinished = "kvm1"
+	}
+	return v.bmc.Off(ctx)
+}
+
+func (v *blockedVM) Read(ctx context.Context) (fencing.Reading, error) {
+	r, err := v.bmc.Read(ctx)
+	if v.unfinished != "" {
+		r.State = fencing.PowerUnknown
+	}
+	return r, err
+}
+
+func (v *blockedVM) Check(ctx context.Context) (fencing.Readiness, error) {
+	r, err := v.bmc.Check(ctx)
+	r.Unverified = []string{"the privileges were not verified"}
+	return r, err
+}
+
+// newBlockedVMFencer returns a Fencer that opens a new blockedVM for each operation.
+func newBlockedVMFencer(b *bmc) *Fencer {
+	open := func(map[string]string) (fencing.Device, error) { return &blockedVM{bmc: b}, nil }
+	return &Fencer{Drivers: map[string]Driver{"fake": open}, Liveness: &fakeHost{alive: b.isHostRunning}}
+}
+
+func requestForH3(t *testing.T, node *memlog.Node, kind string) {
+	node.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h3", By: "anna", Reason: "hangs"}})
+}
+
+func TestUnfinishedStopReachesTheRetryOnAnotherWitness(t *testing.T) {
+	for name, resolve := range map[string]func(*testing.T, *memlog.Node, *bmc){
+		"the host runs again": func(_ *testing.T, _ *memlog.Node, b *bmc) {
+			b.set(func(b *bmc) { b.state = fencing.PowerOn })
+		},
+		"an operator confirms the power-off": func(t *testing.T, node *memlog.Node, _ *bmc) {
+			requestForH3(t, node, cluster.RequestConfirmOff)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+				b := &bmc{state: fencing.PowerOn}
+				tested := host.Observation{Host: "h3", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}
+				node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{tested}})
+				node.ExpireLease(t, 3)
+				startLeaderLoop(t, node, newBlockedVMFencer(b))
+				startChecker(t, node, newBlockedVMFencer(b))
+				requestForH3(t, node, cluster.RequestFenceOff)
+				time.Sleep(15 * time.Minute)
+				must.Equal(t, b.receivedCommands(), "off")
+				must.Equal(t, node.State().Host("h3").Fenced, false)
+
+				restored := memlog.RoundTripState(t, node.State())
+				retry := &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h3"}
+				got := newBlockedVMFencer(b).Execute(t.Context(), restored, retry, nil)
+				must.Equal(t, got.Outcome, cluster.OutcomeUnknown, got.Reason)
+
+				resolve(t, node, b)
+				time.Sleep(15 * time.Minute)
+				must.Equal(t, node.State().DeviceTrust("h3", "bmc").UnfinishedStop, "")
+			})
+		})
+	}
+}
+
+func TestUnverifiedRequirementsAreShownOnlyByTheValidation(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+		f := newBlockedVMFencer(&bmc{state: fencing.PowerOn})
+		validated := f.CheckDevices(t.Context(), node.State().Config, []string{"bmc"})["bmc"]
+		must.Equal(t, len(validated.Warnings), 1)
+		must.Equal(t, validated.Ready, true)
+		must.Equal(t, len(must.Get(f.Check(t.Context(), node.State(), "h3"))(t).Devices[0].Warnings), 0)
+	})
+}

@@ -1,0 +1,33 @@
+package host
+
+// SignalUnfinishedStop is the kind of Observation with which a witness reports a new value of
+// DeviceTrust.UnfinishedStop, in Observation.Detail.
+const SignalUnfinishedStop = "unfinished-stop"
+
+// ObserveUnfinishedStop records where a power-off by a device was not seen to finish. item.Host must
+// be a configured host.
+//
+// libvirt gives up on a VM whose storage is blocked, and then reports it as shut off. The record is
+// replicated because the retry may run on any witness, and would otherwise confirm that VM.
+func (tx Tx) ObserveUnfinishedStop(item Observation) {
+	if tx.State.hostSpec[item.Host].usesDevice(item.Device) {
+		tx.setUnfinishedStop(item.Host, item.Device, item.Detail)
+	}
+}
+
+// ForgetUnfinishedStops drops the unfinished power-offs of a host that an operator or another
+// fencing level has confirmed off.
+func (tx Tx) ForgetUnfinishedStops(host string) {
+	for _, trust := range tx.State.Host(host).Trust {
+		tx.setUnfinishedStop(host, trust.Device, "")
+	}
+}
+
+func (tx Tx) setUnfinishedStop(host, device, places string) {
+	h := *tx.State.Host(host)
+	if trust := h.deviceTrust(device); trust.UnfinishedStop != places {
+		trust.UnfinishedStop = places
+		h.setDeviceTrust(trust)
+		tx.SetHost(&h)
+	}
+}
