@@ -3,6 +3,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -14,11 +15,11 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/vm"
 )
 
 // domainDetails holds what only Check needs to know about the VM on one hypervisor.
 type domainDetails struct {
-	hostname   string // hostname is set only if the VM is active on the hypervisor.
 	persistent bool
 	autostart  bool
 }
@@ -28,20 +29,27 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
 	details := make([]domainDetails, len(d.hypervisors))
-	s := d.surveyHypervisors(ctx)
+	// The host names are read during the survey, because a hypervisor that is down uses up all time.
+	// libvirt resolves its host name, so the call can wait for DNS. The survey must not fail then.
+	hostnames := make([]string, len(d.hypervisors))
+	hostnameErrs := make([]error, len(d.hypervisors))
+	s := d.surveyHypervisors(ctx, func(i int) {
+		hostnames[i], hostnameErrs[i] = d.hypervisors[i].client.ConnectGetHostname()
+	})
 	reading, err := d.interpretSurvey(s)
 	readiness := fencing.Readiness{Reading: reading, UnreachableHypervisor: d.findOnlyUnreachable(s)}
 
 	// A hypervisor that does not respond may have used up the time, and is reason enough to fail.
 	errs := s.errs
-	if errors.Join(errs...) == nil {
+	haveAllResponded := errors.Join(errs...) == nil
+	if haveAllResponded {
 		errs = d.runOnAll(func(i int, h *hypervisor) error {
 			return d.query(ctx, h, func() (err error) {
 				if err := checkWritable(h.client); err != nil {
 					return err
 				}
 				details[i], err = readDetails(h.client, s.statuses[i])
-				return err
+				return cmp.Or(err, hostnameErrs[i])
 			})
 		})
 		readiness.AddError(err)
@@ -56,14 +64,35 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if readiness.Ready() {
 		d.addWarnings(&readiness, s.statuses, details)
+		d.addUnverifiedPrivileges(&readiness)
 	}
 	for i, status := range s.statuses {
-		// During a migration, the VM is paused on one of its two hypervisors.
-		if status.isActive() && (readiness.Placement.Hypervisor == "" || status.powerState() == fencing.PowerOn) {
-			readiness.Placement.Hypervisor = details[i].hostname
+		// During a migration, the VM is paused on one of its two hypervisors. It may be running on a
+		// hypervisor that has not responded.
+		isPausedOnlyHere := status.isActive() && haveAllResponded && readiness.Placement.Hypervisor == ""
+		if status.powerState() == fencing.PowerOn || isPausedOnlyHere {
+			readiness.Placement.Hypervisor = hostnames[i]
 		}
 	}
 	return readiness, err
+}
+
+// addUnverifiedPrivileges reports that the polkit actions are untested, if polkit can apply. polkit
+// never restricts root, and denies every call of a client that is not a local account.
+//
+// No request can test the actions safely. libvirt checks the flags of a command first, and the
+// action last. A destroy of a VM that was just seen shut off would stop a VM that has just migrated
+// there, and a start of a running VM would boot a VM that has just been fenced.
+func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
+	isLocalAccount := d.config.Transport == vm.LibvirtSSH || d.config.Transport == vm.LibvirtUnix
+	if !isLocalAccount || d.config.User == "root" {
+		return
+	}
+	readiness.Unverified = append(readiness.Unverified, fmt.Sprintf(
+		"the privileges to stop and start the VM were not verified, so fencing may be denied. "+
+			"libvirt checks them only when it executes a command. If the hypervisors restrict libvirt with polkit, "+
+			"allow the actions org.libvirt.api.domain.stop, start and hibernate for the VM %s on each of them. "+
+			"Then test a real power-off with `witnessctl cluster test-fencing`", d.vmName))
 }
 
 // findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,
@@ -109,10 +138,6 @@ func readDetails(client *golibvirt.Libvirt, status domainStatus) (domainDetails,
 	persistent, err := client.DomainIsPersistent(status.domain)
 	if err == nil {
 		autostart, err = client.DomainGetAutostart(status.domain)
-	}
-	// libvirt resolves its host name, so this call can wait for DNS. Fencing must not depend on it.
-	if err == nil && status.isActive() {
-		details.hostname, err = client.ConnectGetHostname()
 	}
 	details.persistent = persistent != 0
 	details.autostart = autostart != 0

@@ -45,7 +45,7 @@ type hypervisor struct {
 	// stoppingSince is when the first destroy was sent whose completion has not been observed.
 	stoppingSince time.Time
 	// stalled is true if a destroy was not seen to complete within vm.LibvirtDestroyLimit. A write
-	// of the VM may then be pending, so no later reading of this hypervisor counts as off.
+	// of the VM may then be pending, so this hypervisor does not count as off. See unfinished.go.
 	stalled bool
 }
 

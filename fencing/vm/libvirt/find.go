@@ -99,7 +99,7 @@ func listVMs(client *golibvirt.Libvirt, query fencing.VMQuery) ([]fencing.VM, er
 	}
 	var list []fencing.VM
 	for _, domain := range domains {
-		status, err := readStatus(client, domain.UUID)
+		status, err := readStatus(client, domain)
 		if err != nil {
 			return nil, err
 		}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
@@ -80,28 +79,6 @@ func (d *Device) stopOn(ctx context.Context, h *hypervisor) (changed bool, err e
 	return changed, err
 }
 
-// destroyDomain ends the QEMU process of the VM, and reports whether there was one. It never uses
-// libvirt's graceful mode, which cannot end a frozen process.
-func (h *hypervisor) destroyDomain(domain golibvirt.Domain) (bool, error) {
-	if h.stoppingSince.IsZero() {
-		h.stoppingSince = time.Now()
-	}
-	err := h.client.DomainDestroy(domain)
-	if err != nil && !hasCode(err, golibvirt.ErrOperationInvalid, golibvirt.ErrNoDomain) {
-		return false, err
-	}
-	h.recordStopped()
-	return err == nil, nil
-}
-
-// recordStopped notes that the hypervisor has just reported that it has no QEMU process for the VM.
-func (h *hypervisor) recordStopped() {
-	if !h.stoppingSince.IsZero() && time.Since(h.stoppingSince) > vm.LibvirtDestroyLimit {
-		h.stalled = true
-	}
-	h.stoppingSince = time.Time{}
-}
-
 // sendCommand runs calls that change the VM. It wraps their error in [fencing.ErrNoResponse], unless
 // libvirt has sent that error.
 //
@@ -121,7 +98,7 @@ func (h *hypervisor) sendCommand(ctx context.Context, calls func() error) error 
 // On implements [fencing.Device]. It boots the VM on one hypervisor, and never resumes saved memory.
 // It requires a response from every hypervisor, so that the VM cannot run twice.
 func (d *Device) On(ctx context.Context) error {
-	s := d.surveyHypervisors(ctx)
+	s := d.surveyHypervisors(ctx, nil)
 	if err := errors.Join(s.errs...); err != nil {
 		return fencing.WrapNotSent(err)
 	}

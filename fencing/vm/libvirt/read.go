@@ -13,7 +13,6 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/quorate/quorate/fencing"
-	"github.com/quorate/quorate/fencing/vm"
 )
 
 // domainStatus is what one hypervisor reports about a VM, which libvirt calls a domain.
@@ -44,7 +43,7 @@ var (
 func (s domainStatus) isActive() bool { return s.exists && s.state != golibvirt.DomainShutoff }
 
 // isShutOffAs reports whether the VM is shut off for the given reason. libvirt forgets the reason
-// when it restarts, so no decision about fencing may depend on it.
+// when it restarts, so the absence of a reason must never make a VM count as off.
 func (s domainStatus) isShutOffAs(reason golibvirt.DomainShutoffReason) bool {
 	return s.state == golibvirt.DomainShutoff && golibvirt.DomainShutoffReason(s.reason) == reason
 }
@@ -79,15 +78,11 @@ func (s domainStatus) String() string {
 }
 
 // readStatus returns the status of a VM on one hypervisor.
-func readStatus(client *golibvirt.Libvirt, uuid golibvirt.UUID) (domainStatus, error) {
-	s := domainStatus{exists: true}
-	var state, saved int32
-	var err error
-	if s.domain, err = client.DomainLookupByUUID(uuid); err == nil {
-		state, s.reason, err = client.DomainGetState(s.domain, 0)
-		s.state = golibvirt.DomainState(state)
-	}
+func readStatus(client *golibvirt.Libvirt, domain golibvirt.Domain) (domainStatus, error) {
+	state, reason, err := client.DomainGetState(domain, 0)
+	s := domainStatus{exists: true, domain: domain, state: golibvirt.DomainState(state), reason: reason}
 	if err == nil && !s.isActive() {
+		var saved int32
 		saved, err = client.DomainHasManagedSaveImage(s.domain, 0)
 		s.saved = saved != 0
 	}
@@ -119,29 +114,39 @@ func combineStates(states []fencing.PowerState) fencing.PowerState {
 // The hypervisors respond at different times. A VM can thus migrate from a hypervisor that has yet
 // to respond to one that already has, and be missed. If no hypervisor has the VM running or saved,
 // all are therefore asked a second time.
-func (d *Device) surveyHypervisors(ctx context.Context) survey {
+//
+// onActive may be nil. It is called for each hypervisor that has the VM active, as soon as that
+// hypervisor has responded, and may use its client.
+func (d *Device) surveyHypervisors(ctx context.Context, onActive func(index int)) survey {
 	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
-	s := d.surveyOnce(ctx)
+	s := d.surveyOnce(ctx, onActive)
 	isLive := func(status domainStatus) bool { return status.powerState() != fencing.PowerOff }
 	if errors.Join(s.errs...) == nil && !slices.ContainsFunc(s.statuses, isLive) {
-		s = d.surveyOnce(ctx)
+		s = d.surveyOnce(ctx, onActive)
 	}
 	return s
 }
 
 // surveyOnce asks each hypervisor once, and updates what the device remembers about the VM.
-func (d *Device) surveyOnce(ctx context.Context) survey {
+func (d *Device) surveyOnce(ctx context.Context, onActive func(index int)) survey {
 	statuses := make([]domainStatus, len(d.hypervisors))
 	errs := d.runOnAll(func(i int, h *hypervisor) error {
 		return d.query(ctx, h, func() error {
-			status, err := readStatus(h.client, d.config.UUID)
+			var status domainStatus
+			domain, err := d.lookUpDomain(h)
+			if err == nil {
+				status, err = readStatus(h.client, domain)
+			}
+			if err == nil || golibvirt.IsNotFound(err) {
+				err = h.recordStatus(status)
+			}
 			if err != nil {
 				return err
 			}
 			statuses[i] = status
-			if !status.isActive() {
-				h.recordStopped()
+			if status.isActive() && onActive != nil {
+				onActive(i)
 			}
 			return nil
 		})
@@ -160,7 +165,7 @@ func (d *Device) surveyOnce(ctx context.Context) survey {
 // Read implements [fencing.Device]. The VM is off if every hypervisor responds, none has it active
 // or saved, and the VM is known to exist.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
-	return d.interpretSurvey(d.surveyHypervisors(ctx))
+	return d.interpretSurvey(d.surveyHypervisors(ctx, nil))
 }
 
 // interpretSurvey returns the results of Read for a survey.
@@ -173,7 +178,7 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 		OffEvidence: fencing.EvidenceObservedOff,
 	}
 	var states []fencing.PowerState
-	var descriptions []string
+	var descriptions, stalledOn []string
 	isAnyUnreachable := false
 	for i, h := range d.hypervisors {
 		state, description := s.statuses[i].powerState(), s.statuses[i].String()
@@ -185,12 +190,15 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 			isAnyUnreachable = true
 		case state == fencing.PowerOff && h.stalled:
 			state = fencing.PowerUnknown
-			description = fmt.Sprintf("not stopped within %v, so a write may be pending", vm.LibvirtDestroyLimit)
+			stalledOn = append(stalledOn, h.Label)
 		}
 		states = append(states, state)
 		descriptions = append(descriptions, h.Label+": "+description)
 	}
 	reading.Raw = strings.Join(descriptions, ", ")
+	if len(stalledOn) > 0 { // This comes first, because the evidence shortens the text.
+		reading.Raw = "QEMU may have survived SIGKILL on " + strings.Join(stalledOn, ", ") + ". " + reading.Raw
+	}
 
 	// A VM that is active on one hypervisor gets its command even if another one is unreachable.
 	// Otherwise an unreachable hypervisor is an error, so that the next fencing level starts soon.

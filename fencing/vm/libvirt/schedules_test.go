@@ -19,8 +19,8 @@ import (
 // randomPlatform is a set of hypervisors with random events and faults.
 //
 // The schedules omit what libvirt's API cannot show, as docs/dev/residual-risks.md describes: a
-// daemon that has lost its status file, and a new power-off that starts after libvirt 9.0 has given
-// up on blocked storage. A start of the VM by a later reboot of its hypervisor counts as a start by
+// daemon that has lost its status file, and libvirt 9.0 giving up on blocked storage while no
+// power-off observes it. A start of the VM by a later reboot of its hypervisor counts as a start by
 // an operator.
 type randomPlatform struct {
 	*fixture
@@ -28,6 +28,8 @@ type randomPlatform struct {
 	weaken           func(*fixture) fencing.Device
 	lastReadAt       time.Time
 	operatorsStopped atomic.Bool
+	// retryDelay precedes a retry. It often lasts until libvirt has given up on blocked storage.
+	retryDelay time.Duration
 }
 
 // randomDuration returns a duration that is often short and sometimes up to limit.
@@ -38,6 +40,10 @@ func randomDuration(random *rand.Rand, limit time.Duration) time.Duration {
 func newRandomPlatform(random *rand.Rand, weaken func(*fixture) fencing.Device) vmtest.Platform {
 	names := []string{"hv1", "hv2", "hv3"}[:2+random.IntN(2)]
 	p := &randomPlatform{fixture: newFixture(names...), weaken: weaken}
+	p.retryDelay = randomDuration(random, time.Minute)
+	if random.IntN(2) == 0 {
+		p.retryDelay += time.Minute
+	}
 	for _, h := range p.Hosts {
 		if random.IntN(3) == 0 {
 			h.Define()
@@ -149,18 +155,28 @@ func (p *randomPlatform) CouldWriteSince(since time.Time) bool {
 }
 
 func (p *randomPlatform) NewDevice() fencing.Device {
-	return &observedDevice{TimingOverrider: p.weaken(p.fixture).(fencing.TimingOverrider), platform: p}
+	if isRetry := !p.lastReadAt.IsZero(); isRetry {
+		time.Sleep(p.retryDelay)
+		p.hv1.UnblockStorage()
+	}
+	return &observedDevice{testedDevice: p.weaken(p.fixture).(testedDevice), platform: p}
+}
+
+// testedDevice has all methods of the driver that a power-off calls.
+type testedDevice interface {
+	fencing.TimingOverrider
+	fencing.StopTracker
 }
 
 // observedDevice tells the platform when the latest reading was requested.
 type observedDevice struct {
-	fencing.TimingOverrider
+	testedDevice
 	platform *randomPlatform
 }
 
 func (d *observedDevice) Read(ctx context.Context) (fencing.Reading, error) {
 	d.platform.lastReadAt = time.Now()
-	return d.TimingOverrider.Read(ctx)
+	return d.testedDevice.Read(ctx)
 }
 
 // useOneCore runs the test on one CPU core. A schedule consists of goroutines that wait for each
@@ -184,12 +200,17 @@ type carelessDevice struct {
 }
 
 func (d carelessDevice) Read(ctx context.Context) (fencing.Reading, error) {
-	s := d.surveyHypervisors(ctx)
+	s := d.surveyHypervisors(ctx, nil)
 	for i := range s.statuses {
 		d.misread(&s.statuses[i], &s.errs[i])
 	}
 	return d.interpretSurvey(s)
 }
+
+// forgetfulDevice is the driver with a mistake: it ignores what earlier attempts have observed.
+type forgetfulDevice struct{ *Device }
+
+func (forgetfulDevice) RecallUnfinishedStop(string) {}
 
 func TestSchedulesDetectMissingRules(t *testing.T) {
 	useOneCore(t)
@@ -201,6 +222,9 @@ func TestSchedulesDetectMissingRules(t *testing.T) {
 		"only one hypervisor is asked": func(f *fixture) fencing.Device { return f.openDevice(f.hv1) },
 		"a failed hypervisor is off":   misreadWith(func(_ *domainStatus, err *error) { *err = nil }),
 		"saved is off":                 misreadWith(func(s *domainStatus, _ *error) { s.saved = false }),
+		"a retry forgets a slow destroy": func(f *fixture) fencing.Device {
+			return forgetfulDevice{f.openDevice(f.Hosts...)}
+		},
 		"paused is off": misreadWith(func(s *domainStatus, _ *error) {
 			if s.state == paused {
 				s.state = shutOff

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/fencing/vm/libvirt/fakelibvirt"
 	"github.com/quorate/quorate/test/must"
 )
@@ -36,4 +37,30 @@ func TestUnreachableHypervisorIsReportedOnlyIfTheVMCanRunNowhereElse(t *testing.
 			must.Equal(t, ready.UnreachableHypervisor, c.want, name)
 		})
 	}
+}
+
+func TestPlacementIsReportedWhileAnotherHypervisorIsDown(t *testing.T) {
+	for phase, want := range map[fakelibvirt.Phase]string{
+		fakelibvirt.Confirmed: "hv2.example.org",
+		fakelibvirt.Prepared:  "", // The VM still runs on hv1, and the migration may fail.
+	} {
+		runWithFixture(t, func(t *testing.T, f *fixture) {
+			f.hv1.BeginMigration(f.hv2).AdvanceTo(phase)
+			f.hv1.Partition(time.Hour)
+			ready, _ := f.openDevice(f.Hosts...).Check(t.Context())
+			must.Equal(t, ready.Placement.Hypervisor, want, phase)
+			must.Equal(t, ready.Ready(), false, phase)
+		})
+	}
+}
+
+func TestSlowHostNameDoesNotMakeAHypervisorUnreachable(t *testing.T) {
+	runWithFixture(t, func(t *testing.T, f *fixture) {
+		interceptOnce(f.hv1, fakelibvirt.GetHostname, func() fakelibvirt.Fault {
+			return fakelibvirt.Fault{RequestDelay: time.Minute}
+		})
+		ready, _ := f.openDevice(f.Hosts...).Check(t.Context())
+		must.Equal(t, ready.Reading.State, fencing.PowerOn)
+		must.Equal(t, ready.UnreachableHypervisor, "")
+	})
 }

@@ -118,7 +118,9 @@ func (e *environment) testRunning(t *testing.T) {
 	guest.WaitForWrite(t)
 
 	e.expectFenced(t, guest, ssh)
-	must.Equal(t, e.checkReadiness(t, tls).Placement.Hypervisor, "")
+	readiness = e.checkReadiness(t, tls)
+	must.Equal(t, readiness.Placement.Hypervisor, "")
+	must.Equal(t, len(readiness.Unverified), 0, "polkit cannot restrict a TLS client")
 	e.expectBooted(t, guest, tls)
 	e.expectFenced(t, guest, tls)
 }
@@ -250,8 +252,13 @@ func (e *environment) testHypervisorDown(t *testing.T) {
 	e.hv1.Virsh(t, "autostart", guest.Name)
 	must.Contain(t, fmt.Sprint(e.checkReadiness(t, settings).Warnings), "virsh autostart --disable down")
 	e.hv1.Virsh(t, "autostart", "--disable", guest.Name)
+	survivor := e.hv1.StartGuest(t, "survivor", "")
+	defer e.hv1.Virsh(t, "destroy", survivor.Name)
 
 	e.hv2.Kill(t)
+	elsewhere, _ := e.openDevice(t, withSettings(settings, "uuid", survivor.UUID, "call_timeout", "3s")).
+		Check(t.Context())
+	must.Equal(t, elsewhere.Placement.Hypervisor, "hv1", elsewhere.Errors)
 	impatient := withSettings(settings, "call_timeout", "1s")
 	readiness, _ := e.openDevice(t, impatient).Check(t.Context())
 	must.Contain(t, fmt.Sprint(readiness.Errors), "until every hypervisor responds", e.hv2.IP())

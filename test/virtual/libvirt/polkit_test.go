@@ -34,9 +34,15 @@ func TestLeastPrivilegeRole(t *testing.T) {
 	hv.Virsh(t, "managedsave", listed.Name)
 	e.expectFenced(t, listed, settings)
 
-	result := fencing.Off(t.Context(), e.openHost(t, e.SSHSettings(t, other.UUID)), fencing.Timing{})
+	// The check cannot test the missing actions without stopping the guest, and must say so.
+	denied := e.SSHSettings(t, other.UUID)
+	bootID := other.BootID(t)
+	must.Contain(t, fmt.Sprint(e.checkReadiness(t, denied).Unverified),
+		"were not verified", "org.libvirt.api.domain.stop", "for the VM web1")
+	result := fencing.Off(t.Context(), e.openHost(t, denied), fencing.Timing{})
 	must.Contain(t, result.Reason, "was not powered off", "the account lacks a privilege")
 	other.WaitForWrite(t)
+	must.Equal(t, other.BootID(t), bootID)
 	_, err := hv.Exec(t.Context(), lab.Command{User: libvirtlab.User, Argv: []string{
 		"virsh", "--connect", "qemu:///system", "define", lab.WriteFile(t, e.Dir, "db1.xml", listed.XML),
 	}})

@@ -42,6 +42,8 @@ type Host struct {
 	defined   bool
 	autostart bool
 	behavior  StopBehavior
+	isOld     bool     // isOld is true for libvirt 9.0, and false for libvirt 12.8.
+	pending   *writer  // pending is the latest write that has waited for blocked storage.
 	process   *process // process is nil while the VM is shut off.
 	reason    uint32   // reason is the reason why the VM is shut off.
 	image     *writer  // image is nil unless the VM has a managed save image.
@@ -77,9 +79,22 @@ func (h *Host) Rename(name string) { h.applyEvent("rename", func() { h.vmName = 
 // EnableAutostart makes the VM start when the hypervisor boots.
 func (h *Host) EnableAutostart() { h.applyEvent("enable autostart", func() { h.autostart = true }) }
 
-// SetStopBehavior determines what the following destroys do.
+// SetStopBehavior determines what the following destroys do. [StallsAndSucceeds] also makes the
+// daemon report the version 9.0 from then on.
 func (h *Host) SetStopBehavior(behavior StopBehavior) {
-	h.applyEvent("stop behavior: "+string(behavior), func() { h.behavior = behavior })
+	h.applyEvent("stop behavior: "+string(behavior), func() {
+		h.behavior = behavior
+		h.isOld = h.isOld || behavior == StallsAndSucceeds
+	})
+}
+
+// UnblockStorage lets a QEMU process exit that [StallsAndFails] has left "in shutdown".
+func (h *Host) UnblockStorage() {
+	h.applyEvent("unblock the storage", func() {
+		if h.process != nil && h.process.state == stateInShutdown {
+			h.endProcess(h.process, reasonShutdown)
+		}
+	})
 }
 
 // Start starts the VM. It resumes a managed save image if there is one.
@@ -125,6 +140,9 @@ func (h *Host) Reboot(downtime time.Duration) {
 		h.endProcess(h.process, reasonUnknown)
 		h.stopDaemon(downtime)
 		h.lockedUntil = time.Time{}
+		if h.pending != nil && h.pending.endsAt.After(time.Now()) {
+			h.pending.endsAt = time.Now()
+		}
 		if h.autostart || h.image != nil {
 			h.startProcess()
 		}

@@ -24,6 +24,7 @@ const (
 	GetHostname         Procedure = 59
 	AuthList            Procedure = 66
 	IsPersistent        Procedure = 151
+	GetLibVersion       Procedure = 157
 	HasManagedSaveImage Procedure = 183
 	ManagedSaveRemove   Procedure = 184
 	CreateWithFlags     Procedure = 196
@@ -92,7 +93,8 @@ func (h *Host) Serve(listener net.Listener) {
 	})
 }
 
-// serveConn responds to the calls of one client, in order.
+// serveConn responds to the calls of one client, in order. Only a lookup that waits for a destroy
+// lets later calls pass.
 func (h *Host) serveConn(conn net.Conn) {
 	defer conn.Close()
 	c := h.cluster
@@ -113,18 +115,29 @@ func (h *Host) serveConn(conn net.Conn) {
 		if !c.Sleep(fault.RequestDelay) {
 			return
 		}
-		var results []byte
-		code := fault.Error
-		if code == 0 {
-			results, code = h.executeCall(procedure, arguments)
+		respond := func() {
+			var results []byte
+			code := fault.Error
+			if code == 0 {
+				results, code = h.executeCall(procedure, arguments)
+			}
+			if !c.Sleep(fault.ResponseDelay) || fault.LoseResponse {
+				_ = conn.Close() // The client may have closed it.
+			}
+			_, _ = conn.Write(encodeReply(header, results, code)) // After an error, the next read fails too.
 		}
-		if !c.Sleep(fault.ResponseDelay) || fault.LoseResponse {
-			return
-		}
-		if _, err := conn.Write(encodeReply(header, results, code)); err != nil {
-			return
+		if procedure == LookupByUUID && h.isDestroying() {
+			c.Go(respond)
+		} else {
+			respond()
 		}
 	}
+}
+
+func (h *Host) isDestroying() bool {
+	h.cluster.mu.Lock()
+	defer h.cluster.mu.Unlock()
+	return h.isLocked()
 }
 
 func readMessage(conn net.Conn) (header, arguments []byte, ok bool) {
@@ -197,6 +210,11 @@ func (h *Host) executeCall(procedure Procedure, arguments []byte) ([]byte, Error
 		return appendNumbers(nil, 1, 0), 0 // The only method is "none".
 	case ConnectOpen, ConnectClose:
 		return nil, 0
+	case GetLibVersion:
+		if h.isOld {
+			return appendNumbers(nil, 0, 9_000_000), 0
+		}
+		return appendNumbers(nil, 0, 12_008_000), 0
 	case GetHostname:
 		return appendString(nil, h.Name+".example.org"), 0
 	}
@@ -263,7 +281,8 @@ func (h *Host) destroyProcess() ErrorCode {
 		return OperationInvalid
 	}
 	if behavior == StallsAndSucceeds && p.memory != nil {
-		h.cluster.addWriter(p.memory.bootedAt).endsAt = time.Now().Add(lateWriteDelay)
+		h.pending = h.cluster.addWriter(p.memory.bootedAt)
+		h.pending.endsAt = time.Now().Add(lateWriteDelay)
 	}
 	end := time.Now().Add(stopDurations[behavior])
 	h.lockedUntil = end.Add(time.Microsecond) // Calls that wait must see the result of the destroy.
