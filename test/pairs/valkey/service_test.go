@@ -160,9 +160,10 @@ func readPIDFile(dir string) int {
 }
 
 // lossReportPattern matches the driver's report of lost writes. Its groups are the offset, the
-// replication ID, the precision, the number of bytes, and the file with the saved data.
+// replication ID, the precision, the number of bytes, and the file with the saved data. The
+// precision and the number are empty if the driver does not know whether anything was lost.
 var lossReportPattern = regexp.MustCompile(
-	`after offset (\d+) of replication ID (\w+) \((exactly|at least) (\d+) bytes\).* saved in (\S+)`,
+	`after offset (\d+) of replication ID (\w+)(?: \((exactly|at least) (\d+) bytes\))?.* saved in (\S+)`,
 )
 
 // checkReportedLoss compares the driver's loss reports with the offsets that the client has seen,
@@ -182,7 +183,7 @@ func (s *service) checkReportedLoss(t testing.TB, loss pairs.Loss) error {
 		from := parseIntOrZero(match[1])
 		to := from + parseIntOrZero(match[4])
 		replicationID := match[2]
-		isLowerBound := match[3] == "at least"
+		isLowerBound := match[3] != "exactly"
 		for _, row := range readSavedRows(t, match[5]) {
 			isSaved[row] = true
 			seen, _ := s.rowEnds.Load(row)

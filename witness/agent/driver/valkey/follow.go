@@ -297,9 +297,12 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 			own, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
+	case own[common.history] <= common.offset:
+		return fmt.Sprintf("possibly %s. It is unknown whether such writes existed, because the server has restarted",
+			split)
 	}
 	return fmt.Sprintf("possibly %s (at least %d bytes). The exact amount is unknown, because the server has restarted",
-		split, own[common.history]-min(own[common.history], common.offset))
+		split, own[common.history]-common.offset)
 }
 
 // hasExactOffset reports whether the offset counts every write that the server ever had. A server

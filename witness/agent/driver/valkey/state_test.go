@@ -3,6 +3,9 @@ package valkey
 import (
 	"strings"
 	"testing"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/api"
 )
 
 func TestCheckCanReplicate(t *testing.T) {
@@ -87,6 +90,26 @@ func TestCleanShutdownAfterAFullDisk(t *testing.T) {
 		}
 		if wasShutDownAsPrimary(log, "8") != c.isClean {
 			t.Errorf("want %t for %q", c.isClean, c.events)
+		}
+	}
+}
+
+// A server that starts from its append-only file knows only the offset in its position key.
+func TestDescribeLossAfterARestart(t *testing.T) {
+	history := strings.Repeat("a", 40)
+	restarted := serverState{
+		info: fields{"role": "slave", "db0": "keys=1", "run_id": "12345678", "master_replid": strings.Repeat("b", 40)},
+		mark: positionMark{By: "a", Position: api.Position{history: 100}},
+	}
+	primary := serverState{info: fields{"role": "master", "master_replid": strings.Repeat("c", 40)}}
+	for promotedAt, want := range map[uint64]string{
+		70:  "(at least 30 bytes)",
+		100: "It is unknown whether such writes existed",
+		120: "It is unknown whether such writes existed",
+	} {
+		got := restarted.describeLoss(primary, driver.Holder{Member: "b", Base: api.Position{history: promotedAt}})
+		if !strings.Contains(got, want) || strings.Contains(got, " 0 bytes") {
+			t.Errorf("after a promotion at offset %d: got %q, want %q", promotedAt, got, want)
 		}
 	}
 }
