@@ -65,7 +65,7 @@ func checkDevice(ctx context.Context, dev Device, t Timing, state *DeviceState) 
 	state.Reading = ready.Reading.reconciledWithParts()
 	if err != nil {
 		state.Reading.State = PowerUnknown
-		state.Error = clipText(errorText(withCause(call, err)), maxText)
+		state.Error = clipText(errorText(withCause(call, err)), maxError)
 		state.Permanent = errors.Is(err, ErrPermanent)
 	}
 	closing, stop := context.WithTimeout(context.WithoutCancel(ctx), t.CloseTimeout)

@@ -27,20 +27,27 @@ type Result struct {
 	// Reason tells the operator what happened, what it means and what to do.
 	Reason   string   `json:"reason"`
 	Evidence Evidence `json:"evidence"`
+	// SlowOffTimeout is set if a power-off is unconfirmed because a device needs more time than one
+	// operation has. It is the Timing.OffAttemptTimeout of that device. The device has received the
+	// command, so a later operation may confirm the power-off.
+	SlowOffTimeout time.Duration `json:"-"`
 }
 
 // These constants limit the size of the evidence, which is stored in a replicated log.
 // MaxEvidenceBytes bounds the JSON of a Result in the worst case, in which MaxDevices devices all
 // return garbage. A typical Result has about 1 kB.
 const (
-	MaxEvidenceBytes = 128 << 10
+	MaxEvidenceBytes = 144 << 10
 	maxSteps         = 12 // maxSteps applies to each device.
 	maxReadings      = 12 // maxReadings applies to each device.
 	maxText          = 240
 	maxRaw           = 64
 	maxPartReadings  = 3  // maxPartReadings keeps the first and the two latest readings of a part.
 	maxPartText      = 24 // maxPartText applies to the name and to the raw value of a part.
-	maxReason        = 1200
+	maxReason        = 2400
+	// maxError limits the final error of a device. It is longer than maxText, because the next step
+	// for the operator is at the end of an error.
+	maxError = 800
 )
 
 // Evidence records the readings and commands of an operation, device by device.

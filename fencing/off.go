@@ -58,8 +58,10 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 			"%s was not powered off and may still be running. %s.%s",
 			host.Name, op.describeFailures(), op.operatorAdvice()))
 	}
-	return op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
+	result := op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
 		"%s may still be running. %s.%s", host.Name, op.describeFailures(), op.operatorAdvice()))
+	result.SlowOffTimeout = op.slowOffTimeout
+	return result
 }
 
 // checkLevel calls Host.CheckLevel, if it is set.
@@ -81,7 +83,7 @@ func (op *operation) skipLevel(number int, level Level, cause error) {
 		op.evidence.Devices = append(op.evidence.Devices, DeviceEvidence{
 			Device: clipText(dev.Name(), maxText), Level: number, Kind: EvidenceUnknown,
 			Steps: []Step{}, Readings: []Reading{}, Started: now, Finished: now,
-			Error: clipText(cause.Error(), maxText), Canceled: true,
+			Error: clipText(cause.Error(), maxError), Canceled: true,
 			UnfinishedStop: histories[i].UnfinishedStop,
 		})
 	}
@@ -103,6 +105,8 @@ type operation struct {
 	misconfigured bool // misconfigured is true if a device failed with ErrPermanent.
 	// passiveFailures counts the failureReasons that come from a PassiveDevice.
 	passiveFailures int
+
+	slowOffTimeout time.Duration // slowOffTimeout becomes Result.SlowOffTimeout.
 }
 
 func newOperation(host Host, t Timing) *operation {
@@ -130,7 +134,7 @@ func (op *operation) recordRun(r *deviceRun) {
 		r.evidence.UnfinishedStop = tracker.UnfinishedStop()
 	}
 	if r.err != nil {
-		r.evidence.Error = clipText(errorText(r.err), maxText)
+		r.evidence.Error = clipText(errorText(r.err), maxError)
 		r.evidence.Canceled = errors.Is(r.err, errLevelFailed)
 		// The operator is told only about the device that failed, not about those that it canceled.
 		if !r.evidence.Canceled {

@@ -11,7 +11,8 @@ import (
 // cannot be much longer, because a witness gives each power action 80 s.
 //
 // A device that needs even more time is confirmed by a later operation. The platform continues the
-// power-off in between, and the witnesses repeat a power-off for as long as a failover waits for it.
+// power-off in between. The witnesses repeat a power-off for as long as a failover waits for it, and
+// they repeat a requested one if Result.SlowOffTimeout is set.
 const slowOperationTimeout = 75 * time.Second
 
 // isSlow reports whether a device of the level needs longer for a power-off than t allows for an
@@ -48,5 +49,20 @@ func (op *operation) runOffLevel(ctx context.Context, number int, remaining []Le
 			limit.Round(time.Second)))
 		defer cancel()
 	}
-	return op.runLevel(ctx, number, remaining[0], PowerOff)
+	runs := op.runLevel(ctx, number, remaining[0], PowerOff)
+	op.recordSlowRuns(ctx, runs)
+	return runs
+}
+
+// recordSlowRuns sets op.slowOffTimeout if the deadline of ctx has interrupted a device that has
+// received the command and allows itself more time than a whole operation.
+func (op *operation) recordSlowRuns(ctx context.Context, runs []*deviceRun) {
+	if !isPastDeadline(ctx) {
+		return
+	}
+	for _, r := range runs {
+		if r.err != nil && r.commandSent && r.limit > op.timing.OperationTimeout {
+			op.slowOffTimeout = max(op.slowOffTimeout, r.limit)
+		}
+	}
 }

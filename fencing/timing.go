@@ -11,7 +11,7 @@ type Timing struct {
 	// if a device has a longer OffAttemptTimeout of its own.
 	OperationTimeout time.Duration
 	// OffAttemptTimeout limits one device, from the first contact until Off is confirmed. The
-	// default is 20 s.
+	// default is 20 s. For a time longer than OperationTimeout, see Result.SlowOffTimeout.
 	OffAttemptTimeout time.Duration
 	// OnAttemptTimeout limits one device, from the first contact until it reads On. The default is
 	// 60 s, because a BMC may have to boot first.

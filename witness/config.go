@@ -333,10 +333,11 @@ func (c *Config) FencingRisks() map[string][]host.Risk {
 }
 
 // Warnings returns the problems that do not make the configuration invalid, each with its path in
-// the document. They cover insecure devices, the placement of the witnesses and fencing risks.
+// the document. They cover device settings, the placement of the witnesses and fencing risks.
 func (c *Config) Warnings() []host.ValidationError {
 	risks := c.FencingRisks()
 	out := append(host.InsecureDeviceWarnings(c.Devices), membership.PlacementWarnings(c.Witnesses)...)
+	out = append(out, host.AttemptTimeoutWarnings(c.Devices, c.Hosts)...)
 	for i := range c.Hosts {
 		for _, r := range risks[c.Hosts[i].Name] {
 			out = append(out, host.ValidationError{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: r.Text})

@@ -116,12 +116,12 @@ func (c *EC2Config) DeviceName() string { return c.Name }
 // Addresses implements [Config].
 func (c *EC2Config) Addresses() []string { return []string{c.URL} }
 
-// Timing implements [Config]. A stop can take tens of seconds, so one attempt may use most of the
-// operation's time. The intervals are long because all clients of an AWS account share the API's
-// rate limits, and each reading of a stopped instance includes a stop request.
+// Timing implements [Config]. A stop can take minutes, so a power-off may need several operations.
+// The intervals are long because all clients of an AWS account share the API's rate limits, and
+// each reading of a stopped instance includes a stop request.
 func (c *EC2Config) Timing() fencing.Timing {
 	return fencing.Timing{
-		OffAttemptTimeout: 70 * time.Second,
+		OffAttemptTimeout: 10 * time.Minute,
 		ContactTimeout:    10 * time.Second,
 		FastPollInterval:  2 * time.Second,
 		SlowPollInterval:  3 * time.Second,

@@ -76,6 +76,9 @@ type Action struct {
 
 	// DeferIf is copied from the PlannedAction.
 	DeferIf string `json:"defer_if,omitempty"`
+
+	// ContinuedAt is when the executor last reported that a slow device needs more time, or 0.
+	ContinuedAt entry.Time `json:"continued,omitempty"`
 }
 
 // Decision records what the Raft leader has decided, why, and for which version of a cluster.
@@ -141,6 +144,9 @@ type ActionResult struct {
 	Paths []host.Observation `json:"paths,omitempty"`
 	// Deferred reports that no command was sent because the action's DeferIf condition was met.
 	Deferred bool `json:"deferred,omitempty"`
+	// SlowOffTimeout is set if a power-off is unconfirmed because a device needs more time than one
+	// attempt has. It is the total time that the device may take.
+	SlowOffTimeout time.Duration `json:"slow_timeout,omitempty"`
 }
 
 // CommandName returns the name of the command in the Raft log.

@@ -275,7 +275,7 @@ func (s *Registry) countAttemptsByWitness(host string, n int) map[string]int {
 // The old executor stops only when it learns of the decision, so it may still act. That is harmless
 // for a power-off, which is idempotent.
 func reassignAction(v View, action *Action) *Decision {
-	isOverdue := v.Now.Sub(action.PlannedAt) > actionTimeout
+	isOverdue := v.Now.Sub(action.attemptStart()) > actionTimeout
 	if !isOverdue && !v.isExecutorGone(action) {
 		return nil
 	}
@@ -322,7 +322,7 @@ func (v View) isExecutorGone(action *Action) bool {
 func (v View) AbandonedActions() []*Action {
 	var out []*Action
 	for _, a := range v.State.PendingActions() {
-		age := v.Now.Sub(a.PlannedAt)
+		age := v.Now.Sub(a.attemptStart())
 		isOverdue := age > actionTimeout+abandonTime
 		isOrphaned := age > abandonTime && v.isExecutorGone(a)
 		if isOverdue || (isOrphaned && v.State.checkActionNotExpired(a) != nil) {

@@ -235,7 +235,8 @@ func (tx Tx) ReplaceValue(key, value []byte) {
 }
 
 // applyActionResult ends a pending action with the result that its executor reports. A confirmed
-// power-off releases every primary that waited for it, in this same entry.
+// power-off releases every primary that waited for it, in this same entry. A requested power-off
+// stays pending if its device needs more time.
 func (tx Tx) applyActionResult(result ActionResult) {
 	// If a request ran out of time before a device answered, report the timeout instead of a device
 	// failure.
@@ -249,7 +250,16 @@ func (tx Tx) applyActionResult(result ActionResult) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the power action %s is no longer pending", result.Action)
 		return
 	}
+	if tx.State.needsMoreTime(act, &result) {
+		tx.continuePowerOff(act, &result)
+		return
+	}
 	reason := message.Text(result.Reason)
+	// An earlier attempt has sent the command, whatever the last attempt reports.
+	if act.ContinuedAt != 0 && result.Outcome != OutcomeConfirmed {
+		result.Outcome = OutcomeUnknown
+		reason = message.New("fencing.slow-unconfirmed", "host", act.Host, "result", reason)
+	}
 	// Safety rule 2 depends on this check: no member is promoted while the old primary may still
 	// commit. The executor is not trusted, because it may run another version, and its observation
 	// may be older than the state. A doubtful result becomes OutcomeUnknown, which releases no

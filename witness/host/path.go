@@ -33,6 +33,10 @@ const SignalFence = "fence"
 // which is not an error, because an operator or the host's watchdog does the fencing.
 const PathPassive = "cannot switch the power (manual or watchdog device)"
 
+// maxPathDetail limits FencePath.Detail, in bytes. The error of a device must fit completely,
+// because the next step for the operator is at its end.
+const maxPathDetail = 800
+
 // maxPowerOffDurations is the number of confirmed power-offs whose durations are kept for each
 // host.
 const maxPowerOffDurations = 9
@@ -61,7 +65,7 @@ func (tx Tx) ObservePath(witness string, item Observation) {
 		Ready:       !item.Down,
 		Since:       tx.State.Now,
 		Index:       tx.Entry.Index,
-		Detail:      textutil.TruncateDetail(item.Detail),
+		Detail:      textutil.Truncate(item.Detail, maxPathDetail),
 		FromAttempt: item.FromAttempt && item.Down,
 	}
 	known := i < len(h.FencePaths) && h.FencePaths[i].Device == item.Device && h.FencePaths[i].Witness == witness

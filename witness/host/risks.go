@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Risk is a single point of failure in the fencing of a host.
@@ -197,6 +198,46 @@ func InsecureDeviceWarnings(devices []Device) []ValidationError {
 						"Pin the device's certificate",
 						d.Name),
 				})
+		}
+	}
+	return out
+}
+
+// maxTimeBeforeNextLevel is the time that package fencing gives a slow device if a later fencing
+// level can also power the host off.
+const maxTimeBeforeNextLevel = 50 * time.Second
+
+// AttemptTimeoutWarnings returns a warning for each fence agent that cannot use its whole
+// attempt_timeout, because time is reserved for a later fencing level of a host.
+func AttemptTimeoutWarnings(devices []Device, hosts []Host) []ValidationError {
+	indexOf := make(map[string]int, len(devices))
+	for i := range devices {
+		indexOf[devices[i].Name] = i
+	}
+	var out []ValidationError
+	for _, h := range hosts {
+		lastLevel := 0 // lastLevel is the last fencing level that can switch the power.
+		for _, step := range h.Fence {
+			if i, ok := indexOf[step.Device]; ok && !devices[i].IsPassive() {
+				lastLevel = max(lastLevel, step.Level)
+			}
+		}
+		for _, step := range h.Fence {
+			i, ok := indexOf[step.Device]
+			if !ok || step.Level >= lastLevel {
+				continue
+			}
+			timeout, err := time.ParseDuration(devices[i].Settings["attempt_timeout"])
+			if err != nil || timeout <= maxTimeBeforeNextLevel {
+				continue
+			}
+			out = append(out, ValidationError{
+				Path: fmt.Sprintf("devices[%d].settings.attempt_timeout", i),
+				Msg: fmt.Sprintf("device %[1]s gets at most %[2]v to power off %[3]s, "+
+					"less than its `attempt_timeout`. The next fencing level is then tried. "+
+					"Set `attempt_timeout` to %[2]v or less, or move the device to the last fencing level",
+					step.Device, maxTimeBeforeNextLevel, h.Name),
+			})
 		}
 	}
 	return out

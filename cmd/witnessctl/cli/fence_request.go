@@ -18,14 +18,19 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/message"
 )
+
+// powerRequestTimeout is how long a command waits for a power action by default. It is longer than
+// the witnesses need for the reboot of a slow cloud instance.
+const powerRequestTimeout = 15 * time.Minute
 
 // requestPowerAction returns the flag definition and the action of `fence off`, `fence on` or
 // `fence reboot`. op is "off", "on" or "reboot". An operation that cuts the power asks for
 // confirmation first.
 func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
-		options := addRequestFlags(c, 3*time.Minute)
+		options := addRequestFlags(c, powerRequestTimeout)
 		request := api.FenceRequest{Op: op}
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
@@ -80,7 +85,7 @@ func (a *app) respondToRequest(ctx context.Context, request, verb string) (*admi
 // request and by default waits for its result.
 func (a *app) approveRequest(c *cobra.Command) action {
 	var o requestOptions
-	o.addWaitFlags(c, 3*time.Minute)
+	o.addWaitFlags(c, powerRequestTimeout)
 	return func(ctx context.Context, args []string) error {
 		body, err := a.respondToRequest(ctx, args[0], "approve")
 		if err := a.fetchEndedRequest(ctx, err, promptResultWait, body); err != nil {
@@ -231,6 +236,10 @@ func (a *app) awaitRequest(ctx context.Context, timeout time.Duration, body *adm
 		switch {
 		case err == nil:
 			*body = next
+			// Only a poll that has lasted for its full time returns a running request.
+			if wait == longPollTimeout && next.Request.Status == cluster.StatusRunning {
+				a.printActionProgress(&next)
+			}
 		case ctx.Err() != nil:
 			return fmt.Errorf("the command was interrupted, but request %d continues. "+
 				"Cancel it with `witnessctl fence cancel %[1]d` if it has not started, "+
@@ -241,6 +250,17 @@ func (a *app) awaitRequest(ctx context.Context, timeout time.Duration, body *adm
 		}
 	}
 	return nil
+}
+
+// printActionProgress reports that the power action of a request is still in progress.
+func (a *app) printActionProgress(body *adminapi.RequestStatusBody) {
+	switch act := body.Action; {
+	case act == nil:
+	case act.Reason != "":
+		a.printProgress("Still waiting: %s.", act.Reason)
+	default:
+		a.printProgress("Still waiting for the %s of %s.", message.ActionName(act.Kind), act.Host)
+	}
 }
 
 // requestOutcomeError returns nil if a request is done, and otherwise an error with the exit code

@@ -246,3 +246,24 @@ func TestRefusalIsReportedIfTheStatusCannotBeRead(t *testing.T) {
 	defer server.Close()
 	wantErrorDocument(t, runWithoutLeader(t, fencePrimaryCommand+" -o json --server "+server.URL), api.CodeRefused)
 }
+
+func TestSlowPowerOffPrintsProgress(t *testing.T) {
+	const action = `"action": {"kind": "fence-off", "host": "db3", "outcome": "pending"`
+	responses := []string{
+		`{"request": {"id": 7, "status": "pending"}}`,
+		`{"request": {"id": 7, "status": "running"}, ` + action + `}}`,
+		`{"request": {"id": 7, "status": "running"}, ` + action + `, "reason": "db3 is not off yet"}}`,
+		`{"request": {"id": 7, "status": "done", "message": "db3 is confirmed off"}}`,
+	}
+	var served atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, responses[min(int(served.Add(1)), len(responses))-1])
+	}))
+	defer server.Close()
+	newFixture(t) // The fixture isolates the command from the user's configuration.
+	must.Equal(t, runWithoutLeader(t, fenceReplicaCommand+" --server "+server.URL), commandOutput{
+		stdout: "done: db3 is confirmed off\n",
+		stderr: "Still waiting for the power-off of db3.\nStill waiting: db3 is not off yet.\n",
+	})
+}

@@ -158,15 +158,24 @@ func (c *child) readResponses(path string, output io.Reader) error {
 
 func (c *child) hasEnded() bool { return c.alive.Err() != nil }
 
+// awaitGreeting returns nil as soon as the process accepts requests.
+func (c *child) awaitGreeting(ctx context.Context) error {
+	select {
+	case <-c.greeted:
+		return nil
+	case <-c.alive.Done():
+		return context.Cause(c.alive)
+	case <-ctx.Done():
+		return fmt.Errorf("%s is still starting, so the device was not contacted. Try again in a minute. Cause: %w",
+			ProgramName, ctx.Err())
+	}
+}
+
 // sendRequest waits for the greeting and hands req to the process. It returns the channel for the
 // response. After an error, the process has certainly not received the request.
 func (c *child) sendRequest(ctx context.Context, req *request) (<-chan *response, error) {
-	select {
-	case <-c.greeted:
-	case <-c.alive.Done():
-		return nil, context.Cause(c.alive)
-	case <-ctx.Done():
-		return nil, fmt.Errorf("%s has not started yet: %w", ProgramName, ctx.Err())
+	if err := c.awaitGreeting(ctx); err != nil {
+		return nil, err
 	}
 	result := make(chan *response, 1)
 	c.mu.Lock()

@@ -99,6 +99,18 @@ func (d *device) RecallUnfinishedStop(places string) { d.unfinishedStop = places
 // Addresses returns the servers to which the driver connects, so that they can be validated.
 func (d *device) Addresses() []string { return d.config.Addresses() }
 
+// Prepare starts the child, and waits until it is ready or has failed, or until ctx ends. An
+// appliance first unpacks the program, which can take longer than the timeout of a device. The next
+// call reports a failure.
+func (d *device) Prepare(ctx context.Context) {
+	c, err := d.program.beginCall()
+	if err != nil {
+		return
+	}
+	defer d.program.endCall()
+	_ = c.awaitGreeting(ctx)
+}
+
 func (d *device) Read(ctx context.Context) (fencing.Reading, error) {
 	resp, err := d.callDriver(ctx, &request{Method: methodRead})
 	reading := resp.Reading

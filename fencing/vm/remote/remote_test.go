@@ -272,3 +272,16 @@ func TestUnfinishedStopOutlastsTheDeviceInTheChild(t *testing.T) {
 	must.NoError(t, d.Off(t.Context()))
 	must.Equal(t, d.UnfinishedStop(), "hv1++")
 }
+
+func TestPrepareWaitsForTheChildAndCallsNoDriver(t *testing.T) {
+	p := newTestProgram(t)
+	d := openTestDevice(t, p)
+	d.Prepare(t.Context())
+	select {
+	case <-p.current.greeted:
+	default:
+		t.Error("Prepare returned before the child was ready")
+	}
+	must.Equal(t, readCalls(d.settings["dir"]), "")
+	must.Equal(t, p.calls, 0, "the idle timer can end the child")
+}

@@ -121,18 +121,12 @@ func newStack(t *testing.T, witnesses *lab.WitnessCluster) *stack {
 }
 
 // configure applies the configuration of the cluster, with the given settings for the fence device
-// of the guest. It returns when the witnesses can use that device.
+// of the guest.
 func (s *stack) configure(t *testing.T, settings map[string]string) {
 	t.Helper()
 	settings["call_timeout"] = "20s" // An emulated witness needs much longer to log in.
 	s.witnesses.Apply(t, fmt.Sprintf(manifestTemplate, s.primary.Host.IP(), s.replica.Host.IP(),
 		must.Get(json.Marshal(settings))(t), s.replicaBMC.DeviceYAML("bmc2")))
-	// The first checks may time out while an emulated witness starts witness-vmfence. The next
-	// routine check would follow only after minutes.
-	waitFor(t, "a successful test of the fence device", func(ctx context.Context) error {
-		_, err := s.witnesses.TryCtl(ctx, "fence", "test", s.primary.Host.Name())
-		return err
-	})
 }
 
 // waitFor waits until check succeeds, and logs the progress.

@@ -73,8 +73,9 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 			Msg:  fmt.Sprintf("host %q does not exist. Run `witnessctl fence status` to list the hosts", name),
 		}
 	}
-	began := time.Now()
 	opened := f.openHost(s.Config, spec)
+	prepareHost(ctx, opened)
+	began := time.Now()
 	var passive []bool
 	for _, level := range opened.Levels {
 		for _, dev := range level {
@@ -167,6 +168,7 @@ func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []
 			continue
 		}
 		wg.Go(func() {
+			prepareDevice(ctx, dev)
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			state := fencing.Check(f.restrictAddresses(ctx), fencing.Host{Name: name, Levels: []fencing.Level{{dev}}},

@@ -42,7 +42,7 @@ const (
 //
 // An unreachable device is reported after two failed checks, because BMCs restart occasionally. A
 // definitive error, such as a rejected login, is reported at once. A report from one witness makes
-// the other witnesses check the host too.
+// the other witnesses check the host too. An unreachable device is checked again with a backoff.
 type Checker struct {
 	Node   witness.Node
 	Fencer *Fencer
@@ -56,6 +56,8 @@ type Checker struct {
 	// lastCheckFailed is keyed by the host name and the device name, joined with a NUL byte.
 	lastCheckFailed map[string]bool
 	warnings        map[string][]string // warnings maps each host to the warnings from its latest check.
+	// retryDelay holds the latest delay of the backoff, for each host whose checks are failing.
+	retryDelay map[string]time.Duration
 	// lastReportIndex has an entry for every host with fence devices. The value is the log index up
 	// to which the reports of other witnesses have been handled.
 	lastReportIndex map[string]uint64
@@ -82,6 +84,7 @@ func (c *Checker) initDefaults() {
 		c.ListMACs = listOwnMACs
 	}
 	c.lastCheckFailed = map[string]bool{}
+	c.retryDelay = map[string]time.Duration{}
 	c.lastReportIndex = map[string]uint64{}
 	c.busy = map[string]bool{}
 	c.seemsOff = map[string]bool{}
@@ -158,8 +161,11 @@ func (c *Checker) scheduleRecheck(host, device string) {
 
 // checkHost checks the devices of one host, reports changes, and schedules the next check. The next
 // check comes after RetryInterval instead of Interval if the report failed, a failure needs
-// confirmation, or a device may control another machine.
+// confirmation, or a device may control another machine. After further failures, the delay grows.
 func (c *Checker) checkHost(ctx context.Context, host string) {
+	if cfg := c.Node.State().Config; cfg.Host(host) != nil {
+		prepareHost(ctx, c.Fencer.openHost(cfg, cfg.Host(host)))
+	}
 	checkCtx, cancel := context.WithTimeout(ctx, c.Timing.Timeout)
 	before := c.Node.State()
 	wasInTouch := hasMemberInTouch(before, host)
@@ -172,6 +178,7 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 		trustItems, hasWrongDevice := c.trustObservations(&res)
 		trustItems = append(trustItems, obsoleteUnfinishedStops(before, &res)...)
 		reported := c.proposeObservations(ctx, slices.Concat(items, trustItems, c.changedLocation(before, &res)))
+		next = c.backOff(host, mayRetryEarly(before.Config, &res), next)
 		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
 		if !reported || needsRecheck || mayHaveWrongDevice {
 			next = c.Timing.RetryInterval

@@ -31,12 +31,15 @@ func newDeviceKey(cfg *witness.Config, name, device string) deviceKey {
 	return deviceKey{host: name, device: fmt.Sprint(cfg.Device(device))}
 }
 
-// deviceReadings is what this witness has read from one device outside of a power-off.
+// deviceReadings is what this witness has read from one device before an attempt to power it off.
 type deviceReadings struct {
 	onAt     time.Time // onAt is when a check last read On.
 	bootTime time.Time // bootTime is the boot time that the device reported with that reading.
 	offSince time.Time // offSince and offUntil delimit the current series of Off readings. See fencing.Watch.
 	offUntil time.Time
+	// slowAction is the ID of an unfinished power-off during which the device reported On while the
+	// host was alive.
+	slowAction string
 }
 
 // readingStore holds the recent readings of all devices, in memory only. After a restart of the

@@ -105,9 +105,10 @@ func (c *Checker) findOwnLocation(ctx context.Context, cfg *witness.Config) (hos
 func (c *Checker) findRunningVMs(
 	ctx context.Context, cfg *witness.Config, device string, macs []string,
 ) (running []fencing.VM, _ error) {
+	opened := c.Fencer.openDevice(cfg, device)
+	prepareDevice(ctx, opened)
 	ctx, cancel := context.WithTimeout(c.Fencer.restrictAddresses(ctx), c.Timing.Timeout)
 	defer cancel()
-	opened := c.Fencer.openDevice(cfg, device)
 	defer func() { _ = opened.Close(ctx) }() // A session that stays open times out on the platform.
 	finder, ok := opened.(fencing.VMFinder)
 	if !ok {

@@ -75,6 +75,7 @@ func (f *Fencer) Execute(
 	if action.Kind == cluster.ActionFenceOff {
 		spec = withoutWrongLevels(s, spec)
 		watch = f.startLivenessWatch(ctx, s, withoutHypervisorLevels(s.Config, spec))
+		watch.wasOnEarlier = f.findSlowStarts(s.Config, spec, action)
 	} else {
 		// A hypervisor that has failed may need a repair, so only an operator starts it.
 		spec = withoutHypervisorLevels(s.Config, spec)
@@ -115,7 +116,13 @@ func (f *Fencer) Execute(
 			Reason: fmt.Sprintf("cannot encode the fencing evidence: %v", err),
 		}
 	}
-	out := cluster.ActionResult{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
+	out := cluster.ActionResult{
+		Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence,
+		SlowOffTimeout: res.SlowOffTimeout,
+	}
+	if res.SlowOffTimeout > 0 {
+		f.recordSlowStart(s.Config, spec, action, &res, watch)
+	}
 	if kind := host.Evidence(res.Evidence.Kind); slices.Contains(deviceEvidenceKinds, kind) {
 		out.EvidenceKind = kind
 	}
@@ -193,6 +200,9 @@ type livenessWatch struct {
 	// initial delivers whether the host was alive when the power-off began. It is nil if all
 	// devices are tested.
 	initial chan livenessResult
+	// wasOnEarlier lists the devices that reported On while the host was alive, in an earlier attempt
+	// of the same action.
+	wasOnEarlier []string
 }
 
 // livenessResult tells whether a host gave a sign of life, and how long that took.
@@ -257,6 +267,18 @@ func (w *livenessWatch) verifyPowerOff(
 		window = max(window, delayMargin*initial.delay)
 	}
 
+	// switched lists the devices that were On while the host was alive, and are Off now.
+	var switched []string
+	for _, device := range confirming {
+		switch {
+		case initial.isAlive && slices.Contains(reportedOn, device):
+			switched = append(switched, device)
+		case slices.Contains(w.wasOnEarlier, device):
+			switched = append(switched, device)
+			window = max(window, delayMargin*longLivenessWindow) // This allows for the longest delay.
+		}
+	}
+
 	// The confirmation stays valid if the action times out now, so the check must run to its end.
 	ctx = context.WithoutCancel(ctx)
 	began := time.Now()
@@ -290,8 +312,8 @@ func (w *livenessWatch) verifyPowerOff(
 		out.Reason = fmt.Sprintf("%s may still be running, although its fence device reports Off. "+
 			"This witness could not verify that the host has stopped responding (%s). Treat the host as running",
 			spec.Name, w.shortageSince(began))
-	case initial.isAlive:
-		for _, device := range reportedOn {
+	default:
+		for _, device := range switched {
 			// A hypervisor is powered off only after the host has become silent, which tests nothing.
 			if d := s.Config.Device(device); d != nil && d.Hypervisor != "" {
 				continue
@@ -322,10 +344,14 @@ func confirmingDevices(spec *host.Host, res *fencing.Result) (devices, reportedO
 		}
 		if d := &res.Evidence.Devices[i]; d.Level == res.Evidence.Level {
 			devices = append(devices, step.Device)
-			if slices.ContainsFunc(d.Readings, func(r fencing.Reading) bool { return r.State == fencing.PowerOn }) {
+			if hasOnReading(d) {
 				reportedOn = append(reportedOn, step.Device)
 			}
 		}
 	}
 	return devices, reportedOn
+}
+
+func hasOnReading(d *fencing.DeviceEvidence) bool {
+	return slices.ContainsFunc(d.Readings, func(r fencing.Reading) bool { return r.State == fencing.PowerOn })
 }

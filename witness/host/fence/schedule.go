@@ -25,6 +25,37 @@ func (c *Checker) scheduleCheckBy(host string, due time.Time) {
 	}
 }
 
+// mayRetryEarly reports whether a check has failed in a way that may be temporary, and can be
+// repeated without the risk of locking an account. A check logs in to all devices of the host, so no
+// device may have rejected the login. A fence agent does not report why it has failed.
+func mayRetryEarly(cfg *witness.Config, res *HostCheck) bool {
+	hasFailed := false
+	for i := range res.Devices {
+		d := &res.Devices[i]
+		if d.Ready || d.Passive {
+			continue
+		}
+		if d.Definitive || cfg.Device(d.Device).Driver == "agent" { // A missing device is definitive.
+			return false
+		}
+		hasFailed = true
+	}
+	return hasFailed
+}
+
+// backOff returns the delay until the next check of a host. While isRetry is true, the delay starts
+// at RetryInterval and doubles with each call, up to the routine delay.
+func (c *Checker) backOff(host string, isRetry bool, routine time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !isRetry {
+		delete(c.retryDelay, host)
+		return routine
+	}
+	c.retryDelay[host] = min(max(2*c.retryDelay[host], c.Timing.RetryInterval), routine)
+	return c.retryDelay[host]
+}
+
 // takeDueHosts updates the schedule from the state, and returns the hosts to check now, most
 // overdue first. It marks them as busy. Checks are spread randomly over witnesses and hosts,
 // because many BMCs allow only one session.
@@ -83,8 +114,10 @@ func (c *Checker) applyConfigChange(s *witness.State, now time.Time) {
 	for host := range c.lastReportIndex {
 		if h := s.Config.Host(host); h == nil || len(h.Fence) == 0 {
 			delete(c.lastReportIndex, host)
+			delete(c.retryDelay, host)
 			c.queue.Remove(host)
 		} else if !hasSameFencing(c.lastState.Config, s.Config, h) {
+			delete(c.retryDelay, host)
 			c.scheduleCheckBy(host, now.Add(rand.N(maxFollowUpDelay)))
 		}
 	}
