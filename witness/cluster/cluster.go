@@ -309,6 +309,8 @@ type Release struct {
 	Reason   message.Message `json:"reason,omitzero"`
 	// Failed reports that the primary released its lease after the failure that Reason describes.
 	Failed bool `json:"failed,omitempty"`
+	// ByHypervisor reports that the evidence may come from the power-off of the host's hypervisor.
+	ByHypervisor bool `json:"by_hypervisor,omitempty"`
 }
 
 // Describe returns a short description of how the epoch ended.

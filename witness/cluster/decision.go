@@ -342,6 +342,11 @@ func (tx Tx) recordOutcome(old *Action, result ActionResult, reason message.Mess
 	if result.Deferred || act.DeferIf == DeferIfDeviceAnswers {
 		level = entry.SeverityInfo
 	}
+	// The power-off of a former primary's VM is refused for as long as its hypervisor is down. The
+	// first attempt has already raised the alert.
+	if act.Outcome == OutcomeRefused && tx.State.isRepeatedVMFence(old) {
+		level = entry.SeverityInfo
+	}
 	tx.Emit(entry.Event{
 		Kind: act.Kind + "-" + string(act.Outcome), Severity: level, Cluster: act.Cluster, Host: act.Host,
 		Epoch: act.Epoch, Request: act.Request, Action: act.ID,
@@ -366,7 +371,12 @@ func (tx Tx) closeAction(old *Action, result ActionResult, reason message.Messag
 	switch {
 	case act.Kind == ActionFenceOff && act.Outcome == OutcomeConfirmed:
 		tx.RecordPowerOffDuration(act.Host, act.EndedAt.Sub(act.PlannedAt))
-		tx.markFenced(act.Host, Release{Evidence: act.EvidenceKind, Reason: act.Reason, By: act.ExecutedBy})
+		tx.markFenced(act.Host, Release{
+			Evidence:     act.EvidenceKind,
+			Reason:       act.Reason,
+			By:           act.ExecutedBy,
+			ByHypervisor: tx.State.isConfirmedByHypervisor(act.Host, result.Paths),
+		})
 		tx.schedulePowerOn(act)
 	case act.Kind == ActionFenceOff:
 		// A power-off that was refused does not count for the rate limits.

@@ -101,6 +101,61 @@ func (v View) canUseHypervisorLevel(f *Failure, spec *host.Host, level int, firs
 	return runsThere && s.LevelWorks(spec, spec.FenceLevels()[0], f.SurvivingWitnesses(v.Presence))
 }
 
+// FailoverNeedsPowerOff reports whether a failover of the cluster cannot continue until the named
+// host is confirmed off. That is the case while the primary on that host awaits fencing.
+//
+// It is also the case if that primary was released on other evidence, but the evidence allows the
+// promotion of no eligible member. The evidence first gets time to become complete, for example
+// until the witnesses have seen the synchronous standbys stop replicating.
+func (v View) FailoverNeedsPowerOff(c *Cluster, hostName string) bool {
+	if c.awaitsFenceOf(hostName) {
+		return true
+	}
+	former := c.FormerPrimaryOn(hostName)
+	if former == nil || former.Succession == nil || c.LastRelease == nil {
+		return false
+	}
+	expectedAt := max(c.LastRelease.At, former.Succession.WatchdogAt, former.Succession.AssumedAt)
+	if v.Now < expectedAt.Add(ReturnGrace(c.Settings)) {
+		return false
+	}
+	hasCandidate := false
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Name == former.Member || v.State.CheckEligible(c, m) != nil {
+			continue
+		}
+		if _, refusal := c.kind.(SuccessionKind).SuccessorEvidence(v.State, c, former, m.Name); refusal == nil {
+			return false
+		}
+		hasCandidate = true
+	}
+	return hasCandidate
+}
+
+// isConfirmedByHypervisor reports whether a fencing level that powers off a hypervisor may have
+// confirmed the power-off of a host. paths holds the observations from that power-off.
+func (s *Registry) isConfirmedByHypervisor(hostName string, paths []host.Observation) bool {
+	spec := s.HostSpec(hostName)
+	return spec != nil && slices.ContainsFunc(s.ConfirmingLevels(spec, paths), func(level int) bool {
+		return spec.LevelHypervisor(s.Config, level) != ""
+	})
+}
+
+// isRepeatedVMFence reports whether a pending action repeats the power-off of a VM whose cluster
+// has a new primary, and whose hypervisor has not responded since the previous attempt.
+func (s *Registry) isRepeatedVMFence(action *Action) bool {
+	c := s.Cluster(action.Cluster)
+	if c == nil || action.DeferIf != DeferIfHostAnswers || !s.IsVM(action.Host) {
+		return false
+	}
+	former := c.FormerPrimaryOn(action.Host)
+	if former == nil || former.Succession != nil {
+		return false
+	}
+	return action.Rule == RuleFormerPrimary && former.Attempts > 0 && former.ReturnedAt == 0
+}
+
 // SharedLocation is a hypervisor or an availability zone on which too much of a cluster depends.
 type SharedLocation struct {
 	host.Location          // Location has either the hypervisor or the zone.

@@ -51,6 +51,34 @@ func (h *Host) LevelHypervisor(cfg Config, level int) string {
 	return ""
 }
 
+// HasHypervisorLevel reports whether a fencing level of the host powers off a hypervisor.
+func (h *Host) HasHypervisorLevel(cfg Config) bool {
+	return slices.ContainsFunc(h.Fence, func(step FenceStep) bool { return h.LevelHypervisor(cfg, step.Level) != "" })
+}
+
+// PossibleHypervisorContacts returns the other available witnesses that may still reach the
+// hypervisor of a VM, because they have not reported the contrary after the given log index.
+func (v View) PossibleHypervisorContacts(spec *Host, after uint64) []string {
+	device := spec.VMDevice(v.State.Config)
+	return slices.DeleteFunc(v.Available(), func(witness string) bool {
+		if witness == v.Self() || device == nil {
+			return true
+		}
+		path, _ := v.State.Host(spec.Name).findFencePath(device.Name, witness)
+		return path.NoContactIndex > after
+	})
+}
+
+// isOtherHypervisor reports whether a device switches a hypervisor, and the host is known to run on
+// another one. The power state of such a device says nothing about the host.
+func (s *Inventory) isOtherHypervisor(h *HostState, device string) bool {
+	d := s.Config.Device(device)
+	if d == nil || d.Hypervisor == "" {
+		return false
+	}
+	return h.Location.Hypervisor != "" && h.Location.Hypervisor != d.Hypervisor
+}
+
 // checkHypervisorDevice rejects a device that names a hypervisor but cannot switch one.
 func (v *Validator) checkHypervisorDevice(path string, d *Device) {
 	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {

@@ -23,6 +23,9 @@ type FencePath struct {
 	// FromAttempt is true if a real power-off failed at a step that routine checks do not exercise.
 	// The path then stays unready until a power-off or an operator's test succeeds.
 	FromAttempt bool `json:"tried,omitempty"`
+	// NoContactIndex is the index of the log entry in which the witness last reported that it
+	// cannot reach the hypervisor of the VM (Observation.NoContact), or 0.
+	NoContactIndex uint64 `json:"no_contact_index,omitempty"`
 }
 
 // SignalFence is the kind of Observation with which a witness reports whether it can use one of a
@@ -44,8 +47,9 @@ const maxPowerOffDurations = 9
 // ObservePath records whether a witness can use a fence device, and emits an event if that has
 // changed. item.Host must be a configured host.
 //
-// The report triggers no decision. It only ranks the witnesses for a power-off, and warns operators
-// before the device is needed.
+// The report triggers no decision. It ranks the witnesses for a power-off, and warns operators
+// before the device is needed. A report with NoContact leaves a known readiness unchanged, because
+// the pending power-off itself can keep a hypervisor from responding for some seconds.
 func (tx Tx) ObservePath(witness string, item Observation) {
 	spec := tx.State.hostSpec[item.Host]
 	if !spec.usesDevice(item.Device) || witness == "" {
@@ -70,11 +74,18 @@ func (tx Tx) ObservePath(witness string, item Observation) {
 	}
 	known := i < len(h.FencePaths) && h.FencePaths[i].Device == item.Device && h.FencePaths[i].Witness == witness
 	passedRoutineCheck := reported.Ready && !item.FromAttempt
+	if item.NoContact {
+		reported.NoContactIndex = tx.Entry.Index
+	} else if known {
+		reported.NoContactIndex = h.FencePaths[i].NoContactIndex
+	}
 	var changed bool
 	switch {
 	case !known:
 		h.FencePaths = slices.Insert(h.FencePaths, i, reported)
 		changed = item.Down // A first report is an event only if it is a failure.
+	case item.NoContact:
+		h.FencePaths[i].NoContactIndex = reported.NoContactIndex
 	case h.FencePaths[i].FromAttempt && passedRoutineCheck:
 		return // The device also passed routine checks before it failed in a real power-off.
 	case h.FencePaths[i].Ready != reported.Ready:

@@ -55,6 +55,9 @@ type Observation struct {
 	// device that failed at a step that routine checks do not exercise stays unready until such an
 	// attempt succeeds.
 	FromAttempt bool `json:"tried,omitempty"`
+	// NoContact is set in a SignalFence about a VM driver if the witness cannot reach the VM's
+	// hypervisor while a power-off of the VM is pending.
+	NoContact bool `json:"no_contact,omitempty"`
 	// FollowsHost is set in a SignalPower if the host stopped responding when the device switched
 	// to Off. This shows that the device controls the right host.
 	FollowsHost bool `json:"follows,omitempty"`

@@ -22,7 +22,8 @@ const SignalPower = "power"
 // DeviceTrust records whether a fence device is known to control the host for which it is
 // configured. A miswired or misconfigured device would confirm a power-off while the host keeps
 // running. The record is dropped when the device is reconfigured to switch something else, or when
-// the host no longer uses it.
+// the host no longer uses it. The record of a hypervisor's device is also dropped when the VM
+// leaves that hypervisor.
 type DeviceTrust struct {
 	Device string `json:"device"`
 	// ReportedOn is true if the device has reported On while the host was alive.
@@ -98,10 +99,11 @@ func (s *Inventory) LevelHasWrongDevice(host string, level int) bool {
 // host no longer counts as off. item.Host must be a configured host.
 func (tx Tx) ObservePower(witness string, item Observation) {
 	spec := tx.State.hostSpec[item.Host]
-	if !spec.usesDevice(item.Device) {
+	old := tx.State.Host(item.Host)
+	// A check that began before a migration can report on the previous hypervisor of a VM.
+	if !spec.usesDevice(item.Device) || tx.State.isOtherHypervisor(old, item.Device) {
 		return
 	}
-	old := tx.State.Host(item.Host)
 	previous := old.deviceTrust(item.Device)
 	updated := previous
 	switch {

@@ -33,7 +33,7 @@ const maxMarkerSize = 2048
 // the member.
 func (k Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, how cluster.Release) {
 	wasPrimary := c.Primary == member && c.ProtectsLeaderKey()
-	isCertain := how.Evidence.ConfirmsPowerOff() && hasOnlyTestedDevices(tx.State, c.PrimaryHost)
+	isCertain := how.Evidence.ConfirmsPowerOff() && !how.ByHypervisor && hasOnlyTestedDevices(tx.State, c.PrimaryHost)
 	// With quorum commit, Patroni queries every member named in /sync, whatever its tags are.
 	if wasPrimary && isCertain && !StateOf(c).QuorumCommit {
 		// This must precede the deletion of the leader key, which wakes the standbys.
@@ -43,13 +43,16 @@ func (k Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string,
 }
 
 // hasOnlyTestedDevices reports whether every fencing level of a host is tested. Any of them may
-// have confirmed a power-off.
+// have confirmed a power-off. The levels that power off a hypervisor are left out. They are never
+// tested, and Release.ByHypervisor shows whether one of them was used.
 func hasOnlyTestedDevices(s *cluster.Registry, name string) bool {
 	spec := s.HostSpec(name)
 	if spec == nil || len(spec.FenceLevels()) == 0 {
 		return false
 	}
-	return !slices.ContainsFunc(spec.FenceLevels(), func(level int) bool { return !s.IsLevelTested(spec, level) })
+	return !slices.ContainsFunc(spec.FenceLevels(), func(level int) bool {
+		return spec.LevelHypervisor(s.Config, level) == "" && !s.IsLevelTested(spec, level)
+	})
 }
 
 // markFenced replaces a member key with a marker that shows the member as stopped and tagged

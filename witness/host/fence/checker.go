@@ -71,6 +71,8 @@ type Checker struct {
 	// seemsOff is the set of hosts whose device reported Off while none of their members was
 	// connected to the witnesses.
 	seemsOff map[string]bool
+	// lastActionIndex is the log index of the newest action that startContactChecks has handled.
+	lastActionIndex uint64
 }
 
 // initDefaults replaces unset timings with their defaults and initializes the internal state.
@@ -105,6 +107,7 @@ func (c *Checker) Run(ctx context.Context) error {
 			for _, host := range c.takeDueHosts(c.Node.State()) {
 				c.wg.Loop(ctx, func() { c.checkHost(ctx, host) })
 			}
+			c.startContactChecks(ctx, c.Node.State())
 			select {
 			case <-ctx.Done():
 				return nil
@@ -144,7 +147,7 @@ func (c *Checker) ReportTest(ctx context.Context, res *HostCheck) {
 	}
 	// These observations say whether a device seems to control this host or another machine.
 	trustItems, _ := c.trustObservations(res)
-	c.proposeObservations(ctx, slices.Concat(items, trustItems, c.changedLocation(c.Node.State(), res)))
+	c.proposeObservations(ctx, slices.Concat(items, c.changedLocation(c.Node.State(), res), trustItems))
 }
 
 // scheduleRecheck counts a failed test as the first of the two failures that a report requires, and
@@ -177,7 +180,8 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 		items, needsRecheck := c.changedPaths(&res)
 		trustItems, hasWrongDevice := c.trustObservations(&res)
 		trustItems = append(trustItems, obsoleteUnfinishedStops(before, &res)...)
-		reported := c.proposeObservations(ctx, slices.Concat(items, trustItems, c.changedLocation(before, &res)))
+		// The location comes first, because it decides which hypervisor's device describes the host.
+		reported := c.proposeObservations(ctx, slices.Concat(items, c.changedLocation(before, &res), trustItems))
 		next = c.backOff(host, mayRetryEarly(before.Config, &res), next)
 		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
 		if !reported || needsRecheck || mayHaveWrongDevice {

@@ -64,6 +64,9 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 	if err := g.checkOnlyOn(ctx, hypervisor); err != nil {
 		return err
 	}
+	if err := g.awaitLostContacts(ctx, hypervisor); err != nil {
+		return err
+	}
 	if err := g.checkGuestsSilent(ctx, hypervisor); err != nil {
 		return err
 	}
@@ -80,7 +83,7 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 // checkOnlyOn returns an error unless the platform reports now that the hypervisor is unreachable,
 // and that the VM can run nowhere else.
 func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) error {
-	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).UnreachableHypervisor
+	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
 		return fmt.Errorf("the platform does not confirm that hypervisor %s is down and that %s can run nowhere else",
@@ -98,7 +101,7 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 	isReplaced, isAwaited := false, false
 	for c := range v.State.MembersOnHost(g.spec.Name) {
 		isReplaced = isReplaced || c.FormerPrimaryOn(g.spec.Name) != nil
-		isAwaited = isAwaited || c.PendingFence != nil && c.PendingFence.Host == g.spec.Name
+		isAwaited = isAwaited || v.Clusters().FailoverNeedsPowerOff(c, g.spec.Name)
 	}
 	state := v.State.Host(g.spec.Name)
 	lost := cluster.Failure{Witnesses: v.Clusters().WitnessesOn(hypervisor)}
@@ -140,18 +143,16 @@ func (g *hypervisorGuard) checkGuestsSilent(ctx context.Context, hypervisor stri
 	return cmp.Or(errs...)
 }
 
-// findPossibleGuests returns the VM, the hosts that were last seen on the hypervisor, and the other
-// members of the VM's clusters, which may have migrated there since their last check.
+// findPossibleGuests returns the hosts that were last seen on the hypervisor, and all hosts with the
+// same VM driver as the VM, which may have migrated there since their last check. The settings of
+// the drivers are not compared, because they can name one hypervisor in different ways.
 func (g *hypervisorGuard) findPossibleGuests(s *witness.State, hypervisor string) (guests []*host.Host) {
-	isRelated := map[string]bool{g.spec.Name: true}
-	for c := range s.MembersOnHost(g.spec.Name) {
-		for _, m := range c.Spec.Members {
-			isRelated[m.Host] = s.IsVM(m.Host)
-		}
-	}
+	driver := g.spec.VMDevice(g.config).Driver
 	for i := range s.Config.Hosts {
 		h := &s.Config.Hosts[i]
-		if isRelated[h.Name] || strings.EqualFold(s.HostLocation(h.Name).Hypervisor, hypervisor) {
+		device := h.VMDevice(s.Config)
+		canMigrate := device != nil && device.Driver == driver
+		if canMigrate || strings.EqualFold(s.HostLocation(h.Name).Hypervisor, hypervisor) {
 			guests = append(guests, h)
 		}
 	}
@@ -161,7 +162,7 @@ func (g *hypervisorGuard) findPossibleGuests(s *witness.State, hypervisor string
 // mayRunOn reports whether a host may run on the hypervisor, according to its platform or else to
 // its stored location.
 func (g *hypervisorGuard) mayRunOn(ctx context.Context, s *witness.State, guest *host.Host, hypervisor string) bool {
-	now := g.fencer.queryPlatform(ctx, s.Config, guest)
+	now := g.fencer.queryPlatform(ctx, s.Config, guest).Readiness
 	stored := s.HostLocation(guest.Name).Hypervisor
 	// An unreachable libvirt daemon is known only by its address, so an unexpected name may be
 	// another name of the same hypervisor.
@@ -171,12 +172,12 @@ func (g *hypervisorGuard) mayRunOn(ctx context.Context, s *witness.State, guest 
 	return strings.EqualFold(cmp.Or(now.Placement.Hypervisor, stored), hypervisor)
 }
 
-// queryPlatform checks the VM driver of a host. The result is zero if the host has none.
-func (f *Fencer) queryPlatform(ctx context.Context, cfg *witness.Config, spec *host.Host) fencing.Readiness {
+// queryPlatform checks the VM driver of a host. The Readiness is zero if the host has none.
+func (f *Fencer) queryPlatform(ctx context.Context, cfg *witness.Config, spec *host.Host) fencing.DeviceState {
 	device := spec.VMDevice(cfg)
 	if device == nil {
-		return fencing.Readiness{}
+		return fencing.DeviceState{Readiness: &fencing.Readiness{}}
 	}
 	opened := fencing.Host{Name: spec.Name, Levels: []fencing.Level{{f.openDevice(cfg, device.Name)}}}
-	return *fencing.Check(ctx, opened, f.Timing).Devices[0].Readiness
+	return fencing.Check(ctx, opened, f.Timing).Devices[0]
 }

@@ -76,7 +76,10 @@ func (g guest) FindVMs(_ context.Context, query fencing.VMQuery) (found []fencin
 	return found, nil
 }
 
-func (p *platform) SignOfLifeSince(_ context.Context, name string, _ time.Time, window time.Duration) string {
+func (p *platform) SignOfLifeSince(ctx context.Context, name string, _ time.Time, window time.Duration) string {
+	if ctx.Err() != nil {
+		return ""
+	}
 	p.mu.Lock()
 	isSilent := p.silent[name]
 	p.mu.Unlock()
@@ -121,6 +124,15 @@ func (p *platform) reportLocation(t *testing.T, witnessName, hostName, hyperviso
 	}})
 }
 
+// reportNoContact records that the witnesses cannot reach the hypervisor of h1.
+func (p *platform) reportNoContact(t *testing.T, witnesses ...string) {
+	for _, name := range witnesses {
+		p.node.Must(t, host.Observe{Witness: name, Items: []host.Observation{
+			{Host: "h1", Kind: host.SignalFence, Device: "vm1", Down: true, NoContact: true},
+		}})
+	}
+}
+
 // newPlatform gives each host of the demo cluster a VM driver, and the BMCs of kvm1 and kvm2 as
 // levels 2 and 3.
 func newPlatform(t *testing.T, node *memlog.Node) *platform {
@@ -157,6 +169,8 @@ func newPlatform(t *testing.T, node *memlog.Node) *platform {
 		"libvirt": func(settings map[string]string) (fencing.Device, error) { return guests[settings["uuid"]], nil },
 		"redfish": func(settings map[string]string) (fencing.Device, error) { return p.bmcs[settings["url"]], nil },
 	}}
+	// A test may add h4 to the configuration.
+	guests["h4"] = guest{bmc: &bmc{state: fencing.PowerOn}, platform: p, name: "h4"}
 	for vm, at := range p.locations {
 		p.reportLocation(t, "w1", vm, at)
 	}
@@ -216,7 +230,11 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 			})
 		}, "kvm1 off", ""},
 		{"all devices control other machines", func(t *testing.T, p *platform) {
-			for _, device := range []string{"vm1", "bmc1", "bmc2"} {
+			cfg := *p.node.State().Config
+			cfg.Hosts = slices.Clone(cfg.Hosts)
+			cfg.Hosts[0].Fence = cfg.Hosts[0].Fence[:2]
+			p.node.Must(t, witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}})
+			for _, device := range []string{"vm1", "bmc1"} {
 				p.node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{
 					{Host: "h1", Kind: host.SignalPower, Device: device, Down: true, Detail: "h1 responds"},
 				}})
@@ -244,19 +262,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 			p.crash("kvm1")
 		}, "", "would lose their quorum"},
 		{"synchronous replication has allowed the failover", func(t *testing.T, p *platform) {
-			p.node.Must(t,
-				memlog.PutDemoKey("config", `{"ttl":30,"synchronous_mode":true}`, 0),
-				memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
-			p.node.ExpireLease(t, 1)
-			demo := p.node.DemoCluster()
-			p.node.Must(t, cluster.DecisionCmd{Decision: cluster.Decision{
-				Cluster:        "demo",
-				ClusterVersion: demo.Version,
-				Epoch:          demo.Epoch,
-				Actions: []cluster.PlannedAction{
-					{Kind: cluster.ActionRelease, Host: "h1", Member: "pg1", Evidence: host.EvidenceSyncReplication},
-				},
-			}})
+			p.releaseOnSyncReplication(t, "true", `{"leader":"pg1","sync_standby":"pg2"}`)
 			p.crash("kvm1")
 		}, "", "does not need a power-off of hypervisor kvm1"},
 	} {
@@ -264,6 +270,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 			memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 				p := newPlatform(t, node)
 				c.prepare(t, p)
+				p.reportNoContact(t, "w2", "w3")
 				res := powerOff(t, p.fencer, node.State())
 				time.Sleep(longLivenessWindow) // The first check for signs of life runs in the background.
 				must.Equal(t, res.Outcome == cluster.OutcomeConfirmed, c.refusal == "", res.Reason)
