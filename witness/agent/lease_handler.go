@@ -261,7 +261,7 @@ func (h *leaseHandler) handleJobResult(now time.Duration, job *core.Job, result 
 		h.warnOnce(string(job.Kind), jobMessages[job.Kind].failed, result.Err)
 	}
 	if result.LostWrites != "" {
-		h.logIfChanged("lost", slog.LevelError, "the primary may lack data that this member had: "+result.LostWrites)
+		h.logIfChanged("lost", slog.LevelError, "data of this member that the primary lacks: "+result.LostWrites)
 	}
 	h.core.HandleJobResult(now, result)
 }

@@ -238,3 +238,7 @@ type EpochTokenBody struct {
 	Epoch    uint64   `json:"epoch"`
 	ValidFor Duration `json:"valid" doc:"seconds for which the token is valid, counted from just before it was requested"`
 }
+
+// PossibleLossPrefix starts a MemberReport.LostWrites text if the member does not know whether any
+// writes were lost. Every other text is reported as a fact.
+const PossibleLossPrefix = "possibly "

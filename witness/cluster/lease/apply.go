@@ -282,10 +282,15 @@ func storeReport(tx cluster.Tx, m *MemberUpdate) {
 		}
 	}
 	if report.LostWrites != "" && report.LostWrites != previous.LostWrites {
+		text := message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", report.LostWrites)
+		if strings.HasPrefix(report.LostWrites, api.PossibleLossPrefix) {
+			text = message.New("lease.data-possibly-lost",
+				"member", m.Member, "cluster", c.Name, "loss", report.LostWrites)
+		}
 		tx.Emit(entry.Event{
 			Kind: "data-lost", Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
 			Epoch:   c.Epoch,
-			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", report.LostWrites),
+			Message: text,
 		})
 	}
 	publishMembers(c)

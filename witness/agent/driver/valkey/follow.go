@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/api"
@@ -106,7 +107,7 @@ func (s *server) switchSource(
 	// The replica may have accepted writes of its own, and no full synchronization has been
 	// requested yet.
 	if diverged.ownWrites && !diverged.resyncing {
-		lost = "any writes that were made only on this member. Such writes may exist, because " + diverged.reason
+		lost = describeOwnWrites(lost, diverged)
 	}
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
@@ -131,6 +132,16 @@ func (s *server) switchSource(
 		s.recordUpstream(st.runID(), to.String(), needsFullCopy)
 	}
 	return lost, err
+}
+
+// describeOwnWrites describes the loss of a replica that may have writes of its own. byOffset is the
+// result of describeLoss. The loss is certain only if the offsets show it too.
+func describeOwnWrites(byOffset string, diverged divergence) string {
+	const writes = "writes that were made only on this member"
+	if byOffset == "" || strings.HasPrefix(byOffset, api.PossibleLossPrefix) {
+		return api.PossibleLossPrefix + writes + ". Such writes may exist, because " + diverged.reason
+	}
+	return byOffset + ". This may include " + writes + ", because " + diverged.reason
 }
 
 // endpointOf returns the lease holder with all of its addresses, starting with the one that the
@@ -293,15 +304,15 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHas.Covers(own) && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("possibly all keys. This server (position %s) has no replication history in common with %s",
-			own, holder.Member)
+		return fmt.Sprintf("%sall keys. This server (position %s) has no replication history in common with %s",
+			api.PossibleLossPrefix, own, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:
-		return fmt.Sprintf("possibly %s. It is unknown whether such writes existed, because the server has restarted",
-			split)
+		return api.PossibleLossPrefix + split +
+			". It is unknown whether such writes existed, because the server has restarted"
 	}
-	return fmt.Sprintf("possibly %s (at least %d bytes). The exact amount is unknown, because the server has restarted",
+	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the server has restarted",
 		split, own[common.history]-common.offset)
 }
 

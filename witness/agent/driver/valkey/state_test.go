@@ -111,5 +111,10 @@ func TestDescribeLossAfterARestart(t *testing.T) {
 		if !strings.Contains(got, want) || strings.Contains(got, " 0 bytes") {
 			t.Errorf("after a promotion at offset %d: got %q, want %q", promotedAt, got, want)
 		}
+		for _, text := range []string{got, describeOwnWrites(got, divergence{reason: "it was writable"})} {
+			if isKnown := promotedAt < 100; strings.HasPrefix(text, api.PossibleLossPrefix) == isKnown {
+				t.Errorf("after a promotion at offset %d: %q has the wrong certainty", promotedAt, text)
+			}
+		}
 	}
 }
