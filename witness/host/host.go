@@ -269,14 +269,15 @@ func (tx Tx) Configure(before Config) {
 }
 
 // Restore drops the observations of the old witnesses after a restore from a backup, and cancels
-// automatic power-ons. A host stays marked as fenced until it is seen powered on.
+// automatic power-ons. A host stays marked as fenced until it is seen powered on. Unfinished
+// power-offs are kept, because their devices could otherwise confirm a host that can still write.
 func (tx Tx) Restore() {
 	tx.State.WitnessLocations = nil
 	for _, h := range tx.State.hosts.All() {
 		next := *h
 		next.Signals = nil
 		next.FencePaths = nil
-		next.Trust = nil
+		next.Trust = h.unfinishedStops()
 		next.Location = Location{}
 		next.PowerOn = AutoPowerOn{} // An operator may have requested a power-off after the backup.
 		tx.SetHost(&next)

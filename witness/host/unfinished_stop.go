@@ -23,6 +23,16 @@ func (tx Tx) ForgetUnfinishedStops(host string) {
 	}
 }
 
+// unfinishedStops returns trust records that contain nothing but the host's unfinished power-offs.
+func (h *HostState) unfinishedStops() (records []DeviceTrust) {
+	for _, trust := range h.Trust {
+		if trust.UnfinishedStop != "" {
+			records = append(records, DeviceTrust{Device: trust.Device, UnfinishedStop: trust.UnfinishedStop})
+		}
+	}
+	return records
+}
+
 func (tx Tx) setUnfinishedStop(host, device, places string) {
 	h := *tx.State.Host(host)
 	if trust := h.deviceTrust(device); trust.UnfinishedStop != places {

@@ -105,18 +105,33 @@ func (f *Fencer) buildHistories(ctx context.Context, s *witness.State, spec *hos
 	return out
 }
 
-// changedUnfinishedStops returns an observation for each device whose power-off has changed its
-// unfinished stop. s is the state at the start of that power-off.
-func changedUnfinishedStops(s *witness.State, spec *host.Host, devices []fencing.DeviceEvidence) []host.Observation {
+// unfinishedStopReports returns an observation for each device whose power-off has left an
+// unfinished stop, or has resolved one. s is the state at the start of that power-off. An unchanged
+// stop is reported too, because a check may have dropped its record in the meantime.
+func unfinishedStopReports(s *witness.State, spec *host.Host, devices []fencing.DeviceEvidence) []host.Observation {
 	var items []host.Observation
 	for i, step := range sortedSteps(spec)[:len(devices)] {
-		if places := devices[i].UnfinishedStop; places != s.DeviceTrust(spec.Name, step.Device).UnfinishedStop {
+		places := devices[i].UnfinishedStop
+		if places != "" || s.DeviceTrust(spec.Name, step.Device).UnfinishedStop != "" {
 			items = append(items, host.Observation{
 				Host: spec.Name, Kind: host.SignalUnfinishedStop, Device: step.Device, Detail: places,
 			})
 		}
 	}
 	return items
+}
+
+// unfinishedStopAdvice returns the next step for an unconfirmed power-off that has left an unfinished
+// stop, or "" if there is none. Retries alone may never resolve such a stop.
+func unfinishedStopAdvice(name string, devices []fencing.DeviceEvidence) string {
+	for i := range devices {
+		if places := devices[i].UnfinishedStop; places != "" {
+			return fmt.Sprintf(" A power-off was not seen to finish on %s, so the VM may still write even if it is "+
+				"listed as off. Check there that its process has ended, and then run "+
+				"`witnessctl fence confirm-off %s`.", places, name)
+		}
+	}
+	return ""
 }
 
 // obsoleteUnfinishedStops returns the observations that drop the unfinished stops of a host that a

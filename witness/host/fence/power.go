@@ -120,6 +120,9 @@ func (f *Fencer) Execute(
 		Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence,
 		SlowOffTimeout: res.SlowOffTimeout,
 	}
+	if res.Outcome != fencing.Confirmed && action.Kind == cluster.ActionFenceOff {
+		out.Reason += unfinishedStopAdvice(spec.Name, res.Evidence.Devices)
+	}
 	if res.SlowOffTimeout > 0 {
 		f.recordSlowStart(s.Config, spec, action, &res, watch)
 	}
@@ -128,7 +131,7 @@ func (f *Fencer) Execute(
 	}
 	if action.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
 		out.Paths = pathObservations(spec, &opened, res.Evidence.Devices)
-		out.Paths = append(out.Paths, changedUnfinishedStops(s, spec, res.Evidence.Devices)...)
+		out.Paths = append(out.Paths, unfinishedStopReports(s, spec, res.Evidence.Devices)...)
 	}
 	if action.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
 		watch.verifyPowerOff(ctx, s, spec, &res, &out)

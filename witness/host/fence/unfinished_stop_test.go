@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -52,6 +53,17 @@ func requestForH3(t *testing.T, node *memlog.Node, kind string) {
 	node.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h3", By: "anna", Reason: "hangs"}})
 }
 
+var unfinishedOnKVM1 = host.Observation{Host: "h3", Kind: host.SignalUnfinishedStop, Device: "bmc", Detail: "kvm1"}
+
+func TestUnfinishedStopSurvivesARestore(t *testing.T) {
+	l := memlog.NewBootstrapped(t)
+	l.SetUpPatroni(t, cluster.FastFailoverOff)
+	tested := host.Observation{Host: "h3", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}
+	l.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{tested, unfinishedOnKVM1}})
+	l.MustApply(l.RestoreCommand("w1"))
+	must.Equal(t, l.State().DeviceTrust("h3", "bmc"), host.DeviceTrust{Device: "bmc", UnfinishedStop: "kvm1"})
+}
+
 func TestUnfinishedStopReachesTheRetryOnAnotherWitness(t *testing.T) {
 	for name, resolve := range map[string]func(*testing.T, *memlog.Node, *bmc){
 		"the host runs again": func(_ *testing.T, _ *memlog.Node, b *bmc) {
@@ -78,6 +90,9 @@ func TestUnfinishedStopReachesTheRetryOnAnotherWitness(t *testing.T) {
 				retry := &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h3"}
 				got := newBlockedVMFencer(b).Execute(t.Context(), restored, retry, nil)
 				must.Equal(t, got.Outcome, cluster.OutcomeUnknown, got.Reason)
+				must.Contain(t, got.Reason, "not seen to finish on kvm1", "`witnessctl fence confirm-off h3`")
+				// A check may have dropped the record while the retry was running.
+				must.Equal(t, slices.Contains(got.Paths, unfinishedOnKVM1), true, got.Paths)
 
 				resolve(t, node, b)
 				time.Sleep(15 * time.Minute)
