@@ -79,6 +79,9 @@ type Action struct {
 
 	// ContinuedAt is when the executor last reported that a slow device needs more time, or 0.
 	ContinuedAt entry.Time `json:"continued,omitempty"`
+	// FirstPlannedAt is PlannedAt of the first action of a continued power-off, before any
+	// reassignment. It is valid only if ContinuedAt is set.
+	FirstPlannedAt entry.Time `json:"first_planned,omitempty"`
 }
 
 // Decision records what the Raft leader has decided, why, and for which version of a cluster.

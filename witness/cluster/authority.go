@@ -149,6 +149,10 @@ func (s *Registry) checkActionNotExpired(action *Action) error {
 		return errors.New(absence.String() + " after the request was made, so the request has expired. " +
 			"Repeat it if it is still needed")
 	}
+	// A continued power-off has started in time, so the request's timeout no longer applies.
+	if action.ContinuedAt != 0 {
+		return s.checkMayRepeat(action)
+	}
 	// Cluster time stands still without a Raft leader, so that gap is added to the action's age.
 	gap := s.Leaderless - action.Leaderless
 	age := s.Now.Sub(action.PlannedAt) + gap

@@ -147,6 +147,7 @@ func (tx Tx) createPowerAction(decision *Decision, planned *PlannedAction, id st
 		Cancelable:     cancelable,
 		DeferIf:        planned.DeferIf,
 	}
+	act.inheritAttempts(tx.State.Action(planned.Replaces))
 	tx.countPowerOff(planned)
 	tx.State.actions = tx.State.actions.Set(id, act)
 	tx.State.pendingActions = tx.State.pendingActions.Set(id, struct{}{})
@@ -268,7 +269,7 @@ func (tx Tx) applyActionResult(result ActionResult) {
 		doubt := tx.State.describeInvalidEvidence(act.Host, result.EvidenceKind)
 		switch {
 		case doubt != message.None: // The evidence is not sufficient or not accepted.
-		case tx.hasReconnectedSince(act):
+		case tx.State.hasReconnectedSince(act):
 			doubt = message.New("fencing.new-lease", "host", act.Host)
 		case tx.State.Host(act.Host).SignOfLifeIndex > act.Index:
 			doubt = message.New("fencing.found-running", "host", act.Host)
@@ -302,10 +303,10 @@ func (tx Tx) applyActionResult(result ActionResult) {
 //
 // A cluster whose PendingFence waits for this action is exempt. There, only a reclaimed leader key
 // would count, and that is refused during the power-off.
-func (tx Tx) hasReconnectedSince(action *Action) bool {
-	return tx.State.findClusterOnHost(action.Host, func(c *Cluster, member string) bool {
+func (s *Registry) hasReconnectedSince(action *Action) bool {
+	return s.findClusterOnHost(action.Host, func(c *Cluster, member string) bool {
 		awaitsThisAction := c.PendingFence != nil && c.PendingFence.Action == action.ID
-		return !awaitsThisAction && c.kind.MemberStatus(tx.State, c, member).SinceIndex > action.Index
+		return !awaitsThisAction && c.kind.MemberStatus(s, c, member).SinceIndex > action.Index
 	}) != nil
 }
 

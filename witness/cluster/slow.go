@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -19,6 +20,48 @@ const maxSlowPowerOff = 10 * time.Minute
 // attemptStart returns the time from which the current attempt of the executor is measured.
 func (a *Action) attemptStart() entry.Time { return max(a.PlannedAt, a.ContinuedAt) }
 
+// powerOffStart returns the time from which all attempts of a power-off are measured.
+func (a *Action) powerOffStart() entry.Time {
+	if a.ContinuedAt != 0 {
+		return a.FirstPlannedAt
+	}
+	return a.PlannedAt
+}
+
+// inheritAttempts copies the record of the earlier attempts from the action that a replaces, which
+// may be nil. A reassignment must neither extend the time limit nor hide that a command was sent.
+func (a *Action) inheritAttempts(replaced *Action) {
+	if replaced != nil {
+		a.ContinuedAt = replaced.ContinuedAt
+		a.FirstPlannedAt = replaced.FirstPlannedAt
+	}
+}
+
+// checkMayRepeat returns an error if a continued power-off must not make another attempt. The rules
+// were evaluated minutes ago, and a new command must not hit a host that has been started again or
+// has become a primary since.
+func (s *Registry) checkMayRepeat(action *Action) error {
+	if s.hasReconnectedSince(action) || s.Host(action.Host).SignOfLifeIndex > action.Index {
+		return fmt.Errorf("%s seems to have been started again during its power-off", action.Host)
+	}
+	for id := range s.openRequests.All() {
+		r := s.Request(id)
+		if r.Kind == RequestFenceOn && r.Host == action.Host {
+			return fmt.Errorf("%s has requested a power-on of %s", r.By, action.Host)
+		}
+		if id != action.Request {
+			continue
+		}
+		for _, now := range s.currentPreconditions(r) {
+			wasPrimary := func(was Precondition) bool { return was.Cluster == now.Cluster && was.Role == RolePrimary }
+			if now.Role == RolePrimary && !slices.ContainsFunc(r.Preconditions, wasPrimary) {
+				return fmt.Errorf("%s has become the primary of %s during its power-off", action.Host, now.Cluster)
+			}
+		}
+	}
+	return nil
+}
+
 // needsMoreTime reports whether a requested power-off stays pending after an unconfirmed attempt.
 //
 // That is never so while a failover waits for the host. A failover has its own retries, and it must
@@ -28,7 +71,7 @@ func (s *Registry) needsMoreTime(action *Action, result *ActionResult) bool {
 	if request == nil || action.Kind != ActionFenceOff || result.Outcome != OutcomeUnknown {
 		return false
 	}
-	if s.Now.Sub(action.PlannedAt) >= min(result.SlowOffTimeout, maxSlowPowerOff) {
+	if s.Now.Sub(action.powerOffStart()) >= min(result.SlowOffTimeout, maxSlowPowerOff) {
 		return false
 	}
 	// The timeout of a request without a deadline limits the whole action.
@@ -44,6 +87,7 @@ func (tx Tx) continuePowerOff(old *Action, result *ActionResult) {
 	isPathReport := func(o host.Observation) bool { return o.Kind == host.SignalFence }
 	tx.RecordFenceAttempt(old.Host, result.Executor, slices.DeleteFunc(slices.Clone(result.Paths), isPathReport))
 	act := *old
+	act.FirstPlannedAt = old.powerOffStart()
 	act.ContinuedAt = tx.State.Now
 	act.Reason = message.New("fencing.slow", "host", act.Host)
 	tx.State.actions = tx.State.actions.Set(act.ID, &act)

@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"time"
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/witness"
@@ -18,8 +19,14 @@ func prepareDevice(ctx context.Context, dev fencing.Device) {
 	}
 }
 
-// prepareHost calls prepareDevice for each device of a host.
+// prepareHost calls prepareDevice for each device of a host. It uses at most half of the time that
+// ctx has left, so that a program that hangs cannot make the host's other devices fail their check.
 func prepareHost(ctx context.Context, opened fencing.Host) {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
 	for _, level := range opened.Levels {
 		for _, dev := range level {
 			prepareDevice(ctx, dev)

@@ -178,6 +178,62 @@ func TestSlowRequestHandsOverToAFailover(t *testing.T) {
 	})
 }
 
+func TestSlowPowerOffEndsIfTheSituationChanges(t *testing.T) {
+	for want, change := range map[string]func(*testing.T, *memlog.Node){
+		"h3 seems to have been started again": func(t *testing.T, c *memlog.Node) {
+			c.ExpireLease(t, 3)
+			c.Must(t, cluster.LeaseGrant{ID: 13, TTL: 30},
+				memlog.PutDemoKey("members/pg3", `{"role":"replica","state":"running"}`, 13))
+		},
+		"h3 has become the primary of demo": func(t *testing.T, c *memlog.Node) {
+			c.Must(t, cluster.Txn{Req: memlog.ReleaseLeaderKeyTxn("pg1")}, memlog.PutDemoKey("leader", "pg3", 3))
+		},
+		"anna has requested a power-on of h3": func(t *testing.T, c *memlog.Node) {
+			requestForH3(t, c, cluster.RequestFenceOn)
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+				r := &slowRequest{node: c}
+				startLeaderLoop(t, c, useDevice(&Fencer{}, hungAgent{&bmc{state: fencing.PowerOn}, time.Hour}))
+				requestForH3(t, c, cluster.RequestFenceOff) // A request without a deadline blocks no promotion.
+				time.Sleep(100 * time.Second)
+				must.Equal(t, r.current().Status, cluster.StatusRunning)
+				change(t, c)
+				time.Sleep(time.Minute)
+				must.Equal(t, r.current().Status, cluster.StatusFailed)
+				must.Contain(t, r.current().Message.String(), want, "can still lose power")
+			})
+		})
+	}
+}
+
+func TestSlowRebootSurvivesAnElection(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+		request := rebootReplica
+		request.Timeout = 30 * time.Second
+		r := startSlowRequest(t, c, request, 4*time.Minute)
+		time.Sleep(100 * time.Second)
+		c.Must(t, entry.Noop{Leaderless: c.State().Leaderless + time.Second})
+		time.Sleep(4 * time.Minute)
+		must.Equal(t, r.current().Status, cluster.StatusDone, r.current().Message)
+	})
+}
+
+func TestReassignmentDoesNotExtendASlowPowerOff(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+		r := startSlowRequest(t, c, rebootReplica, time.Hour)
+		time.Sleep(9 * time.Minute)
+		replacement := cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: "h3", Replaces: r.current().Action}
+		c.Must(t, cluster.DecisionCmd{
+			Decision: cluster.Decision{Request: r.current().ID, Actions: []cluster.PlannedAction{replacement}},
+		})
+		time.Sleep(3 * time.Minute)
+		must.Equal(t, r.current().Status, cluster.StatusFailed)
+		must.Contain(t, r.current().Message.String(), "can still lose power")
+	})
+}
+
 // packedDevice is a device whose program is ready some time after its first use.
 type packedDevice struct {
 	*bmc
@@ -212,6 +268,17 @@ func TestStartOfTheProgramIsNotAFailedCheck(t *testing.T) {
 		must.Equal(t, tested.Devices[0].Ready, true, tested.Devices[0].Errors)
 		validated := newPackedFencer(10*time.Second).CheckDevices(t.Context(), c.State().Config, []string{"bmc"})
 		must.Equal(t, validated["bmc"].Ready, true, validated["bmc"].Errors)
+	})
+}
+
+func TestProgramThatHangsLeavesTimeForOtherDevices(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		cfg := c.State().Config
+		prepareHost(ctx, newPackedFencer(time.Hour).openHost(cfg, cfg.Host("h1")))
+		deadline, _ := ctx.Deadline()
+		must.Equal(t, time.Until(deadline) >= 5*time.Second, true)
 	})
 }
 
