@@ -74,6 +74,25 @@ func TestAppliance(t *testing.T) {
 
 var residentMemoryMetric = regexp.MustCompile(`(?m)^process_resident_memory_bytes (\S+)`)
 
+// callAPIWithRetries sends an idempotent request, and logs each failed attempt. On a busy host, the
+// emulated machine can stall for longer than the witness waits for a TLS handshake or a Raft commit.
+func (m *vm) callAPIWithRetries(
+	ctx context.Context, t *testing.T, clientTLS *tls.Config, method, path, body string,
+) string {
+	t.Helper()
+	const attempts = 3
+	for attempt := range attempts {
+		response, err := m.callAPI(ctx, clientTLS, method, path, body)
+		if err == nil {
+			return response
+		}
+		t.Logf("attempt %d of %d failed: %v", attempt+1, attempts, err)
+		time.Sleep(5 * time.Second)
+	}
+	t.Fatalf("%s %s failed %d times", method, path, attempts)
+	return ""
+}
+
 // checkAPI verifies that the API reports the witness w1, and that a watchdog protects the machine.
 func (m *vm) checkAPI(ctx context.Context, t *testing.T, clientTLS *tls.Config) {
 	var status string
@@ -102,10 +121,10 @@ func (m *vm) checkMemory(ctx context.Context, t *testing.T, clientTLS *tls.Confi
 	}
 	config := fmt.Sprintf("%shosts: [%s]\nclusters: [%s]\n",
 		testZone, strings.Join(hosts, ", "), strings.Join(specs, ", "))
-	must.Get(m.callAPI(ctx, clientTLS, "PUT", "/v1/config?by=test", config))(t)
-	must.Contain(t, must.Get(m.callAPI(ctx, clientTLS, "GET", "/v1/status", ""))(t), `"c99"`)
+	m.callAPIWithRetries(ctx, t, clientTLS, "PUT", "/v1/config?by=test", config)
+	must.Contain(t, m.callAPIWithRetries(ctx, t, clientTLS, "GET", "/v1/status", ""), `"c99"`)
 
-	found := residentMemoryMetric.FindStringSubmatch(must.Get(m.callAPI(ctx, clientTLS, "GET", "/metrics", ""))(t))
+	found := residentMemoryMetric.FindStringSubmatch(m.callAPIWithRetries(ctx, t, clientTLS, "GET", "/metrics", ""))
 	if found == nil {
 		t.Fatal("the witness does not export its resident memory")
 	}
@@ -126,7 +145,7 @@ const testZone = "zones:\n- name: box.test\n  ns: [{name: ns, address: " + guest
 
 // checkDNS configures a zone, and verifies that its record resolves over TCP and UDP.
 func (m *vm) checkDNS(ctx context.Context, t *testing.T, clientTLS *tls.Config) {
-	must.Get(m.callAPI(ctx, clientTLS, "PUT", "/v1/config?by=test", testZone))(t)
+	m.callAPIWithRetries(ctx, t, clientTLS, "PUT", "/v1/config?by=test", testZone)
 	q := new(dns.Msg)
 	q.SetQuestion("www.box.test.", dns.TypeA)
 	check := func(network string, r *dns.Msg) {
