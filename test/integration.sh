@@ -35,6 +35,18 @@ tag_pattern='^//go:build (integration|vmclients)'
 # prepare_chroot creates the chroot of a Debian release, or waits for the process that is creating it.
 prepare_chroot() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$1" >/dev/null; }
 
+# print_failures prints the last three messages of each failed test in a log of `go test -v`. Only the
+# first line of a message is printed, so that the log of a server cannot hide the cause of a failure.
+print_failures() {
+	awk '
+		/^=== (RUN|NAME|CONT) / { test = $3 }
+		/^ +[a-z0-9_]+\.go:[0-9]+: / { messages[test, ++count[test]] = substr($0, 1, 400) }
+		/^ *--- FAIL: / {
+			print "  " $3
+			for (i = count[$3] - 2; i <= count[$3]; i++) if (i > 0) print messages[$3, i]
+		}' "$1"
+}
+
 # The script runs each part by calling itself with the arguments --part PEERS PACKAGE PATTERN.
 if [ "${1:-}" = --part ]; then
 	peers=$2 package=$3 log=$(mktemp -p "$QUORATE_PROGRAMS") result=ok
@@ -45,6 +57,7 @@ if [ "${1:-}" = --part ]; then
 	"$@" >"$log" 2>&1 || result=FAIL
 	printf '%5d s  %-4s  %-6s  %s\n' $(($(date +%s) - start_time)) $result "$peers" "$package" >>"$QUORATE_PROGRAMS/times"
 	sed -n "s|^ *--- SKIP: \([^ ]*\).*|  $peers $package \1|p" "$log" >>"$QUORATE_PROGRAMS/skipped"
+	[ $result = ok ] || print_failures "$log" >>"$QUORATE_PROGRAMS/failures"
 	case "$result ${GOFLAGS:-} " in
 	*" -v "*) output=$(cat "$log") ;;
 	ok*) output=$(tail -n 1 "$log") ;;
@@ -145,9 +158,9 @@ others) found=$others ;;
 *) found=$(find_packages "test/$suite") ;;
 esac
 
-# These tests use all CPU cores and check that no lease expires. Each is a part of its own, and runs after all other
-# parts, because their load would make it fail.
-exclusive_tests='TestTenantsDoNotAffectFailover|TestManyLeases'
+# Each of these tests is a part of its own, and runs after all other parts, because their load would make it fail. The
+# first two use all CPU cores and check that no lease expires. The emulated appliance needs a whole core.
+exclusive_tests='TestTenantsDoNotAffectFailover|TestManyLeases|TestAppliance'
 
 # list_parts PEERS PATTERN PACKAGES prints one line "RANK PEERS PACKAGE TESTS" for each part. Parts
 # with a lower rank start first. The parts contain only integration tests, because `make test` runs
@@ -254,4 +267,8 @@ if [ -s "$QUORATE_PROGRAMS/skipped" ]; then
 fi
 echo "== $suite took $(($(date +%s) - start_time)) s"
 sort -rn "$QUORATE_PROGRAMS/times"
+if [ -s "$QUORATE_PROGRAMS/failures" ]; then
+	echo "== failed tests"
+	cat "$QUORATE_PROGRAMS/failures"
+fi
 exit $failed
