@@ -33,7 +33,7 @@ test: ## run all tests that need neither root nor a network
 	GOGC=400 $(GO) test -vet=off -p $$((2 * $$(nproc))) $(FAST_COMPILE) $(PKGS)
 
 race: ## run the tests with the race detector (PKGS=./witness/consensus selects packages)
-	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
+	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
 
 check: lint ## run the linters, and check the architecture rules and the links in the documentation
 	$(GO) test ./test/arch ./test/docs

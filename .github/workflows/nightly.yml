@@ -22,6 +22,7 @@ jobs:
         target:
           - vulncheck
           - race
+          - raft-long
           - sim sim-mutations
           - fuzz
           - release
