@@ -110,7 +110,7 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
 				"Only the drivers libvirt and proxmox can show that a VM runs on no other hypervisor. "+
 				"Add such a device as level 1, or use synchronous replication instead", h.Name, d.Name)
-		case vm.Driver == "libvirt" && !vm.hasURLWithHost(hypervisor):
+		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
 			v.Add(at, "Quorate would be unable to detect a failure of hypervisor %s. "+
 				"Use exactly this hypervisor name as a host name in the `url` of device %q", hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
@@ -123,8 +123,8 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 // switchesOnlyHost reports whether the device switches a host without affecting other guests.
 func (d *Device) switchesOnlyHost() bool { return d.Hypervisor == "" && !d.IsPassive() }
 
-// hasURLWithHost reports whether an entry of the device's setting url has the given host.
-func (d *Device) hasURLWithHost(name string) bool {
+// HasURLWithHost reports whether an entry of the device's setting url has the given host.
+func (d *Device) HasURLWithHost(name string) bool {
 	urls := d.Settings["url"]
 	return strings.Contains(urls, "//"+name+"/") || strings.Contains(urls, "//"+name+":")
 }

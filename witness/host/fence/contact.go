@@ -20,6 +20,9 @@ import (
 // since the power-off was decided. Otherwise one witness with a broken network path would stop all
 // guests, although another witness could stop only the VM. The witnesses take turns in executing
 // the attempts, so that witness executes one of the next.
+//
+// The executor must also be in contact with a majority of the witnesses. To an isolated executor,
+// all other witnesses seem to be down, so it would not wait for any report.
 
 const (
 	// maxContactWait is how long the executor waits for the reports. Another witness starts its
@@ -46,7 +49,8 @@ func (c *Checker) startContactChecks(ctx context.Context, s *witness.State) {
 // VM's hypervisor. A report that is not committed only makes the current attempt fail.
 func (c *Checker) reportLostContact(ctx context.Context, s *witness.State, spec *host.Host) {
 	state := c.Fencer.queryPlatform(c.Fencer.restrictAddresses(ctx), s.Config, spec)
-	isLost := state.Error != ""
+	// An error on another hypervisor can fail a check that has found the VM running.
+	isLost := state.Error != "" && state.Readiness.Placement.Hypervisor == ""
 	// If only another hypervisor is unreachable, the hypervisor of the VM has responded.
 	if named := state.Readiness.UnreachableHypervisor; named != "" {
 		isLost = strings.EqualFold(named, s.Host(spec.Name).Location.Hypervisor)
@@ -63,19 +67,29 @@ func (c *Checker) reportLostContact(ctx context.Context, s *witness.State, spec 
 	}
 }
 
-// awaitLostContacts returns an error unless every other available witness reports within
-// maxContactWait that it cannot reach the hypervisor either.
+// awaitLostContacts repeats checkContactsLost until it succeeds, for at most maxContactWait.
 func (g *hypervisorGuard) awaitLostContacts(ctx context.Context, hypervisor string) error {
 	ctx, cancel := context.WithTimeout(ctx, maxContactWait)
 	defer cancel()
 	for {
-		contacts := g.fencer.View().Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index)
-		if len(contacts) == 0 {
-			return nil
-		}
-		if !retry.Sleep(ctx, contactPollInterval) {
-			return fmt.Errorf("hypervisor %s may still be reachable from witness %s, which could then fence only %s",
-				hypervisor, strings.Join(contacts, " or "), g.spec.Name)
+		err := g.checkContactsLost(hypervisor)
+		if err == nil || !retry.Sleep(ctx, contactPollInterval) {
+			return err
 		}
 	}
+}
+
+// checkContactsLost returns an error unless this witness is in contact with a majority, and every
+// other available witness has reported that it cannot reach the hypervisor either.
+func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
+	v := g.fencer.View()
+	if len(v.Alive) <= len(v.Voters)/2 {
+		return fmt.Errorf("witness %s is cut off from the other witnesses, which may still reach hypervisor %s",
+			v.Self(), hypervisor)
+	}
+	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
+		return fmt.Errorf("hypervisor %s may still be reachable from witness %s, which could then fence only %s",
+			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
+	}
+	return nil
 }

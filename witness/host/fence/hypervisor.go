@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
@@ -24,6 +25,15 @@ import (
 // second primary.
 //
 // The remaining rules limit the damage to the other guests.
+
+// These constants limit the search for hosts that have migrated to a hypervisor since their last
+// check. Each query opens new connections, and can wait seconds for the hypervisor that is down. If
+// hundreds started at once, sshd and libvirt would drop connections, and the witnesses could miss a
+// sign of life.
+const (
+	maxMigrationChecks     = 64
+	migrationCheckInterval = 50 * time.Millisecond
+)
 
 // withoutHypervisorLevels returns a copy of the host with only the devices that switch the host
 // itself.
@@ -76,6 +86,9 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 			return fmt.Errorf("this witness could not verify that hypervisor %s is down (%s)", hypervisor, shortage)
 		}
 	}
+	if err := g.checkContactsLost(hypervisor); err != nil {
+		return err
+	}
 	// The failover may have continued on other evidence in the meantime.
 	return g.checkState(hypervisor)
 }
@@ -127,49 +140,72 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 // would stop hosts that work, perhaps including the successor.
 func (g *hypervisorGuard) checkGuestsSilent(ctx context.Context, hypervisor string) error {
 	s := g.fencer.View().State
-	guests := g.findPossibleGuests(s, hypervisor)
-	errs := make([]error, len(guests))
+	related, others := g.findPossibleGuests(s, hypervisor)
+	errs := make([]error, len(related)+len(others))
 	began := time.Now()
 	var wg panics.Group
-	for i, guest := range guests {
+	for i, guest := range slices.Concat(related, others) {
+		isRelated := i < len(related)
+		if !isRelated && !retry.Sleep(ctx, migrationCheckInterval) {
+			break
+		}
 		wg.Go(func() {
 			sign := g.fencer.Liveness.SignOfLifeSince(ctx, guest.Name, began, longLivenessWindow)
-			if sign != "" && (guest.Name == g.spec.Name || g.mayRunOn(ctx, s, guest, hypervisor)) {
+			if sign != "" && (guest.Name == g.spec.Name || g.mayRunOn(ctx, s, guest, hypervisor, isRelated)) {
 				errs[i] = fmt.Errorf("hypervisor %s still runs %s (%s)", hypervisor, guest.Name, sign)
 			}
 		})
 	}
 	wg.Wait()
-	return cmp.Or(errs...)
+	return cmp.Or(cmp.Or(errs...), context.Cause(ctx))
 }
 
-// findPossibleGuests returns the hosts that were last seen on the hypervisor, and all hosts with the
-// same VM driver as the VM, which may have migrated there since their last check. The settings of
-// the drivers are not compared, because they can name one hypervisor in different ways.
-func (g *hypervisorGuard) findPossibleGuests(s *witness.State, hypervisor string) (guests []*host.Host) {
-	driver := g.spec.VMDevice(g.config).Driver
-	for i := range s.Config.Hosts {
-		h := &s.Config.Hosts[i]
-		device := h.VMDevice(s.Config)
-		canMigrate := device != nil && device.Driver == driver
-		if canMigrate || strings.EqualFold(s.HostLocation(h.Name).Hypervisor, hypervisor) {
-			guests = append(guests, h)
+// findPossibleGuests returns the hosts that may run on the hypervisor. The related hosts are the VM,
+// the other VMs of its clusters, and the hosts that were last seen on the hypervisor.
+//
+// The others have the same driver as the VM, and may have migrated there since their last check.
+// At most maxMigrationChecks are returned, first those whose settings name the hypervisor or the
+// same platform. The rest is not ruled out, because settings can name a server in different ways.
+func (g *hypervisorGuard) findPossibleGuests(s *witness.State, hypervisor string) (related, others []*host.Host) {
+	isMember := map[string]bool{g.spec.Name: true}
+	for c := range s.MembersOnHost(g.spec.Name) {
+		for _, m := range c.Spec.Members {
+			isMember[m.Host] = s.IsVM(m.Host)
 		}
 	}
-	return guests
+	own := g.spec.VMDevice(g.config)
+	var unlikely []*host.Host
+	for i := range s.Config.Hosts {
+		h := &s.Config.Hosts[i]
+		switch device := h.VMDevice(s.Config); {
+		case isMember[h.Name] || isSameHostName(s.HostLocation(h.Name).Hypervisor, hypervisor):
+			related = append(related, h)
+		case device == nil || device.Driver != own.Driver:
+		case device.Settings["url"] == own.Settings["url"] || device.HasURLWithHost(hypervisor):
+			others = append(others, h)
+		default:
+			unlikely = append(unlikely, h)
+		}
+	}
+	others = append(others, unlikely...)
+	return related, others[:min(len(others), maxMigrationChecks)]
 }
 
 // mayRunOn reports whether a host may run on the hypervisor, according to its platform or else to
 // its stored location.
-func (g *hypervisorGuard) mayRunOn(ctx context.Context, s *witness.State, guest *host.Host, hypervisor string) bool {
+func (g *hypervisorGuard) mayRunOn(
+	ctx context.Context, s *witness.State, guest *host.Host, hypervisor string, isRelated bool,
+) bool {
 	now := g.fencer.queryPlatform(ctx, s.Config, guest).Readiness
 	stored := s.HostLocation(guest.Name).Hypervisor
 	// An unreachable libvirt daemon is known only by its address, so an unexpected name may be
-	// another name of the same hypervisor.
-	if now.UnreachableHypervisor != "" && !strings.EqualFold(now.UnreachableHypervisor, stored) {
+	// another name of the same hypervisor. That is assumed only for a related host. Otherwise any
+	// unreachable hypervisor in the configuration could block this failover.
+	isUnexpected := now.UnreachableHypervisor != "" && !isSameHostName(now.UnreachableHypervisor, stored)
+	if isUnexpected && isRelated {
 		return true
 	}
-	return strings.EqualFold(cmp.Or(now.Placement.Hypervisor, stored), hypervisor)
+	return isSameHostName(cmp.Or(now.Placement.Hypervisor, now.UnreachableHypervisor, stored), hypervisor)
 }
 
 // queryPlatform checks the VM driver of a host. The Readiness is zero if the host has none.

@@ -1,8 +1,11 @@
 package fence
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -129,25 +132,106 @@ func TestFirstAttemptPowersOffAHypervisorThatNoWitnessReaches(t *testing.T) {
 	}
 }
 
+func TestIsolatedWitnessLeavesTheHypervisorOn(t *testing.T) {
+	runWithPlatform(t, func(t *testing.T, p *platform) {
+		p.crash("kvm1") // This is only what w1 sees.
+		p.node.ExpireLease(t, 1)
+		action := p.awaitPowerOff(t)
+		time.AfterFunc(6*time.Second, func() { p.node.SetAlive("w1") })
+		res := p.fencer.Execute(t.Context(), p.node.State(), action, nil)
+		must.Equal(t, p.commands(), "")
+		must.Contain(t, res.Reason, "witness w1 is cut off from the other witnesses")
+	})
+}
+
+// checkedVM is a VM driver with a custom check.
+type checkedVM struct {
+	*bmc
+	check func() (fencing.Readiness, error)
+}
+
+func (d checkedVM) Check(context.Context) (fencing.Readiness, error) { return d.check() }
+
+func TestWitnessThatSeesTheVMRunningReportsNoLostContact(t *testing.T) {
+	runWithPlatform(t, func(t *testing.T, p *platform) {
+		p.fencer.Drivers["libvirt"] = func(map[string]string) (fencing.Device, error) {
+			return checkedVM{bmc: &bmc{}, check: func() (fencing.Readiness, error) {
+				return fencing.Readiness{Placement: fencing.Placement{Hypervisor: "kvm1"}},
+					fmt.Errorf("%w: kvm3 rejects the login", fencing.ErrPermanent)
+			}}, nil
+		}
+		s := p.node.State()
+		(&Checker{Node: p.node.Witness("w2"), Fencer: p.fencer}).reportLostContact(t.Context(), s, s.Config.Host("h1"))
+		must.Equal(t, p.node.State().Index, s.Index)
+	})
+}
+
+// addVMs configures the VMs h<first> to h<last>, which belong to no cluster.
+func (p *platform) addVMs(t *testing.T, first, last int, url string) {
+	cfg := *p.node.State().Config
+	cfg.Devices = slices.Clone(cfg.Devices)
+	cfg.Hosts = slices.Clone(cfg.Hosts)
+	for i := first; i <= last; i++ {
+		name := fmt.Sprint("h", i)
+		cfg.Devices = append(cfg.Devices,
+			host.Device{Name: "vm-" + name, Driver: "libvirt", Settings: map[string]string{"uuid": name, "url": url}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{
+			Name:      name,
+			Site:      cfg.Hosts[0].Site,
+			Addresses: []string{fmt.Sprintf("10.9.%d.%d", i/200, i%200+1)},
+			Fence:     []host.FenceStep{{Level: 1, Device: "vm-" + name}},
+		})
+	}
+	p.node.Must(t, witness.Configure{Config: cfg})
+}
+
 func TestGuestOfAnotherClusterKeepsTheHypervisorOn(t *testing.T) {
+	for at, want := range map[string]string{
+		"kvm1":             "",
+		"kvm1.example.com": "",
+		"kvm2":             "kvm1 off",
+		"10.0.7.7":         "kvm1 off", // This is an unrelated hypervisor that w1 cannot reach.
+	} {
+		runWithPlatform(t, func(t *testing.T, p *platform) {
+			p.addVMs(t, 4, 4, uris)
+			p.reportLocation(t, "w1", "h4", "kvm3")
+			p.crash("kvm1")
+			p.unreachable[at] = at != "kvm2"
+			p.move("h4", at)
+			p.reportNoContact(t, "w2", "w3")
+			res := powerOff(t, p.fencer, p.node.State())
+			must.Equal(t, p.commands(), want, at, res.Reason)
+		})
+	}
+}
+
+func TestManyVMsCauseNoBurstOfQueries(t *testing.T) {
 	for at, want := range map[string]string{"kvm1": "", "kvm2": "kvm1 off"} {
 		runWithPlatform(t, func(t *testing.T, p *platform) {
-			cfg := *p.node.State().Config
-			cfg.Devices = append(slices.Clone(cfg.Devices),
-				host.Device{Name: "vm4", Driver: "libvirt", Settings: map[string]string{"uuid": "h4", "url": uris}})
-			cfg.Hosts = append(slices.Clone(cfg.Hosts), host.Host{
-				Name:      "h4",
-				Site:      cfg.Hosts[0].Site,
-				Addresses: []string{"10.9.9.4"},
-				Fence:     []host.FenceStep{{Level: 1, Device: "vm4"}},
-			})
-			p.node.Must(t, witness.Configure{Config: cfg})
-			p.reportLocation(t, "w1", "h4", "kvm3")
+			p.addVMs(t, 5, 500, "qemu+tls://kvm9/system")
+			p.addVMs(t, 4, 4, uris)
+			var queries, connecting atomic.Int32
+			open := p.fencer.Drivers["libvirt"]
+			p.fencer.Drivers["libvirt"] = func(settings map[string]string) (fencing.Device, error) {
+				if settings["url"] == uris {
+					return open(settings)
+				}
+				return checkedVM{bmc: &bmc{}, check: func() (fencing.Readiness, error) {
+					queries.Add(1)
+					if connecting.Add(1) == 11 {
+						t.Error("sshd would drop connections, because more than 10 are not logged in yet")
+					}
+					time.Sleep(300 * time.Millisecond)
+					connecting.Add(-1)
+					return fencing.Readiness{Placement: fencing.Placement{Hypervisor: "kvm9"}}, nil
+				}}, nil
+			}
 			p.crash("kvm1")
 			p.move("h4", at)
 			p.reportNoContact(t, "w2", "w3")
 			res := powerOff(t, p.fencer, p.node.State())
 			must.Equal(t, p.commands(), want, res.Reason)
+			must.Equal(t, queries.Load(), maxMigrationChecks-1)
 		})
 	}
 }
