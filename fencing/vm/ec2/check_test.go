@@ -136,7 +136,7 @@ func TestDocumentedPolicyIsSufficientAndMinimal(t *testing.T) {
 			}
 			ready := f.checkDevice(t).Readiness
 			if removed != "" {
-				must.Contain(t, fmt.Sprint(ready.Errors, ready.Warnings), removed+" is missing")
+				must.Contain(t, fmt.Sprint(ready.Errors, ready.Warnings), removed+" is missing", "that policy cover i-")
 				return
 			}
 			must.Equal(t, ready.Ready(), true, ready.Errors)

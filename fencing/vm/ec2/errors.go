@@ -3,6 +3,7 @@
 package ec2
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -60,8 +61,9 @@ func (d *Device) explainError(action string, err error) error {
 		return newPermanentError("EC2 rejected the credentials (%s). Check the access key or the instance role, "+
 			"the clock of the witness, and that the region %s is enabled for the account", code, d.config.Region)
 	case "UnauthorizedOperation":
-		return newPermanentError("the IAM permission ec2:%s is missing. Add it to the policy of the IAM user or role",
-			action)
+		return newPermanentError("the IAM permission ec2:%s is missing. Add it to the policy of the IAM user or role, "+
+			"and check that the resources and conditions of that policy cover %s",
+			action, cmp.Or(d.config.InstanceID, "the instances"))
 	case "InvalidInstanceID.NotFound", "InvalidInstanceID.Malformed":
 		return d.newNotFoundError()
 	case "OperationNotPermitted", "UnsupportedOperation":

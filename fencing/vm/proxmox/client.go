@@ -75,11 +75,15 @@ func fetchData[T any](ctx context.Context, e *endpoint, path string) (T, error) 
 	if err == nil && data == nil {
 		err = errors.New("the response has no data")
 	}
-	if err != nil {
-		var zero T
-		return zero, e.explainError(err)
+	if err == nil {
+		return *data, nil
 	}
-	return *data, nil
+	err = e.explainError(err)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = fmt.Errorf("a node did not respond in time. If it is only slow, raise `call_timeout`.\n%w", err)
+	}
+	var zero T
+	return zero, err
 }
 
 // responseError means that the API responded, but that the response does not show the VM's state.

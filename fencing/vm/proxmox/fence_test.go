@@ -93,6 +93,16 @@ func TestDeadAddressDoesNotHideAWrongToken(t *testing.T) {
 	})
 }
 
+func TestTimeoutNamesItsSetting(t *testing.T) {
+	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+		l.beforeRequest = func(*http.Request) int {
+			time.Sleep(time.Minute)
+			return 0
+		}
+		l.expectUnconfirmed(t, "raise `call_timeout`")
+	})
+}
+
 // TestUnresponsiveQEMUIsStopped delays the status as Proxmox VE does if QEMU does not respond.
 func TestUnresponsiveQEMUIsStopped(t *testing.T) {
 	for _, isHAResource := range []bool{false, true} {

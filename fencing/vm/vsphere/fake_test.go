@@ -127,6 +127,19 @@ func TestFencingSurvivesOneFailedCall(t *testing.T) {
 	}
 }
 
+func TestTimeoutNamesItsSetting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newFakePlatform(fakevsphere.Options{})
+		defer p.Close()
+		p.chooseFailure = func(string) failure {
+			time.Sleep(time.Minute)
+			return failure{}
+		}
+		must.Contain(t, fencetest.Fence(t, fencing.Timing{}, p.NewDevice()).Reason, "raise `call_timeout`")
+		time.Sleep(2 * time.Minute) // The delayed requests end.
+	})
+}
+
 func TestUnreadableTaskIsNotAPermanentError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakePlatform(fakevsphere.Options{})

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 
 	"github.com/vmware/govmomi/vim25/types"
@@ -57,7 +58,7 @@ func requireResponse[T any](response *T, err error) (*T, error) {
 }
 
 // explainError turns each error that a retry cannot fix into a [fencing.ErrPermanent] that names
-// the fix. It returns other errors unchanged.
+// the fix. It adds the next step to a timeout, and returns other errors unchanged.
 func explainError(err error) error {
 	switch fault := faultOf(err).(type) {
 	case types.BaseInvalidLogin: // This includes the fault PasswordExpired.
@@ -74,6 +75,9 @@ func explainError(err error) error {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return fmt.Errorf("%w: the vSphere server's certificate is not trusted. Set `ca_file` or `cert_sha256`.\n%v",
 			fencing.ErrPermanent, err)
+	}
+	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
+		return fmt.Errorf("vSphere did not respond in time. If it is only slow, raise `call_timeout`.\n%w", err)
 	}
 	return err
 }
