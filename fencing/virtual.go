@@ -11,6 +11,21 @@ type Placement struct {
 	Zone string `json:"zone,omitempty"`
 }
 
+// VMHistory is what the witnesses have recorded about a VM. The zero value means that nothing is
+// known.
+type VMHistory struct {
+	// Hypervisor is the Placement.Hypervisor of the latest check that has found the VM running.
+	Hypervisor string `json:"hypervisor,omitempty"`
+	// IsOff is true if the VM was confirmed off, and nothing has contradicted that since.
+	IsOff bool `json:"off,omitempty"`
+}
+
+// VMRecaller is a device whose platform forgets where a VM has run.
+type VMRecaller interface {
+	// RecallVM gives the device the history of its VM, before the device connects.
+	RecallVM(history VMHistory)
+}
+
 // VMFinder is a device that can search its platform for VMs. No fencing decision depends on the
 // result.
 type VMFinder interface {

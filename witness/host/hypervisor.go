@@ -30,6 +30,20 @@ func (h *Host) VMDevice(cfg Config) *Device {
 	return nil
 }
 
+// FindHostOfVM returns the state of the host that the applied configuration fences with a device of
+// this name for the same VM, or nil. The device need not be part of that configuration.
+func (s *Inventory) FindHostOfVM(device *Device) *HostState {
+	if !device.IsVMDriver() || !switchesSameTarget(s.Config.Device(device.Name), device) {
+		return nil
+	}
+	for i := range s.configuredHosts {
+		if h := &s.configuredHosts[i]; h.usesDevice(device.Name) {
+			return s.Host(h.Name)
+		}
+	}
+	return nil
+}
+
 // IsVM reports whether the configuration shows that the named host is a VM, because the host has a
 // hypervisor or a VM driver.
 func (s *Inventory) IsVM(name string) bool {

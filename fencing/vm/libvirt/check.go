@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
@@ -44,13 +43,13 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	haveAllResponded := errors.Join(errs...) == nil
 	if haveAllResponded {
 		errs = d.runOnAll(func(i int, h *hypervisor) error {
-			return d.query(ctx, h, func() (err error) {
+			return d.explainTimeout(ctx, d.query(ctx, h, func() (err error) {
 				if err := checkWritable(h.client); err != nil {
 					return err
 				}
 				details[i], err = readDetails(h.client, s.statuses[i])
 				return cmp.Or(err, hostnameErrs[i])
-			})
+			}))
 		})
 		readiness.AddError(err)
 	}
@@ -97,6 +96,9 @@ func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
 
 // findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,
 // if all others report that they do not have the VM active or saved. Otherwise it returns "".
+//
+// The witnesses may power that hypervisor off, and then count the VM as off. No other hypervisor
+// may therefore have an unfinished stop, and a daemon that only waits for the VM is not unreachable.
 func (d *Device) findOnlyUnreachable(s survey) string {
 	var unreachable []*hypervisor
 	for i, h := range d.hypervisors {
@@ -104,8 +106,12 @@ func (d *Device) findOnlyUnreachable(s survey) string {
 		switch {
 		case isResponse(err), isPermanent(err), s.statuses[i].powerState() != fencing.PowerOff:
 			return ""
+		case h.isVMLocked:
+			return ""
 		case err != nil:
 			unreachable = append(unreachable, h)
+		case h.stalled:
+			return ""
 		}
 	}
 	if len(unreachable) != 1 {
@@ -151,7 +157,6 @@ func readDetails(client *golibvirt.Libvirt, status domainStatus) (domainDetails,
 // could not be started.
 func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStatus, details []domainDetails) {
 	name := d.vmName
-	isAnyActive := slices.ContainsFunc(statuses, domainStatus.isActive)
 	var runningOn []string
 	for i, h := range d.hypervisors {
 		status := statuses[i]
@@ -171,11 +176,6 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. "+
 				"Quorate could not start it there again, and may be unable to confirm an interrupted power-off. "+
 				"Define %s on %s, and migrate it with `--persistent`", name, h.Label)
-		}
-		if !isAnyActive && status.isShutOffAs(golibvirt.DomainShutoffMigrated) {
-			readiness.AddWarning("the VM may be running on a hypervisor that Quorate does not know. "+
-				"It has migrated away from %s, and runs on none of the listed hypervisors. "+
-				"Check that `url` lists every hypervisor", h.Label)
 		}
 	}
 	if len(runningOn) > 1 {

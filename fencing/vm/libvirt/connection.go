@@ -86,11 +86,23 @@ func (h *hypervisor) call(ctx context.Context, calls func() error) error {
 	case hasCode(err, golibvirt.ErrOperationDenied):
 		return newPermanentError("the connection is read-only, so it cannot power the VM off or on. "+
 			"Use libvirt's read-write socket.\n%w", err)
-	case hasCode(err, golibvirt.ErrAccessDenied):
-		return newPermanentError("the account lacks a privilege. "+
-			"Grant it the polkit actions that docs/guides/fence-libvirt.md lists.\n%w", err)
+	case hasCode(err, golibvirt.ErrAccessDenied) && !isPermanent(err): // A command explains its own denial.
+		return newPermanentError("the account lacks a privilege to read the state of the VM. The polkit rules "+
+			"must not deny org.libvirt.api.connect.getattr, connect.read, connect.search-domains, "+
+			"domain.getattr and domain.read.\n%w", err)
 	}
 	return err
+}
+
+// explainDenial turns polkit's denial of a command into a permanent error that names the VM and the
+// action. It returns other errors unchanged.
+func explainDenial(err error, action string, domain golibvirt.Domain) error {
+	if !hasCode(err, golibvirt.ErrAccessDenied) {
+		return err
+	}
+	return newPermanentError("the account lacks a privilege. polkit denies org.libvirt.api.domain.%s for the VM %s. "+
+		"Check that the polkit rules on this hypervisor list both this VM and this action.\n%w",
+		action, domain.Name, err)
 }
 
 // disconnect drops the connection without a logout.

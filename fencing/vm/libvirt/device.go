@@ -32,6 +32,7 @@ type Device struct {
 	// transient VM disappears when it is destroyed. Without that knowledge, a VM that no hypervisor
 	// knows may be running on a hypervisor that is missing from the settings.
 	destroyed bool
+	history   fencing.VMHistory
 }
 
 var _ vm.Device = (*Device)(nil)
@@ -47,6 +48,11 @@ type hypervisor struct {
 	// stalled is true if a destroy was not seen to complete within vm.LibvirtDestroyLimit. A write
 	// of the VM may then be pending, so this hypervisor does not count as off. See unfinished.go.
 	stalled bool
+	// isVMLocked is true if the daemon has responded during the latest survey, but not about the VM.
+	isVMLocked bool
+	// hasStoppedVM is true if this device has stopped the VM here, or has sent a destroy that got no
+	// response. It replaces the reason "destroyed", which a transient VM does not leave behind.
+	hasStoppedVM bool
 }
 
 // New returns a device. It connects at the first call.
@@ -60,6 +66,9 @@ func New(config *vm.LibvirtConfig) *Device {
 
 // Name implements [fencing.Device].
 func (d *Device) Name() string { return d.config.Name }
+
+// RecallVM implements [fencing.VMRecaller].
+func (d *Device) RecallVM(history fencing.VMHistory) { d.history = history }
 
 // TimingOverrides implements [fencing.TimingOverrider].
 func (d *Device) TimingOverrides() fencing.Timing { return d.config.Timing() }
@@ -100,6 +109,22 @@ func (h *hypervisor) wrapError(err error) error {
 func (d *Device) withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, d.config.CallTimeout,
 		fmt.Errorf("the time limit `call_timeout` (%v) was exceeded", d.config.CallTimeout))
+}
+
+// explainTimeout adds the next step to the error of a query that has run out of time. It returns
+// other errors unchanged.
+func (d *Device) explainTimeout(ctx context.Context, err error) error {
+	if err == nil || isResponse(err) || isPermanent(err) {
+		return err
+	}
+	// The dialer has its own timer, which can fire before that of ctx.
+	netErr, isNetErr := errors.AsType[net.Error](err)
+	isDialTimeout := isNetErr && netErr.Timeout()
+	if !isDialTimeout && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return err
+	}
+	return fmt.Errorf("no response in time. If the hypervisor is only slow, raise `call_timeout` (%v).\n%w",
+		d.config.CallTimeout, err)
 }
 
 // formatUUID returns a UUID in its usual text form.

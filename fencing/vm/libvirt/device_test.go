@@ -187,11 +187,12 @@ func TestMigrationBetweenTwoResponsesIsNotOff(t *testing.T) {
 func TestUnreachableHypervisorPreventsTheConfirmation(t *testing.T) {
 	runWithFixture(t, func(t *testing.T, f *fixture) {
 		f.hv2.Partition(time.Hour)
-		must.Contain(t, f.expectOutcome(t, fencing.Unknown).Reason, "hypervisor hv2")
+		must.Contain(t, f.expectOutcome(t, fencing.Unknown).Reason,
+			"the VM has been stopped on hv1, but it is not confirmed off until hv2 responds", "raise `call_timeout`")
 		must.Equal(t, f.hv1.IsRunning(), false, "the reachable hypervisor must get the command")
 
 		started := time.Now()
-		f.expectOutcome(t, fencing.Refused)
+		must.Contain(t, f.expectOutcome(t, fencing.Refused).Reason, "stopped on hv1", "raise `call_timeout`")
 		must.Equal(t, time.Since(started) < 5*time.Second, true, "the next fencing level must start within 5 s")
 		must.Equal(t, errors.Is(f.openDevice(f.Hosts...).On(t.Context()), fencing.ErrNotSent), true)
 		must.Equal(t, f.hv1.IsRunning(), false)
@@ -263,9 +264,23 @@ func TestAmbiguousUUIDIsRefused(t *testing.T) {
 }
 
 func TestMissingPrivilegeIsPermanent(t *testing.T) {
+	for procedure, want := range map[fakelibvirt.Procedure]string{
+		fakelibvirt.Destroy:           "org.libvirt.api.domain.stop for the VM db1",
+		fakelibvirt.ManagedSaveRemove: "org.libvirt.api.domain.hibernate for the VM db1",
+		fakelibvirt.GetState:          "domain.read",
+	} {
+		runWithFixture(t, func(t *testing.T, f *fixture) {
+			f.hv1.ManagedSave()
+			failAlways(f.hv1, procedure, fakelibvirt.AccessDenied)
+			must.Contain(t, f.expectOutcome(t, fencing.Refused).Reason, "lacks a privilege", want)
+		})
+	}
 	runWithFixture(t, func(t *testing.T, f *fixture) {
-		failAlways(f.hv1, fakelibvirt.Destroy, fakelibvirt.AccessDenied)
-		must.Contain(t, f.expectOutcome(t, fencing.Refused).Reason, "lacks a privilege")
+		f.hv1.ShutDown()
+		failAlways(f.hv1, fakelibvirt.CreateWithFlags, fakelibvirt.AccessDenied)
+		err := f.openDevice(f.Hosts...).On(t.Context())
+		must.Equal(t, isPermanent(err), true, err)
+		must.Contain(t, fmt.Sprint(err), "org.libvirt.api.domain.start for the VM db1")
 	})
 }
 

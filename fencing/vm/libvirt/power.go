@@ -3,6 +3,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ func (d *Device) Off(ctx context.Context) error {
 	changed := make([]bool, len(d.hypervisors))
 	errs := d.runOnAll(func(i int, h *hypervisor) (err error) {
 		changed[i], err = d.stopOn(ctx, h)
+		h.hasStoppedVM = h.hasStoppedVM || changed[i]
 		return err
 	})
 	// The following readings show any hypervisor on which the command has failed.
@@ -64,11 +66,12 @@ func (d *Device) stopOn(ctx context.Context, h *hypervisor) (changed bool, err e
 	defer cancel()
 	err = h.sendCommand(ctx, func() (err error) {
 		if changed, err = h.destroyDomain(domain); err != nil {
-			return err
+			h.hasStoppedVM = h.hasStoppedVM || !isResponse(err)
+			return explainDenial(err, "stop", domain)
 		}
 		saved, err := h.client.DomainHasManagedSaveImage(domain, 0)
 		if err == nil && saved != 0 {
-			err = h.client.DomainManagedSaveRemove(domain, 0)
+			err = explainDenial(h.client.DomainManagedSaveRemove(domain, 0), "hibernate", domain)
 			changed = changed || err == nil
 		}
 		return err
@@ -102,8 +105,8 @@ func (d *Device) On(ctx context.Context) error {
 	if err := errors.Join(s.errs...); err != nil {
 		return fencing.WrapNotSent(err)
 	}
-	if err := d.checkIdentity(s); err != nil {
-		return err
+	if err := cmp.Or(d.checkIdentity(s), s.migrationErr); err != nil {
+		return fencing.WrapNotSent(err)
 	}
 	if slices.ContainsFunc(s.statuses, domainStatus.isActive) {
 		return fencing.ErrAlreadyInState
@@ -125,7 +128,7 @@ func (d *Device) On(ctx context.Context) error {
 	d.destroyed = false
 	return h.wrapError(h.sendCommand(ctx, func() error {
 		_, err := h.client.DomainCreateWithFlags(s.statuses[best].domain, uint32(golibvirt.DomainStartForceBoot))
-		return err
+		return explainDenial(err, "start", s.statuses[best].domain)
 	}))
 }
 
@@ -136,7 +139,7 @@ func (s domainStatus) rankForStart() int {
 		return 0
 	case s.saved:
 		return 4
-	case s.isShutOffAs(golibvirt.DomainShutoffMigrated):
+	case s.hasMigratedAway():
 		return 1
 	case s.isShutOffAs(golibvirt.DomainShutoffUnknown):
 		return 2

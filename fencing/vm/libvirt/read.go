@@ -3,6 +3,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,6 +98,14 @@ func readStatus(client *golibvirt.Libvirt, domain golibvirt.Domain) (domainStatu
 type survey struct {
 	statuses []domainStatus
 	errs     []error
+	// migrationErr is set if the VM may have migrated to a hypervisor that is not in the settings.
+	migrationErr error
+}
+
+// isOffEverywhere reports whether all hypervisors have responded, and none has the VM active or saved.
+func (s survey) isOffEverywhere() bool {
+	isLive := func(status domainStatus) bool { return status.powerState() != fencing.PowerOff }
+	return errors.Join(s.errs...) == nil && !slices.ContainsFunc(s.statuses, isLive)
 }
 
 // combineStates returns the state of a VM from its state on each hypervisor.
@@ -121,10 +130,10 @@ func (d *Device) surveyHypervisors(ctx context.Context, onActive func(index int)
 	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
 	s := d.surveyOnce(ctx, onActive)
-	isLive := func(status domainStatus) bool { return status.powerState() != fencing.PowerOff }
-	if errors.Join(s.errs...) == nil && !slices.ContainsFunc(s.statuses, isLive) {
+	if s.isOffEverywhere() {
 		s = d.surveyOnce(ctx, onActive)
 	}
+	s.migrationErr = d.checkMigration(ctx, s)
 	return s
 }
 
@@ -132,7 +141,8 @@ func (d *Device) surveyHypervisors(ctx context.Context, onActive func(index int)
 func (d *Device) surveyOnce(ctx context.Context, onActive func(index int)) survey {
 	statuses := make([]domainStatus, len(d.hypervisors))
 	errs := d.runOnAll(func(i int, h *hypervisor) error {
-		return d.query(ctx, h, func() error {
+		h.isVMLocked = false
+		return d.explainTimeout(ctx, d.query(ctx, h, func() error {
 			var status domainStatus
 			domain, err := d.lookUpDomain(h)
 			if err == nil {
@@ -149,7 +159,7 @@ func (d *Device) surveyOnce(ctx context.Context, onActive func(index int)) surve
 				onActive(i)
 			}
 			return nil
-		})
+		}))
 	})
 	for _, status := range statuses {
 		if status.exists {
@@ -163,7 +173,7 @@ func (d *Device) surveyOnce(ctx context.Context, onActive func(index int)) surve
 }
 
 // Read implements [fencing.Device]. The VM is off if every hypervisor responds, none has it active
-// or saved, and the VM is known to exist.
+// or saved, and the VM is known to exist and not to have migrated elsewhere.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return d.interpretSurvey(d.surveyHypervisors(ctx, nil))
 }
@@ -204,14 +214,37 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 	// Otherwise an unreachable hypervisor is an error, so that the next fencing level starts soon.
 	state := combineStates(states)
 	err := errors.Join(s.errs...)
-	if isPermanent(err) || (state == fencing.PowerUnknown && isAnyUnreachable) {
+	if isPermanent(err) {
 		return reading, err
 	}
-	if err := d.checkIdentity(s); err != nil {
+	if state == fencing.PowerUnknown && isAnyUnreachable {
+		return reading, d.explainPartialStop(s, err)
+	}
+	if err := cmp.Or(d.checkIdentity(s), s.migrationErr); err != nil {
 		return reading, err
 	}
 	reading.State = state
 	return reading, nil
+}
+
+// explainPartialStop adds to the error of the hypervisors that have failed where the VM has been
+// stopped. It returns err unchanged if there is no such place.
+func (d *Device) explainPartialStop(s survey, err error) error {
+	var stoppedOn, failed []string
+	for i, h := range d.hypervisors {
+		wasStopped := h.hasStoppedVM || s.statuses[i].isShutOffAs(golibvirt.DomainShutoffDestroyed)
+		switch {
+		case s.errs[i] != nil:
+			failed = append(failed, h.Label)
+		case wasStopped && !h.stalled:
+			stoppedOn = append(stoppedOn, h.Label)
+		}
+	}
+	if len(stoppedOn) == 0 {
+		return err
+	}
+	return fmt.Errorf("the VM has been stopped on %s, but it is not confirmed off until %s responds.\n%w",
+		strings.Join(stoppedOn, " and "), strings.Join(failed, " and "), err)
 }
 
 // checkIdentity returns a permanent error if the UUID belongs to no VM, or to VMs with different

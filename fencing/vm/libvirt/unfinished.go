@@ -117,8 +117,9 @@ func (d *Device) lookUpDomain(h *hypervisor) (golibvirt.Domain, error) {
 	domain, err := client.DomainLookupByUUID(d.config.UUID)
 	isDaemonResponsive := !probe.Stop() && <-responded
 	isUnanswered := err != nil && !isResponse(err)
+	h.isVMLocked = isDaemonResponsive && isUnanswered
 	// The time limit applies instead if this device has sent the destroy itself.
-	if isDaemonResponsive && isUnanswered && h.stoppingSince.IsZero() {
+	if h.isVMLocked && h.stoppingSince.IsZero() {
 		h.stalled = true
 	}
 	return domain, err

@@ -39,6 +39,24 @@ func TestUnreachableHypervisorIsReportedOnlyIfTheVMCanRunNowhereElse(t *testing.
 	}
 }
 
+func TestBlockedStorageDoesNotAllowThePowerOffOfAHypervisor(t *testing.T) {
+	runWithFixture(t, func(t *testing.T, f *fixture) {
+		f.hv1.SetStopBehavior(fakelibvirt.StallsAndSucceeds)
+		var history fencing.History
+		f.retryPowerOff(t, &history)
+		ready, _ := f.openDevice(f.Hosts...).Check(t.Context())
+		must.Equal(t, ready.UnreachableHypervisor, "", "hv1 responds to all calls except those about the VM")
+
+		time.Sleep(time.Minute) // libvirt gives up, and reports that the VM is shut off.
+		f.hv2.Partition(time.Hour)
+		device := f.openDevice(f.Hosts...)
+		device.RecallUnfinishedStop(history.UnfinishedStop)
+		ready, _ = device.Check(t.Context())
+		must.Equal(t, f.CanWrite(), true)
+		must.Equal(t, ready.UnreachableHypervisor, "", "a power-off of hv2 would not stop the VM")
+	})
+}
+
 func TestPlacementIsReportedWhileAnotherHypervisorIsDown(t *testing.T) {
 	for phase, want := range map[fakelibvirt.Phase]string{
 		fakelibvirt.Confirmed: "hv2.example.org",

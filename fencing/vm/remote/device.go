@@ -43,11 +43,13 @@ type device struct {
 	mustRepeatOff bool
 	// unfinishedStop is the driver's latest UnfinishedStop. A new child starts with this value.
 	unfinishedStop string
+	history        fencing.VMHistory
 }
 
 var (
 	_ fencing.TimingOverrider = (*device)(nil)
 	_ fencing.StopTracker     = (*device)(nil)
+	_ fencing.VMRecaller      = (*device)(nil)
 )
 
 // Open returns a device of the named driver in [vm.Parsers]. It validates the settings without
@@ -95,6 +97,7 @@ func (d *device) TimingOverrides() fencing.Timing { return d.timing }
 
 func (d *device) UnfinishedStop() string             { return d.unfinishedStop }
 func (d *device) RecallUnfinishedStop(places string) { d.unfinishedStop = places }
+func (d *device) RecallVM(history fencing.VMHistory) { d.history = history }
 
 // Addresses returns the servers to which the driver connects, so that they can be validated.
 func (d *device) Addresses() []string { return d.config.Addresses() }
@@ -206,6 +209,7 @@ func (d *device) callDriver(ctx context.Context, req *request) (*response, error
 	req.Settings = d.settings
 	req.Purpose = d.purpose
 	req.UnfinishedStop = d.unfinishedStop
+	req.History = d.history
 	req.Deadline = encodeDeadline(ctx)
 	req.RemoteOnly = fencing.IsRemoteOnly(ctx)
 	d.offSent = d.offSent || req.Method == methodOff

@@ -64,6 +64,9 @@ type testDevice struct {
 func (d *testDevice) UnfinishedStop() string             { return d.unfinishedStop }
 func (d *testDevice) RecallUnfinishedStop(places string) { d.unfinishedStop = places }
 
+// RecallVM makes the history visible to the test, as part of the unfinished stop.
+func (d *testDevice) RecallVM(history fencing.VMHistory) { d.unfinishedStop += history.Hypervisor }
+
 func (d *testDevice) Off(ctx context.Context) error {
 	d.unfinishedStop += "+"
 	return d.executeMethod(ctx, "off")

@@ -58,6 +58,8 @@ type request struct {
 	Purpose  vm.Purpose        `json:"purpose,omitempty"`
 	// UnfinishedStop is used only when the child creates the device. See [fencing.StopTracker].
 	UnfinishedStop string `json:"unfinished_stop,omitempty"`
+	// History is also used only then. See [fencing.VMRecaller].
+	History fencing.VMHistory `json:"history,omitzero"`
 
 	// Deadline is a value of readSharedClock, or nil if the call has no deadline.
 	Deadline   *time.Duration  `json:"deadline,omitempty"`

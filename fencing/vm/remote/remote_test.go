@@ -273,6 +273,13 @@ func TestUnfinishedStopOutlastsTheDeviceInTheChild(t *testing.T) {
 	must.Equal(t, d.UnfinishedStop(), "hv1++")
 }
 
+func TestHistoryOfTheVMReachesTheDriver(t *testing.T) {
+	d := openTestDevice(t, newTestProgram(t))
+	d.RecallVM(fencing.VMHistory{Hypervisor: "hv2"})
+	must.Get(d.Read(t.Context()))(t)
+	must.Equal(t, d.UnfinishedStop(), "hv2")
+}
+
 func TestPrepareWaitsForTheChildAndCallsNoDriver(t *testing.T) {
 	p := newTestProgram(t)
 	d := openTestDevice(t, p)

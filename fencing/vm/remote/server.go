@@ -192,6 +192,9 @@ func (s *server) createDevice(req *request) (vm.Device, error) {
 	if tracker, ok := device.(fencing.StopTracker); ok {
 		tracker.RecallUnfinishedStop(req.UnfinishedStop)
 	}
+	if recaller, ok := device.(fencing.VMRecaller); ok {
+		recaller.RecallVM(req.History)
+	}
 	return device, nil
 }
 

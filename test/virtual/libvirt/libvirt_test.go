@@ -94,7 +94,7 @@ func TestRealLibvirt(t *testing.T) {
 	t.Run("guests", func(t *testing.T) {
 		for name, test := range map[string]func(*testing.T){
 			"running": e.testRunning, "paused": e.testPaused, "saved": e.testSaved, "transient": e.testTransient,
-			"bad input": e.testBadInput, "search": e.testSearch,
+			"bad input": e.testBadInput, "search": e.testSearch, "unlisted hypervisor": e.testUnlistedHypervisor,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -227,12 +227,37 @@ func (e *environment) testSearch(t *testing.T) {
 	must.Equal(t, len(must.Get(device.FindVMs(t.Context(), fencing.VMQuery{}))(t)), 0)
 }
 
+func (e *environment) testUnlistedHypervisor(t *testing.T) {
+	guest := e.hv1.StartGuest(t, "unlisted", "")
+	e.hv2.Define(t, guest.XML)
+	e.hv1.Migrate(t, guest.Name, e.hv2)
+	settings := e.TLSSettings(t, guest.UUID)
+	onlySource := withSettings(settings, "url", "qemu+tls://"+e.hv1.IP()+"/system")
+	readiness, _ := e.openDevice(t, onlySource).Check(t.Context())
+	must.Contain(t, fmt.Sprint(readiness.Errors), "It has migrated away from "+e.hv1.IP())
+	result := fencing.Off(t.Context(), e.openHost(t, onlySource), fencing.Timing{})
+	must.Equal(t, result.Outcome, fencing.Refused, result.Reason)
+	must.Equal(t, errors.Is(e.openDevice(t, onlySource).On(t.Context()), fencing.ErrPermanent), true)
+	guest.WaitForWrite(t)
+
+	// The reason "destroyed" on the target explains the migration to a device without any history.
+	placement := e.checkReadiness(t, settings).Placement
+	e.expectFenced(t, guest, settings)
+	must.Equal(t, e.checkReadiness(t, settings).Reading.State, fencing.PowerOff)
+
+	// Without that reason, only the last placement tells this case from the first one.
+	e.hv2.Virsh(t, "undefine", guest.Name)
+	device := e.openDevice(t, settings)
+	_, err := device.Read(t.Context())
+	must.Contain(t, fmt.Sprint(err), "It has migrated away")
+	device.RecallVM(fencing.VMHistory{Hypervisor: placement.Hypervisor})
+	must.Equal(t, must.Get(device.Read(t.Context()))(t).State, fencing.PowerOff)
+}
+
 func (e *environment) testMigrated(t *testing.T) {
 	guest := e.hv1.StartGuest(t, "migrated", "")
 	e.hv1.Migrate(t, guest.Name, e.hv2)
 	settings := e.SSHSettings(t, guest.UUID)
-	onlySource := withSettings(settings, "url", "qemu+ssh://"+e.hv1.IP()+"/system")
-	must.Contain(t, fmt.Sprint(e.checkReadiness(t, onlySource).Warnings), "It has migrated away")
 	connected := e.openDevice(t, settings)
 	must.Contain(t, must.Get(connected.Read(t.Context()))(t).Raw, "shut off (migrated)")
 

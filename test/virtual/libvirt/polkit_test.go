@@ -40,7 +40,8 @@ func TestLeastPrivilegeRole(t *testing.T) {
 	must.Contain(t, fmt.Sprint(e.checkReadiness(t, denied).Unverified),
 		"were not verified", "org.libvirt.api.domain.stop", "for the VM web1")
 	result := fencing.Off(t.Context(), e.openHost(t, denied), fencing.Timing{})
-	must.Contain(t, result.Reason, "was not powered off", "the account lacks a privilege")
+	must.Contain(t, result.Reason, "was not powered off", "the account lacks a privilege",
+		"org.libvirt.api.domain.stop for the VM web1")
 	other.WaitForWrite(t)
 	must.Equal(t, other.BootID(t), bootID)
 	_, err := hv.Exec(t.Context(), lab.Command{User: libvirtlab.User, Argv: []string{

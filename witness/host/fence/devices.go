@@ -49,7 +49,27 @@ func (f *Fencer) openDevice(cfg *witness.Config, name string) fencing.Device {
 	if err != nil {
 		return fencing.NewUnusableDevice(name, fmt.Errorf("the settings of device %s are invalid: %w", name, err))
 	}
+	f.recallVM(dev, spec)
 	return dev
+}
+
+// recallVM tells a VM driver what the witnesses have recorded about its VM. Checks need that as much
+// as power-offs do, because a check can allow the power-off of a hypervisor.
+func (f *Fencer) recallVM(dev fencing.Device, spec *host.Device) {
+	if f.View == nil || !spec.IsVMDriver() {
+		return
+	}
+	s := f.View().State
+	state := s.FindHostOfVM(spec)
+	if state == nil {
+		return
+	}
+	if recaller, ok := dev.(fencing.VMRecaller); ok {
+		recaller.RecallVM(fencing.VMHistory{Hypervisor: state.Location.Hypervisor, IsOff: state.IsOff()})
+	}
+	if tracker, ok := dev.(fencing.StopTracker); ok {
+		tracker.RecallUnfinishedStop(s.DeviceTrust(state.Name, spec.Name).UnfinishedStop)
+	}
 }
 
 // CheckSettings returns every error that the driver finds in the settings of a device, without

@@ -102,7 +102,7 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 		return fmt.Errorf("the platform does not confirm that hypervisor %s is down and that %s can run nowhere else",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
-		return fmt.Errorf("%s is on hypervisor %s, and not on %s", g.spec.Name, reported, hypervisor)
+		return fmt.Errorf("the unreachable hypervisor is %s, and not %s", reported, hypervisor)
 	}
 	return nil
 }

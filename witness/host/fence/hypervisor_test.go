@@ -195,7 +195,11 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 		{"the VM has migrated since the last check", func(_ *testing.T, p *platform) {
 			p.move("h1", "kvm3")
 			p.crash("kvm3")
-		}, "", "h1 is on hypervisor kvm3, and not on kvm1"},
+		}, "", "the unreachable hypervisor is kvm3, and not kvm1"},
+		{"the unreachable hypervisor has never run the VM", func(_ *testing.T, p *platform) {
+			p.move("h1", "kvm2") // A libvirt driver reports the same after it has stopped the VM on kvm1.
+			p.crash("kvm2")
+		}, "", "the last device check did not find h1 on hypervisor kvm2"},
 		{"the platform restarts the VM elsewhere", func(_ *testing.T, p *platform) {
 			p.crash("kvm1")
 			p.afterPowerOff = func() { p.locations["h1"] = "kvm3" }

@@ -36,7 +36,7 @@ type Fencer struct {
 	// witness from detecting signs of life. It returns "" if there was none. It may be nil.
 	ShortageSince func(since time.Time) string
 	// View returns the current state and the reachable witnesses. If it is nil, no hypervisor is
-	// powered off.
+	// powered off, and VM drivers get no fencing.VMHistory.
 	View func() witness.View
 
 	readings readingStore

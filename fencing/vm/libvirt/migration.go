@@ -1,0 +1,84 @@
+//go:build vmclients
+
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+)
+
+// This file detects a VM that has migrated to a hypervisor that is missing from the settings.
+//
+// Invariant: while a hypervisor reports "shut off (migrated)", the VM counts as off only with
+// evidence that the migration has led to a listed hypervisor. Otherwise the VM may still be running,
+// and a confirmation or a power-on would give its data a second writer.
+//
+// libvirt does not report the target of a migration. A target also forgets that it has run the VM
+// when its daemon restarts, or when a transient VM stops. The witnesses' history then has to show it.
+
+// hasMigratedAway reports whether the last run of the VM on this hypervisor has ended in a migration.
+func (s domainStatus) hasMigratedAway() bool { return s.isShutOffAs(golibvirt.DomainShutoffMigrated) }
+
+// hasEndedHere reports whether the hypervisor remembers that a run of the VM has ended there. The
+// reason "failed" does not count, because an aborted incoming migration leaves it too.
+func (s domainStatus) hasEndedHere() bool {
+	return slices.ContainsFunc([]golibvirt.DomainShutoffReason{
+		golibvirt.DomainShutoffShutdown, golibvirt.DomainShutoffDestroyed,
+		golibvirt.DomainShutoffCrashed, golibvirt.DomainShutoffSaved,
+	}, s.isShutOffAs)
+}
+
+// checkMigration returns an error if all hypervisors report that the VM is off, but the VM may have
+// migrated to another one.
+func (d *Device) checkMigration(ctx context.Context, s survey) error {
+	source := slices.IndexFunc(s.statuses, domainStatus.hasMigratedAway)
+	if source < 0 || !s.isOffEverywhere() {
+		return nil
+	}
+	hasPossibleTarget := false
+	for i, status := range s.statuses {
+		if status.hasMigratedAway() {
+			continue
+		}
+		hasPossibleTarget = true
+		if status.hasEndedHere() || d.hypervisors[i].hasStoppedVM || d.history.IsOff {
+			return nil
+		}
+	}
+	if hasPossibleTarget && d.history.Hypervisor != "" {
+		if isExplained, err := d.wasLastSeenOnTarget(ctx, s); isExplained || err != nil {
+			return err
+		}
+	}
+	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. "+
+		"It has migrated away from %s, and no listed hypervisor is known to have received it. "+
+		"Add its hypervisor to `url`. If the VM runs nowhere, start it with `virsh start %s`, "+
+		"or run `witnessctl fence confirm-off`", d.hypervisors[source].Label, d.vmName)
+}
+
+// wasLastSeenOnTarget reports whether a device check has last found the VM on a listed hypervisor
+// from which it has not migrated away.
+func (d *Device) wasLastSeenOnTarget(ctx context.Context, s survey) (bool, error) {
+	hostnames := make([]string, len(d.hypervisors))
+	errs := d.runOnAll(func(i int, h *hypervisor) error {
+		return d.explainTimeout(ctx, d.query(ctx, h, func() (err error) {
+			hostnames[i], err = h.client.ConnectGetHostname()
+			return err
+		}))
+	})
+	if err := errors.Join(errs...); err != nil {
+		return false, fmt.Errorf("the VM has migrated, and its target cannot be verified without the host names "+
+			"of the hypervisors.\n%w", err)
+	}
+	// Several hypervisors may have the same name.
+	for i, status := range s.statuses {
+		if hostnames[i] == d.history.Hypervisor && status.hasMigratedAway() {
+			return false, nil
+		}
+	}
+	return slices.Contains(hostnames, d.history.Hypervisor), nil
+}
