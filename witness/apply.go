@@ -173,6 +173,8 @@ func (tx *applier) applyObservations(o host.Observe) {
 			tx.hostTx().ObservePath(o.Witness, item)
 		case item.Kind == host.SignalUnfinishedStop:
 			tx.hostTx().ObserveUnfinishedStop(item)
+		case item.Kind == host.SignalPoweredOn:
+			tx.clusterTx().ObservePoweredOn(item)
 		case item.Kind == host.SignalPower:
 			tx.hostTx().ObservePower(o.Witness, item)
 			// If this report shows that a fence device claims Off for a running host, an earlier

@@ -128,6 +128,14 @@ func (tx Tx) observeProbeAnswer(from string, observation host.Observation) {
 	tx.reportRunning(observation.Host, message.New("host.accepts-connections", "witness", from))
 }
 
+// ObservePoweredOn withdraws the record that a host is off, because a fence device has read On since
+// that record was made. A host without a working network shows no other sign of life.
+func (tx Tx) ObservePoweredOn(observation host.Observation) {
+	if observation.AfterFencedIndex == tx.State.Host(observation.Host).FencedIndex {
+		tx.reportRunning(observation.Host, message.New("host.device-reports-on", "device", observation.Device))
+	}
+}
+
 // InFlightTime is how long after a power-off a call that the host sent before it may still arrive.
 const InFlightTime = 2 * time.Second
 

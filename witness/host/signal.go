@@ -63,7 +63,7 @@ type Observation struct {
 	FollowsHost bool `json:"follows,omitempty"`
 	// AfterFencedIndex is set in a SignalReach if the host accepted a connection although it
 	// counted as off. It is the HostState.FencedIndex that the witness knew before it started to
-	// connect.
+	// connect. A SignalPoweredOn has the index that the witness knew before it read the device.
 	AfterFencedIndex uint64 `json:"after_proof,omitempty"`
 	// Location is set for SignalLocation.
 	Location Location `json:"location,omitzero"`

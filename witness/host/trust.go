@@ -19,6 +19,10 @@ import (
 //   - Neither flag means that the device reported On while the host was alive.
 const SignalPower = "power"
 
+// SignalPoweredOn is the kind of Observation with which a witness reports that a fence device reads
+// On for a host that is recorded as off. Observation.AfterFencedIndex identifies that record.
+const SignalPoweredOn = "powered-on"
+
 // DeviceTrust records whether a fence device is known to control the host for which it is
 // configured. A miswired or misconfigured device would confirm a power-off while the host keeps
 // running. The record is dropped when the device is reconfigured to switch something else, or when

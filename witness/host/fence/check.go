@@ -25,6 +25,8 @@ type HostCheck struct {
 	// isInconclusive is true if the host was alive after an Off reading, but a device has changed
 	// its state since that reading. Only another check can tell whether a device is wrong.
 	isInconclusive bool
+	// poweredOn holds the observation that the host has power although it is recorded as off, if any.
+	poweredOn []host.Observation
 }
 
 // DeviceCheck is the result of checking one fence device.
@@ -97,6 +99,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 		}
 	}
 	out.addLocation(s.Config, spec, res.Devices)
+	out.poweredOn = observePoweredOn(s, spec, res.Devices)
 	f.compareWithLiveness(ctx, s, &out, func() bool {
 		return out.wasPoweredOnBy(fencing.Check(f.restrictAddresses(ctx), opened, f.Timing).Devices)
 	})
@@ -155,7 +158,8 @@ func evaluateDeviceState(cfg *witness.Config, step host.FenceStep, state *fencin
 
 // CheckDevices checks the named fence devices with their settings in cfg, which need not be the
 // applied configuration. It sends no power command. The result is keyed by device name and omits
-// passive devices. Its warnings include the requirements that a device could not verify.
+// passive devices. Its warnings include the requirements that a device could not verify,
+// and each VM that is off. Routine checks omit both, because a fenced VM is expected to be off.
 func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceCheck {
 	cfg = cfg.Indexed()
 	results := map[string]DeviceCheck{}
@@ -175,6 +179,9 @@ func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []
 				f.Timing)
 			result := evaluateDeviceState(cfg, host.FenceStep{Device: name, Level: 1}, &state.Devices[0])
 			result.Warnings = append(result.Warnings, state.Devices[0].Readiness.Unverified...)
+			if spec := cfg.Device(name); result.State == fencing.PowerOff && spec.IsVMDriver() {
+				result.Warnings = append(result.Warnings, describeStoppedVM(spec))
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			results[name] = result
@@ -182,4 +189,15 @@ func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []
 	}
 	wg.Wait()
 	return results
+}
+
+// describeStoppedVM returns the warning for a VM that is off. Its device would confirm any power-off,
+// also if its settings miss the VM that really runs.
+func describeStoppedVM(device *host.Device) string {
+	if device.Driver == "libvirt" {
+		return "the VM runs on no listed hypervisor. If it is running on another hypervisor, fencing would " +
+			"not stop it. In that case, add that hypervisor to `url`"
+	}
+	return "the VM is powered off. If the host is running, the settings identify another VM, and fencing would " +
+		"not stop the host. In that case, correct the ID of the VM"
 }

@@ -107,14 +107,15 @@ func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res 
 	}
 }
 
-// trustObservations returns the results of compareWithLiveness that the replicated state does not
-// contain yet. hasWrongDevice is true if a device reports Off while the host is alive, in which
-// case an operator may be repairing it.
+// trustObservations returns the results of compareWithLiveness and observePoweredOn that the
+// replicated state does not contain yet. hasWrongDevice is true if a device reports Off while the
+// host is alive, in which case an operator may be repairing it.
 //
 // A check never marks a device as tested (FollowsHost). A host that is unreachable while its device
 // reports Off may only be disconnected, and may still be running.
 func (c *Checker) trustObservations(res *HostCheck) (items []host.Observation, hasWrongDevice bool) {
 	s := c.Node.State()
+	items = slices.Clone(res.poweredOn)
 	for i := range res.Devices {
 		device := &res.Devices[i]
 		trust := s.DeviceTrust(res.Host, device.Device)

@@ -1,0 +1,64 @@
+package fence
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
+)
+
+// observePoweredOn returns an observation if the host is recorded as off, but the readings of its
+// devices show that it has power. s is the state from before those readings, which are in the order
+// of sortedSteps.
+//
+// Invariant: a host is not shown as off, and no promotion relies on that, after a check has found it
+// on. The readings are ignored while a whole fencing level reads Off. A level that has failed keeps
+// reading On, and would otherwise withdraw every confirmation of the next level.
+func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.DeviceState) []host.Observation {
+	recorded := s.Host(spec.Name)
+	if !recorded.IsOff() {
+		return nil
+	}
+	var items []host.Observation
+	isLevelOff := map[int]bool{}
+	for i, step := range sortedSteps(spec) {
+		state := &states[i]
+		isOtherMachine := spec.LevelHypervisor(s.Config, step.Level) != "" ||
+			s.LevelHasWrongDevice(spec.Name, step.Level) || checkReportedHostName(s.Config, step.Device, state) != nil
+		wasOff, isSeen := isLevelOff[step.Level]
+		isOff := !isOtherMachine && state.Reading.State == fencing.PowerOff
+		isLevelOff[step.Level] = isOff && (wasOff || !isSeen)
+		trust := s.DeviceTrust(spec.Name, step.Device)
+		if !isOtherMachine && items == nil && contradictsEvidence(state, trust, recorded.Evidence) {
+			items = []host.Observation{{
+				Host: spec.Name, Kind: host.SignalPoweredOn, Device: step.Device,
+				AfterFencedIndex: recorded.FencedIndex,
+			}}
+		}
+	}
+	for _, isOff := range isLevelOff {
+		if isOff {
+			return nil
+		}
+	}
+	return items
+}
+
+// contradictsEvidence reports whether the reading of one device contradicts the evidence that its
+// host is off.
+func contradictsEvidence(state *fencing.DeviceState, trust host.DeviceTrust, evidence host.Evidence) bool {
+	isOn := state.Reading.State == fencing.PowerOn
+	isPartOn := func(part fencing.PartReading) bool { return part.State == fencing.PowerOn }
+	switch {
+	case state.Error != "":
+		return false
+	case state.Reading.OffEvidence != fencing.EvidenceObservedOff:
+		// An outlet stays on when the host is powered off in another way.
+		return evidence == host.EvidenceFeedsOff && (isOn || slices.ContainsFunc(state.Reading.Parts, isPartOn))
+	case evidence == host.EvidenceOperator:
+		// An operator must be able to overrule a device that may control another machine.
+		return isOn && trust.FollowsHost
+	}
+	return isOn
+}
