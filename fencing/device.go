@@ -137,11 +137,18 @@ func (r Reading) reconciledWithParts() Reading {
 // On that returns it has certainly not been executed.
 var ErrPermanent = errors.New("permanent error")
 
-// errorText returns the text of err for an operator. It omits the marker of [ErrPermanent], which
-// is meant for code.
+// errorText returns the text of err for an operator, on one line. It omits the marker of
+// [ErrPermanent], which is meant for code.
 func errorText(err error) string {
-	return strings.ReplaceAll(err.Error(), ErrPermanent.Error()+": ", "")
+	return joinLines(strings.ReplaceAll(err.Error(), ErrPermanent.Error()+": ", ""))
 }
+
+// lineJoiner replaces the line breaks in a message. A driver puts a raw error on its own line after
+// a period or a colon. Any other line break separates the errors of a list.
+var lineJoiner = strings.NewReplacer(".\n", ". Cause: ", ":\n", ": ", "\n", "; ")
+
+// joinLines returns a driver's message on one line, which is how the witnesses store and show it.
+func joinLines(message string) string { return lineJoiner.Replace(strings.TrimSpace(message)) }
 
 // ErrAlreadyInState marks the response of a device that refused a command because it believes that
 // it is already in the requested state. A BMC responds like this after a power-off, but also while
@@ -241,9 +248,9 @@ func (r *Readiness) AddError(err error) {
 	}
 }
 
-// AddWarning appends a formatted message to Warnings.
+// AddWarning appends a formatted message to Warnings, on one line.
 func (r *Readiness) AddWarning(format string, args ...any) {
-	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
+	r.Warnings = append(r.Warnings, joinLines(fmt.Sprintf(format, args...)))
 }
 
 // Ready reports whether Off would be expected to work.

@@ -137,7 +137,7 @@ type Step struct {
 func (e *DeviceEvidence) recordStep(what string, err error) {
 	s := Step{Action: what, At: time.Now()}
 	if err != nil {
-		s.Error = clipText(err.Error(), maxText)
+		s.Error = clipText(joinLines(err.Error()), maxText)
 	}
 	e.Steps, e.DroppedSteps = appendBounded(e.Steps, s, maxSteps, e.DroppedSteps)
 }

@@ -2,6 +2,7 @@ package fencing
 
 import (
 	"encoding/json"
+	"errors"
 	"testing"
 	"unicode/utf8"
 )
@@ -35,4 +36,24 @@ func FuzzClip(f *testing.F) {
 			t.Errorf("clip(%q, %d) = %q: %d bytes, %v", s, limit, got, len(data)-2, err)
 		}
 	})
+}
+
+// The witnesses store and show each message of a device on one line.
+func TestMessagesOfADeviceAreReadableOnOneLine(t *testing.T) {
+	for in, want := range map[string]string{
+		"Repair the hypervisor.\nhypervisor kvm1: EOF":  "Repair the hypervisor. Cause: hypervisor kvm1: EOF",
+		"It is unusable.\nthe request failed:\ntimeout": "It is unusable. Cause: the request failed: timeout",
+		"url is missing\nuser is missing\n":             "url is missing; user is missing",
+	} {
+		var ready Readiness
+		ready.AddError(errors.New(in))
+		ready.AddWarning("%s", in)
+		var evidence DeviceEvidence
+		evidence.recordStep(StepOff, errors.New(in))
+		for _, got := range []string{ready.Errors[0], ready.Warnings[0], evidence.Steps[0].Error} {
+			if got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		}
+	}
 }

@@ -29,7 +29,7 @@ func (p *components) searchVMs(
 	found, err := finder.FindVMs(ctx, query)
 	if err != nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("the search did not finish within %v. "+
-			"Check that this witness can reach the platform\n%w", vmSearchTimeout, err)
+			"Check that this witness can reach the platform.\n%w", vmSearchTimeout, err)
 	}
 	return found, err
 }

@@ -180,3 +180,21 @@ func TestFindVMs(t *testing.T) {
 		must.Contain(t, fmt.Sprint(err), "Unavailable")
 	})
 }
+
+func TestConnectionErrorsAreReadable(t *testing.T) {
+	for usesRole, want := range map[bool]string{
+		false: "the EC2 API in eu-west-1. Cause: dial tcp: connection refused",
+		true:  "hop limit of the instance to 2. Cause: dial tcp: connection refused",
+	} {
+		runWithFixture(t, func(t *testing.T, f *fixture) {
+			f.isUnreachable = true
+			if usesRole {
+				f.settings = map[string]string{
+					"region": fakeec2.Region, "instance_id": instanceID, "instance_role": "true",
+				}
+			}
+			ready, _ := f.newDevice().Check(t.Context())
+			must.Contain(t, strings.Join(ready.Errors, ""), want)
+		})
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/textutil"
@@ -48,11 +49,11 @@ func (d *Device) explainError(action string, err error) error {
 	}
 	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return newPermanentError("the certificate of the EC2 endpoint is not trusted. Check the clock of the "+
-			"witness. If a private CA has issued the certificate, set `ca_file`\n%v", untrusted)
+			"witness. If a private CA has issued the certificate, set `ca_file`.\n%v", untrusted)
 	}
 	response, ok := errors.AsType[smithy.APIError](err)
 	if !ok {
-		return fmt.Errorf("no valid response from the EC2 API in %s\n%w", d.config.Region, errors.Unwrap(err))
+		return fmt.Errorf("no valid response from the EC2 API in %s.\n%w", d.config.Region, unwrapSDKError(err))
 	}
 	code, message := response.ErrorCode(), textutil.TruncateDetail(response.ErrorMessage())
 	switch code {
@@ -70,9 +71,24 @@ func (d *Device) explainError(action string, err error) error {
 		if strings.Contains(message, "disableApiStop") {
 			return d.newStopProtectionError()
 		}
-		return newPermanentError("EC2 does not allow %s for %s\n%s: %s", action, d.config.InstanceID, code, message)
+		return newPermanentError("EC2 does not allow %s for %s.\n%s: %s", action, d.config.InstanceID, code, message)
 	}
-	return fmt.Errorf("the EC2 request %s failed\n%w", action, &smithy.GenericAPIError{Code: code, Message: message})
+	return fmt.Errorf("the EC2 request %s failed.\n%w", action, &smithy.GenericAPIError{Code: code, Message: message})
+}
+
+// unwrapSDKError returns the cause of a failed request without the text of the SDK, which includes a
+// status code and a request ID even if there was no response.
+func unwrapSDKError(err error) error {
+	if unsent, ok := errors.AsType[*smithyhttp.RequestSendError](err); ok {
+		return unsent.Err
+	}
+	if canceled, ok := errors.AsType[*smithy.CanceledError](err); ok {
+		return canceled.Err
+	}
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
+		return response.Err
+	}
+	return errors.Unwrap(err)
 }
 
 func (d *Device) newNotFoundError() error {

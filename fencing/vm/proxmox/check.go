@@ -18,11 +18,7 @@ import (
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	d.current, d.location = nil, nil
 	probes := d.probeEndpoints(ctx, func(*endpoint) {})
-	var o observation
-	err := d.selectEndpoint(probes)
-	if err == nil {
-		o, err = d.observeVM(ctx)
-	}
+	o, skipped, err := d.observeThroughAnyNode(ctx, probes)
 	if err != nil {
 		ready, _ := fencing.NewReadiness(d.newReading(observation{state: fencing.PowerUnknown}), err)
 		checkEndpoints(&ready, probes, err)
@@ -38,6 +34,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.Placement.Hypervisor = d.location.Node
 	}
 	checkEndpoints(&ready, probes, nil)
+	for _, probe := range skipped {
+		warnOfUnusableNode(&ready, probe)
+	}
 	ready.AddError(d.current.checkPrivilege(ctx, "VM.PowerMgmt", fmt.Sprintf("/vms/%d", vmid)))
 	ready.AddError(o.checkStoppable(vmid))
 	// While HA is disarmed, the status reports no HA resource, but the list of guests still does.
@@ -60,6 +59,30 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	return ready, nil
 }
 
+// observeThroughAnyNode observes the VM through the first node with quorum that can reach the node
+// of the VM, as a power-off would. skipped lists the nodes that have failed before the last one.
+func (d *Device) observeThroughAnyNode(
+	ctx context.Context, probes []probeResult,
+) (o observation, skipped []probeResult, err error) {
+	isUntried := func(r probeResult) bool { return r.err == nil && !r.endpoint.hasFailed }
+	for {
+		if err = d.selectEndpoint(probes); err != nil {
+			return o, skipped, err
+		}
+		tried := d.current
+		o, err = d.observeVM(ctx)
+		isFinal := err == nil || errors.Is(err, fencing.ErrPermanent) || ctx.Err() != nil
+		if isFinal || !tried.hasFailed || !slices.ContainsFunc(probes, isUntried) {
+			return o, skipped, err
+		}
+		skipped = append(skipped, probeResult{endpoint: tried, err: err})
+	}
+}
+
+func warnOfUnusableNode(ready *fencing.Readiness, probe probeResult) {
+	ready.AddWarning("The node at %s cannot be used for fencing.\n%s", probe.endpoint.host, describeError(probe.err))
+}
+
 // checkEndpoints adds the problems of the configured nodes, except for an error that was reported.
 func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported error) {
 	var first *probeResult
@@ -67,8 +90,7 @@ func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported err
 		switch {
 		case probe.err != nil && errors.Is(reported, probe.err):
 		case probe.err != nil:
-			ready.AddWarning("The node at %s cannot be used for fencing.\n%s",
-				probe.endpoint.host, describeError(probe.err))
+			warnOfUnusableNode(ready, probe)
 		case first == nil:
 			first = &probe
 		case probe.membership.cluster != first.membership.cluster:

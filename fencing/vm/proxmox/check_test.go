@@ -171,3 +171,23 @@ func TestFindVMs(t *testing.T) {
 		must.Equal(t, errors.Is(err, fencing.ErrPermanent), false)
 	})
 }
+
+func TestCheckAvoidsANodeThatCannotForward(t *testing.T) {
+	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+		l.urls = []string{"pve3", "pve2"}
+		isCutOff := map[string]bool{"pve3": true}
+		l.beforeRequest = func(r *http.Request) int {
+			if isCutOff[r.Host] && strings.Contains(r.URL.Path, "/nodes/pve1/") {
+				return 595
+			}
+			return 0
+		}
+		ready := must.Get(l.newDevice().Check(t.Context()))(t)
+		expectOnly(t, ready.Errors, "")
+		expectOnly(t, ready.Warnings, "pve3 cannot reach the node of the VM")
+
+		isCutOff["pve2"] = true
+		ready, _ = l.newDevice().Check(t.Context())
+		expectOnly(t, ready.Errors, "pve2 cannot reach the node of the VM")
+	})
+}

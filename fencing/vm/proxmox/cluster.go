@@ -111,7 +111,7 @@ func combineProbeErrors(results []probeResult) error {
 	if permanent < 0 || temporary < 0 {
 		return results[0].err
 	}
-	return fmt.Errorf("%s\nIn addition, %w", describeError(results[permanent].err), results[temporary].err)
+	return fmt.Errorf("%s. In addition, %w", describeError(results[permanent].err), results[temporary].err)
 }
 
 // ensureEndpoint selects an endpoint unless one is selected. It does not wait for slow nodes.
