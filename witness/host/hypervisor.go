@@ -93,6 +93,23 @@ func (s *Inventory) isOtherHypervisor(h *HostState, device string) bool {
 	return h.Location.Hypervisor != "" && h.Location.Hypervisor != d.Hypervisor
 }
 
+// FenceHypervisors returns the hypervisors that the fencing levels of the host can power off.
+func (h *Host) FenceHypervisors(cfg Config) (names []string) {
+	for _, level := range h.FenceLevels() {
+		if name := h.LevelHypervisor(cfg, level); name != "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// DescribeHypervisorPowerOff returns the warning for an operator who is about to power off a VM that
+// has fencing levels for the given hypervisors.
+func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
+	return fmt.Sprintf("If the hypervisor of %s is unreachable, this can power off the whole hypervisor (%s) "+
+		"with all of its guests", hostName, strings.Join(hypervisors, " or "))
+}
+
 // checkHypervisorDevice rejects a device that names a hypervisor but cannot switch one.
 func (v *Validator) checkHypervisorDevice(path string, d *Device) {
 	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {

@@ -181,7 +181,7 @@
   example: 10s
 - key: devices[].settings(redfish).name
   text: The name under which the device appears in the result of a power-off.
-  default_text: derived from the other settings
+  default_text: the name of the device in the configuration
   example: rack4-db1
 
 - key: devices[].settings(redfish-outlet)
@@ -625,7 +625,7 @@
   example: "On-call engineer, extension 4711"
 - key: devices[].settings(manual).name
   text: The name under which the device appears in the result of a power-off.
-  default: manual
+  default_text: the name of the device in the configuration
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
@@ -652,7 +652,7 @@
   example: true
 - key: devices[].settings(watchdog).name
   text: The name under which the device appears in the result of a power-off.
-  default: watchdog
+  default_text: the name of the device in the configuration
   example: db1-watchdog
 
 - key: clusters

@@ -3,6 +3,7 @@ package fence
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/quorate/quorate/fencing"
@@ -45,7 +46,10 @@ func (f *Fencer) openDevice(cfg *witness.Config, name string) fencing.Device {
 				"device %s, so it did not contact the device. Cause: %w", name, err))
 		}
 	}
-	dev, err := driver(settings)
+	// Every driver has the setting `name`, by which results refer to the device.
+	named := map[string]string{"name": name}
+	maps.Copy(named, settings)
+	dev, err := driver(named)
 	if err != nil {
 		return fencing.NewUnusableDevice(name, fmt.Errorf("the settings of device %s are invalid: %w", name, err))
 	}

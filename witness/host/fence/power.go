@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate/quorate/fencing"
@@ -95,6 +96,9 @@ func (f *Fencer) Execute(
 		res = fencing.Off(ctx, opened, f.Timing)
 	case cluster.ActionFenceOn:
 		res = fencing.On(ctx, opened, f.Timing)
+		if res.Outcome != fencing.Confirmed {
+			res.Reason = f.describeStoppedHypervisor(ctx, s, action.Host) + res.Reason
+		}
 	default:
 		return cluster.ActionResult{
 			Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown,
@@ -135,6 +139,9 @@ func (f *Fencer) Execute(
 	}
 	if action.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
 		watch.verifyPowerOff(ctx, s, spec, &res, &out)
+	}
+	if note := describeHypervisorCommands(s.Config, spec, res.Evidence.Devices); note != "" {
+		out.Reason = strings.TrimSuffix(out.Reason, ".") + ". " + note
 	}
 	return out
 }
