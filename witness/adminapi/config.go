@@ -52,4 +52,6 @@ type ConfigCheckResponse struct {
 	// Warnings lists, for a valid configuration, single points of failure for fencing, and DNS
 	// records whose target does not exist.
 	Warnings api.ConfigErrors `json:"warnings"`
+
+	UncheckedDevices []string `json:"unchecked_devices,omitempty" doc:"the fence devices whose requested test could not be completed; the warnings give the causes"`
 }

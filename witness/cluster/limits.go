@@ -32,7 +32,9 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, requested bool) (b
 	if requested {
 		limit = requestedFenceLimit
 	}
+	setting := "" // The limit of a host without a cluster cannot be configured.
 	if placement, ok := s.Placements[host]; ok {
+		setting = " (`fence_limit`)"
 		spec := s.Cluster(placement.Cluster).Spec
 		if spec.FenceLimit > 0 {
 			limit = spec.FenceLimit
@@ -52,8 +54,8 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, requested bool) (b
 		Rule:    "fence.rate",
 		Verdict: health.VerdictOf(ok),
 		Inputs:  fmt.Sprintf("offs=%d limit=%d window=%s", powerOffs, limit, window),
-		Text: fmt.Sprintf("%s was powered off %s in the last %s, and the limit is %d (`fence_limit`)",
-			host, textutil.FormatCount(powerOffs, "time"), window, limit),
+		Text: fmt.Sprintf("%s was powered off %s in the last %s, and the limit is %d%s",
+			host, textutil.FormatCount(powerOffs, "time"), window, limit, setting),
 	}
 }
 

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/internal/options"
@@ -136,7 +137,9 @@ func (a *API) validateConfig(ctx context.Context, in *validateInput) (adminapi.C
 	}
 	var testWarnings api.ConfigErrors
 	if in.Devices && isAdmin && a.opts.TestFenceDevices != nil {
-		out.Errors, testWarnings = a.testFenceDevices(ctx, doc, unsealed, base)
+		out.Errors, testWarnings, out.UncheckedDevices = a.testFenceDevices(ctx, doc, unsealed, base)
+	} else if in.Devices && !isAdmin {
+		testWarnings, out.UncheckedDevices = skipFenceDeviceTests(doc, in.File)
 	}
 	if in.Receivers && isAdmin && a.opts.Receivers != nil {
 		errs, more := a.probeReceivers(ctx, doc, unsealed, base)
@@ -190,7 +193,7 @@ func withoutFiles(checks manifest.Checks) manifest.Checks {
 // attention.
 func (a *API) testFenceDevices(
 	ctx context.Context, doc *manifest.Manifest, cfg, base *witness.Config,
-) (errs, warnings api.ConfigErrors) {
+) (errs, warnings api.ConfigErrors, unchecked []string) {
 	names := make([]string, 0, len(doc.Config.Devices))
 	for i := range doc.Config.Devices {
 		names = append(names, doc.Config.Devices[i].Name)
@@ -226,5 +229,24 @@ func (a *API) testFenceDevices(
 		}
 		return texts
 	})
-	return errs, warnings
+	unchecked = slices.DeleteFunc(names, func(name string) bool {
+		return found[name].Definitive || len(found[name].Errors) == 0
+	})
+	return errs, warnings, unchecked
+}
+
+// skipFenceDeviceTests returns the devices of a file whose test the caller may not request, and a
+// warning that says so.
+func skipFenceDeviceTests(doc *manifest.Manifest, file string) (warnings api.ConfigErrors, unchecked []string) {
+	for i := range doc.Config.Devices {
+		if d := &doc.Config.Devices[i]; !d.IsPassive() {
+			unchecked = append(unchecked, d.Name)
+		}
+	}
+	if len(unchecked) > 0 {
+		warnings = append(warnings, api.ConfigError{
+			File: file, Message: "the fence devices were not tested, because that requires the admin role",
+		})
+	}
+	return warnings, unchecked
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/message"
 )
 
@@ -83,7 +84,7 @@ func (a *API) requestFence(ctx context.Context, in *fenceRequestInput) (*request
 		RequestOutcome: api.RequestOutcome{Effect: api.EffectNone},
 		Request:        apiconv.Request(&r),
 		Preview:        apiconv.Preview(&verdict),
-		DryRunSummary:  summarizeDryRun(&v, &verdict),
+		DryRunSummary:  summarizeDryRun(&v, &verdict) + describeHypervisorRisk(v.State.Config, &r),
 	}}, nil
 }
 
@@ -148,6 +149,20 @@ func summarizeDryRun(v *witness.View, verdict *cluster.Verdict) string {
 		return fmt.Sprintf("the %s of %s would be executed by %s", message.ActionName(item.Kind), item.Host, by)
 	}
 	return verdict.Summary
+}
+
+// describeHypervisorRisk returns a sentence for the end of the summary of a dry run if the request
+// can power off a hypervisor, and "" otherwise.
+func describeHypervisorRisk(cfg *witness.Config, r *cluster.Request) string {
+	spec := cfg.Host(r.Host)
+	if spec == nil || r.Kind == cluster.RequestFenceOn {
+		return ""
+	}
+	hypervisors := spec.FenceHypervisors(cfg)
+	if len(hypervisors) == 0 {
+		return ""
+	}
+	return ". " + host.DescribeHypervisorPowerOff(r.Host, hypervisors)
 }
 
 // toStoredRequest converts a fencing request from the API type to the type of the state machine.

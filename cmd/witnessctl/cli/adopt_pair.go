@@ -226,6 +226,11 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 		p.hosts[i] = newPairHost(o.pair.ssh, destination, request)
 		p.report.Hosts = append(p.report.Hosts, &p.hosts[i].report)
 	}
+	if o.vm.platformFile != "" {
+		p.report.Warnf("The watchdog of a VM does not count as fencing unless the cluster has " +
+			"`guest_watchdog: assume`. That setting risks split-brain if the VM is paused and later resumed " +
+			"(docs/guides/virtual-machines.md).")
+	}
 	return p, nil
 }
 

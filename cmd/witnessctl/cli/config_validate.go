@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
@@ -143,9 +144,7 @@ func (a *app) validateConfig(c *cobra.Command) action {
 			Changes: []manifest.Change{},
 			Losses:  []host.Loss{},
 		}
-		conclusion := "Use --online to also check the files against the current configuration and the running clusters."
 		if online {
-			conclusion = "The witnesses would accept this configuration."
 			err = a.validateOnline(ctx, source, &checked)
 		} else {
 			err = validateOffline(source)
@@ -155,7 +154,8 @@ func (a *app) validateConfig(c *cobra.Command) action {
 			return err
 		}
 		return a.print(checked, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is valid. %s\n", strings.Join(mapSlice(files, displayFileName), ", "), conclusion)
+			fmt.Fprintf(w, "%s %s\n", strings.Join(mapSlice(files, displayFileName), ", "),
+				summarizeValidation(&checked, online))
 			for _, f := range checked.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", f)
 			}
@@ -165,6 +165,23 @@ func (a *app) validateConfig(c *cobra.Command) action {
 			}
 		})
 	}
+}
+
+// summarizeValidation returns the text that follows the names of the files in the result for a valid
+// configuration.
+func summarizeValidation(checked *adminapi.ConfigCheckResponse, online bool) string {
+	switch unchecked := checked.UncheckedDevices; {
+	case !online:
+		return "is valid. " +
+			"Use --online to also check the files against the current configuration and the running clusters."
+	case len(unchecked) > 0:
+		return fmt.Sprintf("is valid, but %s could not be checked (%s). "+
+			"The witnesses would accept this configuration, but fencing may not work.",
+			formatCount(len(unchecked), "fence device"), textutil.JoinFirst(unchecked, maxUntestedListed))
+	case len(checked.Warnings) > 0:
+		return "is valid. The witnesses would accept this configuration despite the warnings below."
+	}
+	return "is valid. The witnesses would accept this configuration."
 }
 
 // validateOffline validates the files as a complete configuration, without contacting a witness.

@@ -136,7 +136,13 @@ not started. The exit code is 0 only if the request was canceled before it chang
 				complete: a.hostNames,
 				flags:    a.showFenceHistory,
 				short:    "List past power actions with their requester, reason and result",
-				example:  "  witnessctl fence history\n  witnessctl fence history db1 -o json",
+				long: `List past power actions with their requester, reason and result.
+
+The outcome "unconfirmed" means that the host may be on or off. The words "not carried out"
+mean that no fence device has executed the command, for example because the devices were
+unreachable or the request was canceled. In JSON and YAML output, the outcome of an action
+that was not carried out is "refused", and that of any other unconfirmed action is "unknown".`,
+				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{
 				use:      "test HOST",
@@ -238,7 +244,7 @@ func writeFences(w io.Writer, body *adminapi.FencesBody) {
 		}
 		evidence := formatEvidence(act)
 		executor := orDash(act.ExecutedBy)
-		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), evidence, executor, duration, orDash(act.Reason))
+		t.add(act.ID, act.Kind, act.Host, formatActionOutcome(act), evidence, executor, duration, orDash(act.Reason))
 	}
 	t.write(w)
 }
@@ -263,7 +269,7 @@ func writeFenceHistory(w io.Writer, body *api.FenceHistoryBody) {
 		}
 		evidence := formatEvidence(act)
 		rule, reason := orDash(act.Rule), orDash(act.DecisionReason)
-		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), evidence, requester, approvers, rule, reason)
+		t.add(act.ID, act.Kind, act.Host, formatActionOutcome(act), evidence, requester, approvers, rule, reason)
 	}
 	t.write(w)
 }
@@ -275,6 +281,20 @@ func (a *app) showFenceHistory(c *cobra.Command) action {
 		params := buildQuery("limit", strconv.Itoa(*limit), "host", optionalArg(args, 0))
 		return sendAndPrint(ctx, a, getCall("/v1/fences/history", params), writeFenceHistory)
 	}
+}
+
+// formatActionOutcome returns the outcome of a power action in the words of the commands and the
+// events. It avoids "refused", which in their output means that a safety rule forbids a request.
+func formatActionOutcome(act *api.Action) string {
+	switch {
+	case act.Outcome == api.OutcomeUnknown:
+		return "unconfirmed"
+	case act.Outcome != api.OutcomeRefused:
+		return act.Outcome
+	case act.ExecutedBy == "": // The action was withdrawn before a witness reported a result.
+		return "not carried out"
+	}
+	return "unconfirmed (not carried out)"
 }
 
 // formatEvidence returns the kind of evidence that confirmed a power-off. It returns a dash for a
@@ -320,6 +340,7 @@ func formatMeasuredSeconds(seconds float64) string {
 // cannot use, and devices that may control another machine. It also prints warnings about single
 // points of failure, and the untested devices.
 func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
+	printed := map[string]bool{} // Hosts that share a device or a hypervisor have the same warnings.
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
 		var unusable groupedMessages
@@ -339,7 +360,10 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 			}
 		}
 		for _, text := range h.Warnings {
-			fmt.Fprintf(w, "? %s\n", text)
+			if !printed[text] {
+				printed[text] = true
+				fmt.Fprintf(w, "? %s\n", text)
+			}
 		}
 	}
 	if untested := listUntestedDevices(b); len(untested) > 0 {

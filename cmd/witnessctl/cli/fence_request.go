@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/message"
 )
 
@@ -55,9 +57,18 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 			request.IdempotencyKey = options.idempotencyKey()
 			request.Override = options.override
 			request.Timeout = formatOptionalDuration(*startTimeout)
-			return a.submitRequest(ctx, options, "/v1/fences", request)
+			return withOverrideAdvice(a.submitRequest(ctx, options, "/v1/fences", request))
 		}
 	}
+}
+
+// withOverrideAdvice adds the next step to the error of a request that a rate limit has refused. It
+// returns any other error, and nil, unchanged.
+func withOverrideAdvice(err error) error {
+	if refusal, ok := errors.AsType[*api.Error](err); ok && isRateLimit(refusal.Rule) {
+		return fmt.Errorf("%w. To proceed anyway, add `--override %s`", err, refusal.Rule)
+	}
+	return err
 }
 
 // writePreview prints the result of each safety rule in a dry run.
@@ -112,12 +123,12 @@ func (a *app) closeRequest(verb string) action {
 
 // confirmPowerOff describes the effect of a power-off, and returns an error unless the operator
 // types the name of the host.
-func (a *app) confirmPowerOff(ctx context.Context, host string) error {
+func (a *app) confirmPowerOff(ctx context.Context, hostName string) error {
 	if !isTerminal(a.stdin) {
 		return fmt.Errorf("this command cuts the power of %s immediately. "+
-			"There is no terminal to ask for confirmation, so add --yes", host)
+			"There is no terminal to ask for confirmation, so add --yes", hostName)
 	}
-	body, err := a.fetchFences(ctx, host)
+	body, err := a.fetchFences(ctx, hostName)
 	if err != nil {
 		return err
 	}
@@ -125,16 +136,26 @@ func (a *app) confirmPowerOff(ctx context.Context, host string) error {
 	if h := body.Hosts[0]; h.Member != "" {
 		usage = fmt.Sprintf("The host runs member %s of cluster %s", h.Member, h.Cluster)
 	}
+	var hypervisors []string
+	for _, d := range body.Hosts[0].Devices {
+		if d.Hypervisor != "" && !slices.Contains(hypervisors, d.Hypervisor) {
+			hypervisors = append(hypervisors, d.Hypervisor)
+		}
+	}
+	if len(hypervisors) > 0 {
+		usage += ".\n" + host.DescribeHypervisorPowerOff(hostName, hypervisors)
+	}
 	fmt.Fprintf(a.err,
 		"This cuts the power of %s immediately, without a shutdown. %s.\nType the name of the host to continue: ",
-		host, usage)
+		hostName, usage)
 	line, err := a.readLine()
 	if err != nil && line == "" {
 		fmt.Fprintln(a.err) // The error must not appear on the line of the prompt.
 		return fmt.Errorf("no host name was entered, so nothing was changed. Reading from the terminal failed: %w", err)
 	}
-	if got := strings.TrimSpace(line); got != host {
-		return fmt.Errorf("the host name does not match, so nothing was changed. You typed %q instead of %q", got, host)
+	if got := strings.TrimSpace(line); got != hostName {
+		return fmt.Errorf("the host name does not match, so nothing was changed. You typed %q instead of %q",
+			got, hostName)
 	}
 	return nil
 }

@@ -159,7 +159,7 @@ func TestPlacementAndSynchronousFailover(t *testing.T) {
 	e.vms[0].Pause()
 	e.cutOffHypervisor(t)
 	e.waitForFailover(t, "Details: sync-replication")
-	e.waitForOutput(t, "fence history db1", "db1 | refused")
+	e.waitForOutput(t, "fence history db1", "db1 | unconfirmed (not carried out)")
 	must.Equal(t, isRunning(e.vms[0]), true, "the paused VM can still resume")
 
 	e.platform.SetCondition("pve1", fakeproxmox.Healthy)
