@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -23,7 +24,8 @@ type HostCheck struct {
 	Location host.Location
 
 	// isInconclusive is true if the host was alive after an Off reading, but a device has changed
-	// its state since that reading. Only another check can tell whether a device is wrong.
+	// its state since that reading. Only another check can tell whether a device is wrong. It is
+	// also true if a second reading has not confirmed that a fenced host is on.
 	isInconclusive bool
 	// poweredOn holds the observation that the host has power although it is recorded as off, if any.
 	poweredOn []host.Observation
@@ -99,10 +101,16 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 		}
 	}
 	out.addLocation(s.Config, spec, res.Devices)
-	out.poweredOn = observePoweredOn(s, spec, res.Devices)
-	f.compareWithLiveness(ctx, s, &out, func() bool {
-		return out.wasPoweredOnBy(fencing.Check(f.restrictAddresses(ctx), opened, f.Timing).Devices)
-	})
+	readAgain := func() []fencing.DeviceState {
+		return fencing.Check(f.restrictAddresses(ctx), opened, f.Timing).Devices
+	}
+	f.compareWithLiveness(ctx, s, &out, func() bool { return out.wasPoweredOnBy(readAgain()) })
+	if observePoweredOn(s, spec, res.Devices) != nil {
+		if retry.Sleep(ctx, poweredOnDelay) {
+			out.poweredOn = observePoweredOn(s, spec, readAgain())
+		}
+		out.isInconclusive = out.isInconclusive || out.poweredOn == nil
+	}
 	return out, nil
 }
 

@@ -2,11 +2,16 @@ package fence
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/host"
 )
+
+// poweredOnDelay is the time between the two readings that withdraw the record that a host is off.
+// One reading may come from an outdated cache, and a later Off reading does not restore the record.
+const poweredOnDelay = 3 * time.Second
 
 // observePoweredOn returns an observation if the host is recorded as off, but the readings of its
 // devices show that it has power. s is the state from before those readings, which are in the order
@@ -14,7 +19,8 @@ import (
 //
 // Invariant: a host is not shown as off, and no promotion relies on that, after a check has found it
 // on. The readings are ignored while a whole fencing level reads Off. A level that has failed keeps
-// reading On, and would otherwise withdraw every confirmation of the next level.
+// reading On, and would otherwise withdraw every confirmation of the next level. For the same
+// reason, a device that has failed to switch is ignored while another device cannot be read.
 func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.DeviceState) []host.Observation {
 	recorded := s.Host(spec.Name)
 	if !recorded.IsOff() {
@@ -22,6 +28,7 @@ func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.Device
 	}
 	var items []host.Observation
 	isLevelOff := map[int]bool{}
+	isAnyUnreadable := slices.ContainsFunc(states, func(d fencing.DeviceState) bool { return d.Error != "" })
 	for i, step := range sortedSteps(spec) {
 		state := &states[i]
 		isOtherMachine := spec.LevelHypervisor(s.Config, step.Level) != "" ||
@@ -30,7 +37,11 @@ func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.Device
 		isOff := !isOtherMachine && state.Reading.State == fencing.PowerOff
 		isLevelOff[step.Level] = isOff && (wasOff || !isSeen)
 		trust := s.DeviceTrust(spec.Name, step.Device)
-		if !isOtherMachine && items == nil && contradictsEvidence(state, trust, recorded.Evidence) {
+		hasFailedToSwitch := slices.ContainsFunc(recorded.FencePaths, func(p host.FencePath) bool {
+			return p.Device == step.Device && p.FromAttempt
+		})
+		isIgnored := isOtherMachine || (hasFailedToSwitch && isAnyUnreadable)
+		if !isIgnored && items == nil && contradictsEvidence(state, trust, recorded.Evidence) {
 			items = []host.Observation{{
 				Host: spec.Name, Kind: host.SignalPoweredOn, Device: step.Device,
 				AfterFencedIndex: recorded.FencedIndex,
@@ -53,6 +64,8 @@ func contradictsEvidence(state *fencing.DeviceState, trust host.DeviceTrust, evi
 	switch {
 	case state.Error != "":
 		return false
+	case evidence == host.EvidenceSelfFenced:
+		return false // A watchdog resets the host, and leaves its power on.
 	case state.Reading.OffEvidence != fencing.EvidenceObservedOff:
 		// An outlet stays on when the host is powered off in another way.
 		return evidence == host.EvidenceFeedsOff && (isOn || slices.ContainsFunc(state.Reading.Parts, isPartOn))

@@ -70,6 +70,38 @@ func TestOnReadingFromBeforeThePowerOffWithdrawsNothing(t *testing.T) {
 	})
 }
 
+func TestOneOutdatedOnReadingWithdrawsNothing(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+		b := &bmc{state: fencing.PowerOn}
+		f := newSilentFencer(b)
+		fenceH3(t, node, f, cluster.RequestFenceOff)
+		b.set(func(b *bmc) { b.state = fencing.PowerOn })
+		time.AfterFunc(2*time.Second, func() { b.set(func(b *bmc) { b.state = fencing.PowerOff }) })
+		res := must.Get(f.Check(t.Context(), node.State(), "h3"))(t)
+		must.Equal(t, res.State, fencing.PowerOn)
+		must.Equal(t, len(res.poweredOn), 0)
+		must.Equal(t, res.isInconclusive, true)
+	})
+}
+
+func TestDeviceThatFailedToSwitchDoesNotContradictAnUnreadableLevel(t *testing.T) {
+	l := memlog.NewBootstrapped(t)
+	l.SetUpPatroni(t, cluster.FastFailoverOff)
+	spec := &host.Host{Name: "h3", Fence: []host.FenceStep{{Level: 1, Device: "bmc"}, {Level: 2, Device: "pdu"}}}
+	isWithdrawn := func(hasFailed bool, pdu fencing.DeviceState) bool {
+		s := new(*l.State())
+		host.Tx{State: &s.Inventory}.SetHost(&host.HostState{
+			Name: "h3", Fenced: true, FencedIndex: 1, Evidence: host.EvidenceFeedsOff,
+			FencePaths: []host.FencePath{{Device: "bmc", Witness: "w1", FromAttempt: hasFailed}},
+		})
+		on := fencing.Reading{State: fencing.PowerOn, OffEvidence: fencing.EvidenceObservedOff}
+		return observePoweredOn(s, spec, []fencing.DeviceState{{Reading: on}, pdu}) != nil
+	}
+	must.Equal(t, isWithdrawn(true, fencing.DeviceState{Error: "timeout"}), false)
+	must.Equal(t, isWithdrawn(false, fencing.DeviceState{Error: "timeout"}), true)
+	must.Equal(t, isWithdrawn(true, fencing.DeviceState{Reading: fencing.Reading{State: fencing.PowerOn}}), true)
+}
+
 // fixedDevice always returns the same reading, and stores the history that it is given.
 type fixedDevice struct {
 	*bmc
@@ -100,6 +132,7 @@ func TestWhichReadingsContradictAPowerOff(t *testing.T) {
 		"the host has not booted":        {host.EvidenceFeedsOff, off, on, host.DeviceTrust{}, true},
 		"the BMC has failed to switch":   {host.EvidenceFeedsOff, on, off, host.DeviceTrust{}, true},
 		"a wrong BMC is off":             {host.EvidenceFeedsOff, off, on, host.DeviceTrust{WrongReason: "x"}, false},
+		"a watchdog has reset the host":  {host.EvidenceSelfFenced, on, on, host.DeviceTrust{FollowsHost: true}, true},
 		"an operator and untested BMC":   {host.EvidenceOperator, on, on, host.DeviceTrust{}, true},
 		"an operator and the tested BMC": {host.EvidenceOperator, on, on, host.DeviceTrust{FollowsHost: true}, false},
 	} {
