@@ -231,7 +231,8 @@ func (s *Inventory) WrongDeviceReason(host string, paths []Observation) message.
 }
 
 // dropOutdatedTrust drops the trust records of devices that a host no longer uses, or that switch
-// something else than in the previous configuration.
+// something else than in the previous configuration. A renamed device keeps its unfinished
+// power-off.
 func (tx Tx) dropOutdatedTrust(before Config) {
 	for name, h := range tx.State.hosts.All() {
 		spec := tx.State.hostSpec[name]
@@ -248,6 +249,7 @@ func (tx Tx) dropOutdatedTrust(before Config) {
 		next := *h
 		next.Trust = kept
 		tx.SetHost(&next)
+		tx.copyUnfinishedStops(before, h)
 	}
 }
 

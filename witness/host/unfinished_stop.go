@@ -10,8 +10,25 @@ const SignalUnfinishedStop = "unfinished-stop"
 // libvirt gives up on a VM whose storage is blocked, and then reports it as shut off. The record is
 // replicated because the retry may run on any witness, and would otherwise confirm that VM.
 func (tx Tx) ObserveUnfinishedStop(item Observation) {
-	if tx.State.hostSpec[item.Host].usesDevice(item.Device) {
+	spec := tx.State.hostSpec[item.Host]
+	if spec.usesDevice(item.Device) {
 		tx.setUnfinishedStop(item.Host, item.Device, item.Detail)
+	} else if vm := spec.VMDevice(tx.State.Config); vm != nil && item.Detail != "" {
+		// The device may have been renamed during the power-off.
+		tx.setUnfinishedStop(item.Host, vm.Name, item.Detail)
+	}
+}
+
+// copyUnfinishedStops passes each unfinished power-off to the host's devices that control the same
+// VM under another name. before is the previous configuration.
+func (tx Tx) copyUnfinishedStops(before Config, old *HostState) {
+	for _, stop := range old.unfinishedStops() {
+		for _, step := range tx.State.hostSpec[old.Name].Fence {
+			isSameVM := switchesSameTarget(before.Device(stop.Device), tx.State.Config.Device(step.Device))
+			if isSameVM && tx.State.DeviceTrust(old.Name, step.Device).UnfinishedStop == "" {
+				tx.setUnfinishedStop(old.Name, step.Device, stop.UnfinishedStop)
+			}
+		}
 	}
 }
 

@@ -114,7 +114,7 @@ func (d *Device) findOnlyUnreachable(s survey) string {
 			return ""
 		}
 	}
-	if len(unreachable) != 1 {
+	if len(unreachable) != 1 || len(d.stalledUnlisted) > 0 {
 		return ""
 	}
 	name, _, _ := net.SplitHostPort(unreachable[0].Address) // A local socket has no address and no name.

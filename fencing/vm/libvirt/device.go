@@ -33,6 +33,9 @@ type Device struct {
 	// knows may be running on a hypervisor that is missing from the settings.
 	destroyed bool
 	history   fencing.VMHistory
+	// stalledUnlisted holds the labels of hypervisors that have an unfinished stop, but are no longer
+	// in the settings under that label. No reading can show that such a stop has finished.
+	stalledUnlisted []string
 }
 
 var _ vm.Device = (*Device)(nil)

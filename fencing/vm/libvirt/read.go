@@ -205,6 +205,10 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 		states = append(states, state)
 		descriptions = append(descriptions, h.Label+": "+description)
 	}
+	for _, label := range d.stalledUnlisted {
+		states = append(states, fencing.PowerUnknown)
+		stalledOn = append(stalledOn, label)
+	}
 	reading.Raw = strings.Join(descriptions, ", ")
 	if len(stalledOn) > 0 { // This comes first, because the evidence shortens the text.
 		reading.Raw = "QEMU may have survived SIGKILL on " + strings.Join(stalledOn, ", ") + ". " + reading.Raw

@@ -36,7 +36,7 @@ var _ fencing.StopTracker = (*Device)(nil)
 
 // UnfinishedStop implements [fencing.StopTracker]. It returns the labels of hypervisors.
 func (d *Device) UnfinishedStop() string {
-	var labels []string
+	labels := slices.Clone(d.stalledUnlisted)
 	for _, h := range d.hypervisors {
 		if h.stalled || !h.stoppingSince.IsZero() {
 			labels = append(labels, h.Label)
@@ -47,9 +47,17 @@ func (d *Device) UnfinishedStop() string {
 
 // RecallUnfinishedStop implements [fencing.StopTracker].
 func (d *Device) RecallUnfinishedStop(places string) {
-	labels := strings.Split(places, labelSeparator)
-	for _, h := range d.hypervisors {
-		h.stalled = h.stalled || slices.Contains(labels, h.Label)
+	for label := range strings.SplitSeq(places, labelSeparator) {
+		isListed := false
+		for _, h := range d.hypervisors {
+			if h.Label == label {
+				h.stalled = true
+				isListed = true
+			}
+		}
+		if label != "" && !isListed && !slices.Contains(d.stalledUnlisted, label) {
+			d.stalledUnlisted = append(d.stalledUnlisted, label)
+		}
 	}
 }
 

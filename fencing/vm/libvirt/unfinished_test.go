@@ -115,3 +115,19 @@ func TestRetryConfirmsAPowerOffThatHasCertainlyFinished(t *testing.T) {
 		})
 	}
 }
+
+func TestUnfinishedStopOutlastsAChangeOfTheHypervisorsAddress(t *testing.T) {
+	runWithFixture(t, func(t *testing.T, f *fixture) {
+		history := fencing.History{UnfinishedStop: "192.0.2.1"}
+		for range 2 {
+			must.Contain(t, f.retryPowerOff(t, &history).Reason, "QEMU may have survived SIGKILL on 192.0.2.1")
+			must.Equal(t, history.UnfinishedStop, "192.0.2.1")
+		}
+
+		f.hv1.Partition(time.Minute)
+		device := f.openDevice(f.Hosts...)
+		device.RecallUnfinishedStop(history.UnfinishedStop)
+		readiness, _ := device.Check(t.Context())
+		must.Equal(t, readiness.UnreachableHypervisor, "")
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -62,6 +63,39 @@ func TestUnfinishedStopSurvivesARestore(t *testing.T) {
 	l.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{tested, unfinishedOnKVM1}})
 	l.MustApply(l.RestoreCommand("w1"))
 	must.Equal(t, l.State().DeviceTrust("h3", "bmc"), host.DeviceTrust{Device: "bmc", UnfinishedStop: "kvm1"})
+}
+
+func TestUnfinishedStopFollowsARenamedDevice(t *testing.T) {
+	for name, c := range map[string]struct {
+		uuid, want     string
+		isReportedLate bool
+	}{
+		"the same VM":                  {"h2", "kvm2", false},
+		"renamed during the power-off": {"h2", "kvm2", true},
+		"another VM":                   {"other", "", false},
+	} {
+		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+			newPlatform(t, node)
+			report := host.Observe{Witness: "w1", Items: []host.Observation{
+				{Host: "h2", Kind: host.SignalUnfinishedStop, Device: "vm2", Detail: "kvm2"},
+			}}
+			if !c.isReportedLate {
+				node.Must(t, report)
+			}
+			cfg := *node.State().Config
+			cfg.Devices = slices.Clone(cfg.Devices)
+			cfg.Devices[2] = host.Device{
+				Name: "renamed", Driver: "libvirt", Settings: map[string]string{"uuid": c.uuid, "url": uris},
+			}
+			cfg.Hosts = slices.Clone(cfg.Hosts)
+			cfg.Hosts[1].Fence = []host.FenceStep{{Level: 1, Device: "renamed"}}
+			node.Must(t, witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}})
+			if c.isReportedLate {
+				node.Must(t, report)
+			}
+			must.Equal(t, node.State().DeviceTrust("h2", "renamed").UnfinishedStop, c.want, name)
+		})
+	}
 }
 
 func TestUnfinishedStopReachesTheRetryOnAnotherWitness(t *testing.T) {
