@@ -36,12 +36,11 @@ func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.Device
 		wasOff, isSeen := isLevelOff[step.Level]
 		isOff := !isOtherMachine && state.Reading.State == fencing.PowerOff
 		isLevelOff[step.Level] = isOff && (wasOff || !isSeen)
-		trust := s.DeviceTrust(spec.Name, step.Device)
 		hasFailedToSwitch := slices.ContainsFunc(recorded.FencePaths, func(p host.FencePath) bool {
 			return p.Device == step.Device && p.FromAttempt
 		})
 		isIgnored := isOtherMachine || (hasFailedToSwitch && isAnyUnreadable)
-		if !isIgnored && items == nil && contradictsEvidence(state, trust, recorded.Evidence) {
+		if !isIgnored && items == nil && contradictsEvidence(state, recorded.Evidence) {
 			items = []host.Observation{{
 				Host: spec.Name, Kind: host.SignalPoweredOn, Device: step.Device,
 				AfterFencedIndex: recorded.FencedIndex,
@@ -58,7 +57,7 @@ func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.Device
 
 // contradictsEvidence reports whether the reading of one device contradicts the evidence that its
 // host is off.
-func contradictsEvidence(state *fencing.DeviceState, trust host.DeviceTrust, evidence host.Evidence) bool {
+func contradictsEvidence(state *fencing.DeviceState, evidence host.Evidence) bool {
 	isOn := state.Reading.State == fencing.PowerOn
 	isPartOn := func(part fencing.PartReading) bool { return part.State == fencing.PowerOn }
 	switch {
@@ -66,12 +65,13 @@ func contradictsEvidence(state *fencing.DeviceState, trust host.DeviceTrust, evi
 		return false
 	case evidence == host.EvidenceSelfFenced:
 		return false // A watchdog resets the host, and leaves its power on.
+	case evidence == host.EvidenceOperator:
+		// The confirmation is the last way to continue a failover. The operator may have stopped only
+		// the service, or may be overruling a device that is stuck at On.
+		return false
 	case state.Reading.OffEvidence != fencing.EvidenceObservedOff:
 		// An outlet stays on when the host is powered off in another way.
 		return evidence == host.EvidenceFeedsOff && (isOn || slices.ContainsFunc(state.Reading.Parts, isPartOn))
-	case evidence == host.EvidenceOperator:
-		// An operator must be able to overrule a device that may control another machine.
-		return isOn && trust.FollowsHost
 	}
 	return isOn
 }

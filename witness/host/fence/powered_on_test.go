@@ -134,7 +134,7 @@ func TestWhichReadingsContradictAPowerOff(t *testing.T) {
 		"a wrong BMC is off":             {host.EvidenceFeedsOff, off, on, host.DeviceTrust{WrongReason: "x"}, false},
 		"a watchdog has reset the host":  {host.EvidenceSelfFenced, on, on, host.DeviceTrust{FollowsHost: true}, true},
 		"an operator and untested BMC":   {host.EvidenceOperator, on, on, host.DeviceTrust{}, true},
-		"an operator and the tested BMC": {host.EvidenceOperator, on, on, host.DeviceTrust{FollowsHost: true}, false},
+		"an operator and the tested BMC": {host.EvidenceOperator, on, on, host.DeviceTrust{FollowsHost: true}, true},
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 			cfg := *node.State().Config
