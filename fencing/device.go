@@ -219,8 +219,8 @@ type Readiness struct {
 	Errors []string `json:"errors,omitempty"`
 	// Warnings lists the problems that deserve attention. Off is still tried.
 	Warnings []string `json:"warnings,omitempty"`
-	// Unverified lists the requirements that only a real power-off can test. They never go away, so
-	// they are shown when a configuration is validated, and not after routine checks.
+	// Unverified lists the requirements that only a real power-off can test. No check can clear them,
+	// so they are shown only when a configuration is validated.
 	Unverified []string `json:"unverified,omitempty"`
 	// HostName is the name that the machine has reported to its BMC, if the settings do not
 	// identify the machine.

@@ -44,9 +44,9 @@ type History struct {
 	UnfinishedStop string
 }
 
-// StopTracker is a [Device] that can give up on a power-off and then report Off, although the host
-// can still write. Only an attempt that has seen the slow power-off can tell, so each attempt passes
-// that knowledge to the next one.
+// StopTracker is a [Device] that can give up on a power-off and then report Off, although the host can
+// still write. Only an attempt that has seen the slow power-off knows that Off may be false, so each
+// attempt passes that knowledge to the next one.
 type StopTracker interface {
 	Device
 	// UnfinishedStop names the places, such as hypervisors, at which a power-off was not seen to

@@ -55,7 +55,7 @@ func (op *operation) runOffLevel(ctx context.Context, number int, remaining []Le
 }
 
 // recordSlowRuns sets op.slowOffTimeout if the deadline of ctx has interrupted a device that has
-// received the command and allows itself more time than a whole operation.
+// received the command, and whose own timeout is longer than that of a whole operation.
 func (op *operation) recordSlowRuns(ctx context.Context, runs []*deviceRun) {
 	if !isPastDeadline(ctx) {
 		return

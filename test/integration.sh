@@ -158,7 +158,7 @@ others) found=$others ;;
 *) found=$(find_packages "test/$suite") ;;
 esac
 
-# Each of these tests is a part of its own, and runs after all other parts, because their load would make it fail. The
+# Each of these tests runs alone after all other parts, because the load of those parts would make it fail. The
 # first two use all CPU cores and check that no lease expires. The emulated appliance needs a whole core.
 exclusive_tests='TestTenantsDoNotAffectFailover|TestManyLeases|TestAppliance'
 

@@ -53,5 +53,5 @@ type ConfigCheckResponse struct {
 	// records whose target does not exist.
 	Warnings api.ConfigErrors `json:"warnings"`
 
-	UncheckedDevices []string `json:"unchecked_devices,omitempty" doc:"the fence devices whose requested test could not be completed; the warnings give the causes"`
+	UncheckedDevices []string `json:"unchecked_devices,omitempty" doc:"the names of the fence devices that could not be checked; the warnings give the reasons"`
 }

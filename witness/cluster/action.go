@@ -79,8 +79,8 @@ type Action struct {
 
 	// ContinuedAt is when the executor last reported that a slow device needs more time, or 0.
 	ContinuedAt entry.Time `json:"continued,omitempty"`
-	// FirstPlannedAt is PlannedAt of the first action of a continued power-off, before any
-	// reassignment. It is valid only if ContinuedAt is set.
+	// FirstPlannedAt is when a repeated power-off was first planned, before any reassignment. It is
+	// valid only if ContinuedAt is set.
 	FirstPlannedAt entry.Time `json:"first_planned,omitempty"`
 }
 

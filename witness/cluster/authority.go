@@ -149,7 +149,8 @@ func (s *Registry) checkActionNotExpired(action *Action) error {
 		return errors.New(absence.String() + " after the request was made, so the request has expired. " +
 			"Repeat it if it is still needed")
 	}
-	// A continued power-off has started in time, so the request's timeout no longer applies.
+	// The first attempt of a repeated power-off has started in time, so the request's timeout no
+	// longer applies.
 	if action.ContinuedAt != 0 {
 		return s.checkMayRepeat(action)
 	}

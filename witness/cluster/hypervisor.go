@@ -104,9 +104,9 @@ func (v View) canUseHypervisorLevel(f *Failure, spec *host.Host, level int, firs
 // FailoverNeedsPowerOff reports whether a failover of the cluster cannot continue until the named
 // host is confirmed off. That is the case while the primary on that host awaits fencing.
 //
-// It is also the case if that primary was released on other evidence, but the evidence allows the
-// promotion of no eligible member. The evidence first gets time to become complete, for example
-// until the witnesses have seen the synchronous standbys stop replicating.
+// It is also the case if that primary was released on other evidence, but that evidence is not enough
+// to promote any eligible member. The evidence first gets time to become complete, for example until
+// the witnesses have seen the synchronous standbys stop replicating.
 func (v View) FailoverNeedsPowerOff(c *Cluster, hostName string) bool {
 	if c.awaitsFenceOf(hostName) {
 		return true

@@ -11,8 +11,9 @@ import (
 )
 
 // A cloud can need minutes to stop an instance, which is longer than an executor may work on an
-// action. A requested power-off then stays pending, so its executor makes another attempt. Its
-// requests keep running, and no conflicting power action can start in between.
+// action. A requested power-off then stays pending, so its executor makes another attempt. The
+// requests that wait for the power-off keep running, and no conflicting power action can start in
+// between.
 
 // maxSlowPowerOff is the age of a power-off after which no further attempt starts.
 const maxSlowPowerOff = 10 * time.Minute
@@ -28,8 +29,8 @@ func (a *Action) powerOffStart() entry.Time {
 	return a.PlannedAt
 }
 
-// inheritAttempts copies the record of the earlier attempts from the action that a replaces, which
-// may be nil. A reassignment must neither extend the time limit nor hide that a command was sent.
+// inheritAttempts copies the record of the earlier attempts from the replaced action, which may be
+// nil. A reassignment must neither extend the time limit nor hide that a command was sent.
 func (a *Action) inheritAttempts(replaced *Action) {
 	if replaced != nil {
 		a.ContinuedAt = replaced.ContinuedAt
@@ -64,8 +65,9 @@ func (s *Registry) checkMayRepeat(action *Action) error {
 
 // needsMoreTime reports whether a requested power-off stays pending after an unconfirmed attempt.
 //
-// That is never so while a failover waits for the host. A failover has its own retries, and it must
-// learn of the failed attempt, because its policy may allow it to continue on other evidence.
+// A power-off never stays pending while a failover waits for the host. A failover has its own retries,
+// and it must learn of the failed attempt, because its policy may allow it to continue on other
+// evidence.
 func (s *Registry) needsMoreTime(action *Action, result *ActionResult) bool {
 	request := s.Request(action.Request)
 	if request == nil || action.Kind != ActionFenceOff || result.Outcome != OutcomeUnknown {

@@ -84,8 +84,9 @@ func (tx Tx) ObserveLocation(witness string, item Observation) {
 	cluster, _, _ := tx.State.MemberOn(item.Host)
 	tx.emitMove(entry.Event{Cluster: cluster, Host: item.Host}, item.Host, h.Location, location)
 	h.Location = location
-	// No check could clear the record of a hypervisor that the VM has left. If the VM returns, the
-	// check that finds it there compares the device with the VM again.
+	// The trust record for the device of the VM's previous hypervisor is dropped, because no check
+	// could clear it. If the VM returns, the check that finds it there compares the device with the VM
+	// again.
 	h.Trust = slices.DeleteFunc(slices.Clone(h.Trust), func(t DeviceTrust) bool {
 		return tx.State.isOtherHypervisor(&h, t.Device)
 	})

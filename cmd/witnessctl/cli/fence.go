@@ -140,8 +140,10 @@ not started. The exit code is 0 only if the request was canceled before it chang
 
 The outcome "unconfirmed" means that the host may be on or off. The words "not carried out"
 mean that no fence device has executed the command, for example because the devices were
-unreachable or the request was canceled. In JSON and YAML output, the outcome of an action
-that was not carried out is "refused", and that of any other unconfirmed action is "unknown".`,
+unreachable or the request was canceled.
+
+JSON and YAML output shows "refused" for every action that was not carried out, and
+"unknown" for any other unconfirmed action.`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{
@@ -283,8 +285,8 @@ func (a *app) showFenceHistory(c *cobra.Command) action {
 	}
 }
 
-// formatActionOutcome returns the outcome of a power action in the words of the commands and the
-// events. It avoids "refused", which in their output means that a safety rule forbids a request.
+// formatActionOutcome returns the outcome of a power action as other commands and the events name it.
+// It avoids "refused", because in their output that word means that a safety rule forbids a request.
 func formatActionOutcome(act *api.Action) string {
 	switch {
 	case act.Outcome == api.OutcomeUnknown:

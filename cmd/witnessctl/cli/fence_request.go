@@ -257,7 +257,7 @@ func (a *app) awaitRequest(ctx context.Context, timeout time.Duration, body *adm
 		switch {
 		case err == nil:
 			*body = next
-			// Only a poll that has lasted for its full time returns a running request.
+			// A poll returns a request that is still running only after the poll has timed out.
 			if wait == longPollTimeout && next.Request.Status == cluster.StatusRunning {
 				a.printActionProgress(&next)
 			}

@@ -62,7 +62,7 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Close waits for delayed requests, which virtual time must outlast.
+// Close waits for delayed requests, so that they end before virtual time does.
 func (f *fixture) Close() { time.Sleep(time.Hour) }
 
 func (f *fixture) newDevice() *Device {

@@ -28,8 +28,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ctx, cancel := d.withCallTimeout(ctx)
 	defer cancel()
 	details := make([]domainDetails, len(d.hypervisors))
-	// The host names are read during the survey, because a hypervisor that is down uses up all time.
-	// libvirt resolves its host name, so the call can wait for DNS. The survey must not fail then.
+	// The host names are read during the survey, because no time is left afterwards if a hypervisor is
+	// down. libvirt resolves its host name, so the call can wait for DNS. The survey must not fail
+	// then.
 	hostnames := make([]string, len(d.hypervisors))
 	hostnameErrs := make([]error, len(d.hypervisors))
 	s := d.surveyHypervisors(ctx, func(i int) {
@@ -97,8 +98,9 @@ func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
 // findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,
 // if all others report that they do not have the VM active or saved. Otherwise it returns "".
 //
-// The witnesses may power that hypervisor off, and then count the VM as off. No other hypervisor
-// may therefore have an unfinished stop, and a daemon that only waits for the VM is not unreachable.
+// The witnesses may power that hypervisor off, and then count the VM as off. This is safe only if no
+// other hypervisor has an unfinished stop. A daemon that is only waiting for the VM does not count as
+// unreachable.
 func (d *Device) findOnlyUnreachable(s survey) string {
 	var unreachable []*hypervisor
 	for i, h := range d.hypervisors {

@@ -48,8 +48,9 @@ type hypervisor struct {
 
 	// stoppingSince is when the first destroy was sent whose completion has not been observed.
 	stoppingSince time.Time
-	// stalled is true if a destroy was not seen to complete within vm.LibvirtDestroyLimit. A write
-	// of the VM may then be pending, so this hypervisor does not count as off. See unfinished.go.
+	// stalled is true if a destroy was not seen to complete within vm.LibvirtDestroyLimit. A write of
+	// the VM may then be pending, so the VM does not count as off on this hypervisor. See
+	// unfinished.go.
 	stalled bool
 	// isVMLocked is true if the daemon has responded during the latest survey, but not about the VM.
 	isVMLocked bool

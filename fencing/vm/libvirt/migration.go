@@ -17,8 +17,9 @@ import (
 // evidence that the migration has led to a listed hypervisor. Otherwise the VM may still be running,
 // and a confirmation or a power-on would give its data a second writer.
 //
-// libvirt does not report the target of a migration. A target also forgets that it has run the VM
-// when its daemon restarts, or when a transient VM stops. The witnesses' history then has to show it.
+// libvirt does not report the target of a migration. A target also forgets that it has run the VM when
+// its daemon restarts, or when a transient VM stops. Only the witnesses' records can then identify the
+// target.
 
 // hasMigratedAway reports whether the last run of the VM on this hypervisor has ended in a migration.
 func (s domainStatus) hasMigratedAway() bool { return s.isShutOffAs(golibvirt.DomainShutoffMigrated) }
@@ -56,7 +57,7 @@ func (d *Device) checkMigration(ctx context.Context, s survey) error {
 	}
 	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. "+
 		"It has migrated away from %s, and no listed hypervisor is known to have received it. "+
-		"Add its hypervisor to `url`. If the VM runs nowhere, start it with `virsh start %s`, "+
+		"Add its hypervisor to `url`. If the VM is not running anywhere, start it with `virsh start %s`, "+
 		"or run `witnessctl fence confirm-off`", d.hypervisors[source].Label, d.vmName)
 }
 
@@ -71,8 +72,8 @@ func (d *Device) wasLastSeenOnTarget(ctx context.Context, s survey) (bool, error
 		}))
 	})
 	if err := errors.Join(errs...); err != nil {
-		return false, fmt.Errorf("the VM has migrated, and its target cannot be verified without the host names "+
-			"of the hypervisors.\n%w", err)
+		return false, fmt.Errorf("the VM may have migrated to a hypervisor that is not in `url`. "+
+			"That cannot be checked, because a listed hypervisor did not report its host name.\n%w", err)
 	}
 	// Several hypervisors may have the same name.
 	for i, status := range s.statuses {

@@ -231,8 +231,8 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 	return reading, nil
 }
 
-// explainPartialStop adds to the error of the hypervisors that have failed where the VM has been
-// stopped. It returns err unchanged if there is no such place.
+// explainPartialStop extends err, the error of the hypervisors that have failed, with the names of the
+// hypervisors that have stopped the VM. It returns err unchanged if none has.
 func (d *Device) explainPartialStop(s survey, err error) error {
 	var stoppedOn, failed []string
 	for i, h := range d.hypervisors {

@@ -20,8 +20,9 @@ import (
 // and reports exactly what it reports after a successful destroy. Newer versions keep reporting the
 // process, but also give up on it if the daemon restarts.
 //
-// Invariant: once a destroy has been slow on a hypervisor, "shut off" from that hypervisor counts
-// only with further evidence. That holds for retries too, which recall the slow destroy.
+// Invariant: once a destroy has been slow on a hypervisor, "shut off" from that hypervisor counts only
+// with further evidence. This also applies to retries, which learn of the slow destroy through
+// RecallUnfinishedStop.
 
 const (
 	// firstReliableVersion is libvirt 10.6, which watches a QEMU process that has survived SIGKILL,

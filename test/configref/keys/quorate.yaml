@@ -511,7 +511,7 @@
   default: 30s
   example: 1m
 - key: devices[].settings(agent).attempt_timeout
-  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. If a later fencing level can also power the host off, that level starts after at most 50 s. With a timeout above 75 s, a requested power-off is repeated until the timeout, for at most 10 minutes.
+  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. If a later fencing level can also power the host off, this device gets at most 50 s. If the timeout is above 75 s, the witnesses repeat a power-off that an operator has requested. They stop when the timeout expires, or after 10 minutes at most.
   default: 45s
   example: 55s
 - key: devices[].settings(agent).name

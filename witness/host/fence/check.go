@@ -200,12 +200,12 @@ func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []
 }
 
 // describeStoppedVM returns the warning for a VM that is off. Its device would confirm any power-off,
-// also if its settings miss the VM that really runs.
+// even if the settings are wrong and the host is still running.
 func describeStoppedVM(device *host.Device) string {
 	if device.Driver == "libvirt" {
 		return "the VM runs on no listed hypervisor. If it is running on another hypervisor, fencing would " +
 			"not stop it. In that case, add that hypervisor to `url`"
 	}
-	return "the VM is powered off. If the host is running, the settings identify another VM, and fencing would " +
+	return "the VM is powered off. If the host is running, this device controls another VM, and fencing would " +
 		"not stop the host. In that case, correct the ID of the VM"
 }

@@ -18,8 +18,8 @@ import (
 //
 // Invariant: a hypervisor is powered off only if every other available witness has made that report
 // since the power-off was decided. Otherwise one witness with a broken network path would stop all
-// guests, although another witness could stop only the VM. The witnesses take turns in executing
-// the attempts, so that witness executes one of the next.
+// guests, although another witness could stop only the VM. The witnesses take turns, so a witness that
+// can reach the hypervisor soon gets an attempt.
 //
 // The executor must also be in contact with a majority of the witnesses. To an isolated executor,
 // all other witnesses seem to be down, so it would not wait for any report.
@@ -88,7 +88,8 @@ func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 			v.Self(), hypervisor)
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
-		return fmt.Errorf("hypervisor %s may still be reachable from witness %s, which could then fence only %s",
+		return fmt.Errorf("hypervisor %s may still be reachable from witness %s, "+
+			"which could power off just the VM %s",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}
 	return nil

@@ -163,9 +163,10 @@ func (g *hypervisorGuard) checkGuestsSilent(ctx context.Context, hypervisor stri
 // findPossibleGuests returns the hosts that may run on the hypervisor. The related hosts are the VM,
 // the other VMs of its clusters, and the hosts that were last seen on the hypervisor.
 //
-// The others have the same driver as the VM, and may have migrated there since their last check.
-// At most maxMigrationChecks are returned, first those whose settings name the hypervisor or the
-// same platform. The rest is not ruled out, because settings can name a server in different ways.
+// The others have the same driver as the VM, and may have migrated there since their last check. At
+// most maxMigrationChecks are returned, first those whose settings name the hypervisor or the same
+// platform. Hosts with other settings are included too, because settings can name a server in
+// different ways.
 func (g *hypervisorGuard) findPossibleGuests(s *witness.State, hypervisor string) (related, others []*host.Host) {
 	isMember := map[string]bool{g.spec.Name: true}
 	for c := range s.MembersOnHost(g.spec.Name) {

@@ -17,10 +17,10 @@ const poweredOnDelay = 3 * time.Second
 // devices show that it has power. s is the state from before those readings, which are in the order
 // of sortedSteps.
 //
-// Invariant: a host is not shown as off, and no promotion relies on that, after a check has found it
-// on. The readings are ignored while a whole fencing level reads Off. A level that has failed keeps
-// reading On, and would otherwise withdraw every confirmation of the next level. For the same
-// reason, a device that has failed to switch is ignored while another device cannot be read.
+// Invariant: once a check has found a host on, neither the status nor a promotion treats the host as
+// off. The readings are ignored while a whole fencing level reads Off. A level that has failed keeps
+// reading On, and would otherwise withdraw every confirmation of the next level. For the same reason,
+// a device that has failed to switch is ignored while another device cannot be read.
 func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.DeviceState) []host.Observation {
 	recorded := s.Host(spec.Name)
 	if !recorded.IsOff() {

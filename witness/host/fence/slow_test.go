@@ -234,7 +234,7 @@ func TestReassignmentDoesNotExtendASlowPowerOff(t *testing.T) {
 	})
 }
 
-// packedDevice is a device whose program is ready some time after its first use.
+// packedDevice is a device whose program needs some time to start when it is first used.
 type packedDevice struct {
 	*bmc
 	readyAt func() time.Time
