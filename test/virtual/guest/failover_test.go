@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -304,8 +303,6 @@ func (s *stack) checkEvidence(t *testing.T) {
 	var evidence fencing.Evidence
 	must.NoError(t, json.Unmarshal(last.Evidence, &evidence))
 	must.Equal(t, len(evidence.Devices), 1, "the number of devices in the evidence")
-	if device := evidence.Devices[0]; !strings.Contains(device.Device+device.Identity, "libvirt") {
-		t.Errorf("the evidence does not name the driver: device %q, identity %q", device.Device, device.Identity)
-	}
+	must.Equal(t, evidence.Devices[0].Device, "vm1", "the device in the evidence")
 	must.Contain(t, string(last.Evidence), s.guest.uuid)
 }
