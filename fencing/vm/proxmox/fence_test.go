@@ -204,6 +204,23 @@ func TestBackupInStopModeIsNotOff(t *testing.T) {
 	})
 }
 
+func TestUnlockedBackupInStopModeIsNotOff(t *testing.T) {
+	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+		l.vm.Backup(10*time.Minute, true)
+		l.vm.Unlock()
+		l.expectUnconfirmed(t, "stopped, but its backup is still running")
+	})
+}
+
+func TestBackupOfOtherGuestsDoesNotBlockFencing(t *testing.T) {
+	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+		l.vm.Backup(time.Minute, true)
+		time.Sleep(2 * time.Minute)
+		host := fencing.Host{Name: "db1", Levels: []fencing.Level{{l.newDevice()}}}
+		must.Equal(t, fencing.Off(t.Context(), host, fencing.Timing{}).Outcome, fencing.Confirmed)
+	})
+}
+
 func TestBackupOfStoppedVMIsNeitherOnNorOff(t *testing.T) {
 	runWithVM(t, fake.VMOptions{Stopped: true}, func(t *testing.T, l *lab) {
 		l.vm.Backup(time.Minute, false)

@@ -142,6 +142,10 @@ func (p *randomPlatform) drawEvent() func() {
 		func() { p.vm.Migrate(duration / 10) },
 		func() { p.vm.Backup(duration, false) },
 		func() { p.vm.Backup(duration, true) },
+		func() {
+			p.vm.Backup(duration, true)
+			p.vm.Unlock()
+		},
 		func() { failNode(p.vm.Node()) },
 		func() { failNode(node) },
 	}
@@ -199,13 +203,14 @@ func TestSchedules(t *testing.T) {
 	vmtest.RunSchedules(t, func(random *rand.Rand) vmtest.Platform { return newRandomPlatform(random) })
 }
 
-// TestSchedulesDetectMissingRules hides one fact at a time from the driver.
+// TestSchedulesDetectMissingRules hides one fact at a time from the driver. The VM's lock is not
+// among them, because the task lists reveal every operation that has the lock.
 func TestSchedulesDetectMissingRules(t *testing.T) {
 	if os.Getenv("QUORATE_FULL") != "1" {
 		t.Skip("this test runs only with QUORATE_FULL=1")
 	}
 	for rule, replacements := range map[string][]string{
-		"lock":               {`"lock":`, `"x":`},
+		"backup job":         {"Starting Backup", "x"},
 		"saved memory":       {`"vmstate":`, `"x":`},
 		"quorum":             {`"quorate":0`, `"quorate":1`},
 		"corosync":           {`{"data":[{"name":"pve1","node":"pve1","q`, `{"data":[],"x":[{"q`},

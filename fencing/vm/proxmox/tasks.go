@@ -14,6 +14,8 @@ import (
 const (
 	// listLimit replaces the default of 50 entries for task lists and task logs.
 	listLimit = 1000
+	// backupLogLimit is the number of lines that are read from the log of a backup job.
+	backupLogLimit = 100_000
 	// killDelaySeconds is how long a stop task waits between SIGTERM and SIGKILL.
 	killDelaySeconds = 10
 	// restartLimitSeconds bounds the time from the end of a reboot task to the start of the VM.
@@ -43,6 +45,9 @@ func isSuccess(exitStatus string) bool {
 // or that its process may still exist. It considers the tasks of all users, so its result does not
 // depend on which witness stopped the VM.
 func (e *endpoint) inspectTasks(ctx context.Context, guest resource) (observation, error) {
+	if isActive, err := e.isInBackupJob(ctx, guest); err != nil || isActive {
+		return observation{state: fencing.PowerTransition, summary: "stopped, but its backup is still running"}, err
+	}
 	path := fmt.Sprintf("%s/tasks?source=all&limit=%d&vmid=%d", nodePath(guest.Node), listLimit, guest.VMID)
 	tasks, err := fetchData[[]task](ctx, e, path)
 	if err != nil {
@@ -75,6 +80,43 @@ func (e *endpoint) inspectTasks(ctx context.Context, guest resource) (observatio
 	return observation{state: fencing.PowerOff}, nil
 }
 
+// logLine is a line in the log of a task.
+type logLine struct {
+	Text string `json:"t"`
+}
+
+func (e *endpoint) readTaskLog(ctx context.Context, node string, t task, limit int) ([]logLine, error) {
+	return fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), limit))
+}
+
+// isInBackupJob reports whether a backup job has started on the VM, and has not finished with it. A
+// backup in stop mode starts the VM again. The lock does not show that before the job has set it, or
+// after `qm unlock`. The task of a job with several guests has no VMID, so only its log names the VM
+// (PVE/VZDump.pm in pve-manager 9.2).
+func (e *endpoint) isInBackupJob(ctx context.Context, guest resource) (bool, error) {
+	jobs, err := fetchData[[]task](ctx, e, nodePath(guest.Node)+"/tasks?source=active&typefilter=vzdump")
+	if err != nil {
+		return false, err
+	}
+	backup := fmt.Sprintf("Backup of VM %d ", guest.VMID)
+	for _, job := range jobs {
+		lines, err := e.readTaskLog(ctx, guest.Node, job, backupLogLimit)
+		if err != nil {
+			return false, err
+		}
+		isActive := false
+		for _, line := range lines {
+			hasEnded := strings.Contains(line.Text, "Finished "+backup) || strings.Contains(line.Text, backup+"failed")
+			isActive = !hasEnded && (isActive || strings.Contains(line.Text, "Starting "+backup))
+		}
+		// The unread part of a longer log may name the VM.
+		if isActive || len(lines) >= backupLogLimit {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // hasSentSIGKILL reports whether a task had to kill QEMU. Such a task removes the PID file one second
 // later, and the VM then reads "stopped". A process that waits for stalled storage outlives SIGKILL,
 // and its write can still reach the disk.
@@ -84,10 +126,7 @@ func (e *endpoint) hasSentSIGKILL(ctx context.Context, node string, t task) (boo
 	if !isStop || wasQuick {
 		return false, nil
 	}
-	type logLine struct {
-		Text string `json:"t"`
-	}
-	lines, err := fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), listLimit))
+	lines, err := e.readTaskLog(ctx, node, t, listLimit)
 	return slices.ContainsFunc(lines, func(line logLine) bool { return strings.Contains(line.Text, "SIGKILL") }), err
 }
 

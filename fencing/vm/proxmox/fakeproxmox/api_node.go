@@ -137,7 +137,8 @@ func (c *Cluster) listTasks(name string, query url.Values) []object {
 	for _, t := range slices.Backward(c.tasks) {
 		hasID := !query.Has("vmid") || (t.hasID && query.Get("vmid") == strconv.Itoa(t.vm.options.ID))
 		hasSource := query.Get("source") == "all" || t.isActive() == (query.Get("source") == "active")
-		isSelected := t.node == name && hasID && hasSource
+		hasType := !query.Has("typefilter") || query.Get("typefilter") == t.kind
+		isSelected := t.node == name && hasID && hasSource && hasType
 		if !isSelected || !c.isTaskVisible(t) || len(entries) == limit {
 			continue
 		}

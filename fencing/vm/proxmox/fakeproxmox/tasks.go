@@ -14,6 +14,8 @@ const (
 	killDelay = 10 * time.Second
 	// forkDelay is the time from the response to a command until its task starts to work.
 	forkDelay = 50 * time.Millisecond
+	// backupOfOtherGuests is how long a backup job continues after the backup of the simulated VM.
+	backupOfOtherGuests = 10 * time.Minute
 )
 
 // task is a worker process on a node.
@@ -145,7 +147,7 @@ func (v *VM) stopProcess(node, user string, timeout time.Duration) *task {
 		case v.lock != "":
 			t.failAsLocked()
 		case v.options.StorageStall == 0:
-			t.continueAfter(v.options.HookDelay, v.endProcess)
+			t.continueAfter(v.options.HookDelay, func() { t.endLocalProcess(0) })
 			t.continueAfter(v.options.HookDelay+time.Second, func() { t.finishWith("OK") })
 		default:
 			t.continueAfter(v.options.HookDelay+timeout+killDelay, t.killProcess)
@@ -158,11 +160,17 @@ func (v *VM) stopProcess(node, user string, timeout time.Duration) *task {
 func (t *task) killProcess() {
 	v := t.vm
 	t.log = append(t.log, "VM still running - terminating now with SIGKILL")
-	t.continueAfter(time.Second, func() {
-		v.stalledUntil = v.cluster.now.Add(v.options.StorageStall)
-		v.endProcessAt(v.stalledUntil)
-	})
+	t.continueAfter(time.Second, func() { t.endLocalProcess(v.options.StorageStall) })
 	t.continueAfter(time.Second+v.options.HookDelay, func() { t.finishWith("OK") })
+}
+
+// endLocalProcess ends the QEMU process, which can still write for the time stall. A task cannot send
+// a signal to another node, so a VM that has migrated in the meantime keeps running.
+func (t *task) endLocalProcess(stall time.Duration) {
+	if v := t.vm; v.owner == t.node {
+		v.stalledUntil = v.cluster.now.Add(stall)
+		v.endProcessAt(v.stalledUntil)
+	}
 }
 
 // startShutdown runs a task that waits for the guest to shut down, and then calls onStopped.

@@ -1,6 +1,7 @@
 package fakeproxmox
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
@@ -191,6 +192,7 @@ func (v *VM) Hibernate() {
 func (v *VM) Unlock() {
 	defer v.cluster.lockAndAdvance()()
 	if v.cluster.hasQuorum(v.owner) {
+		v.cluster.recordEvent("operator: unlock VM %d", v.options.ID)
 		v.lock = ""
 	}
 }
@@ -233,7 +235,8 @@ func (v *VM) Reboot(duration, gap time.Duration) {
 }
 
 // Backup locks the VM for the given time. A backup in stop mode shuts a running VM down for the first
-// half of that time. A backup of a stopped VM starts QEMU without booting the guest.
+// half of that time. A backup of a stopped VM starts QEMU without booting the guest. The job then
+// continues with other guests.
 func (v *VM) Backup(duration time.Duration, stopMode bool) {
 	v.runAsOperator("back up", func() {
 		if v.lockFileHolder != nil || v.isStalled() {
@@ -242,21 +245,32 @@ func (v *VM) Backup(duration time.Duration, stopMode bool) {
 		orderedAt := v.cluster.now
 		t := v.newTask("vzdump", v.owner, rootUser)
 		t.hasID = false // The task of a job with several guests names none of them.
+		t.log = []string{
+			"INFO: Starting Backup of VM 1010 (qemu)", "INFO: Finished Backup of VM 1010 (00:00:01)",
+			fmt.Sprintf("INFO: Starting Backup of VM %d (qemu)", v.options.ID),
+		}
 		v.lock = "backup"
 		switch {
 		case v.process == nil:
 			v.process = &process{node: v.owner, runState: "prelaunch"}
 		case stopMode:
 			v.endProcess()
-			t.continueAfter(duration/2, func() { v.bootGuest(orderedAt) })
+			t.continueAfter(duration/2, func() {
+				// The job runs `qm start` on its own node, which fails if the VM has left that node.
+				if v.owner == t.node {
+					v.bootGuest(orderedAt)
+				}
+			})
 		}
 		t.continueAfter(duration, func() {
 			if v.isInRunState("prelaunch") {
 				v.endProcess()
 			}
 			v.lock = ""
-			t.finishWith("OK")
+			t.log = append(t.log, fmt.Sprintf("INFO: Finished Backup of VM %d (00:00:10)", v.options.ID),
+				fmt.Sprintf("INFO: Starting Backup of VM %d1 (qemu)", v.options.ID))
 		})
+		t.continueAfter(duration+backupOfOtherGuests, func() { t.finishWith("OK") })
 	})
 }
 
