@@ -212,6 +212,13 @@ func TestUnlockedBackupInStopModeIsNotOff(t *testing.T) {
 	})
 }
 
+func TestStopThatWasOvertakenByAStartDidNotRunBeforeIt(t *testing.T) {
+	start := task{StartTime: 102, EndTime: 107}
+	must.Equal(t, task{StartTime: 100, EndTime: 119}.ranBefore(start), false, "an overtaken stop")
+	must.Equal(t, task{StartTime: 100}.ranBefore(start), false, "a stop that is still running")
+	must.Equal(t, task{StartTime: 90, EndTime: 106}.ranBefore(start), true, "a stop for which the start waited")
+}
+
 func TestBackupOfOtherGuestsDoesNotBlockFencing(t *testing.T) {
 	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
 		l.vm.Backup(time.Minute, true)

@@ -37,6 +37,12 @@ type task struct {
 
 func (t task) isActive() bool { return t.EndTime == 0 }
 
+// ranBefore reports whether t did its work before a finished task. The start times alone do not show
+// that, because tasks that wait for the VM's lock file get it in any order.
+func (t task) ranBefore(other task) bool {
+	return !t.isActive() && t.StartTime < other.StartTime && t.EndTime <= other.EndTime
+}
+
 func isSuccess(exitStatus string) bool {
 	return exitStatus == "OK" || strings.HasPrefix(exitStatus, "WARNINGS: ")
 }
@@ -53,19 +59,20 @@ func (e *endpoint) inspectTasks(ctx context.Context, guest resource) (observatio
 	if err != nil {
 		return observation{}, err
 	}
-	var lastStart, newest int64
+	var lastStart task
+	var newest int64
 	for _, t := range tasks {
 		if t.isActive() && !slices.Contains(harmlessTasks, t.Type) {
 			return observation{state: fencing.PowerTransition, summary: "stopped, task " + t.Type + " is active"}, nil
 		}
 		// A start succeeds only after the previous process has exited, and it ends a pending reboot.
-		if t.Type == "qmstart" && isSuccess(t.Status) {
-			lastStart = max(lastStart, t.StartTime)
+		if t.Type == "qmstart" && isSuccess(t.Status) && t.StartTime > lastStart.StartTime {
+			lastStart = t
 		}
 		newest = max(newest, t.StartTime)
 	}
 	for _, t := range tasks {
-		if t.StartTime < lastStart {
+		if t.ranBefore(lastStart) {
 			continue
 		}
 		// A reboot task only shuts the VM down. Another process starts the VM a moment later.
