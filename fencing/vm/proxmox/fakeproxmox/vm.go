@@ -284,8 +284,10 @@ func (v *VM) Migrate(duration time.Duration) {
 		}
 		t := v.newTask("qmigrate", v.owner, rootUser)
 		v.lock = "migrate"
+		source := v.process
 		t.continueAfter(duration, func() {
-			if c.hasQuorum(t.node) && c.hasQuorum(target) {
+			// A live migration fails if its source process ends.
+			if v.process == source && c.hasQuorum(t.node) && c.hasQuorum(target) {
 				c.recordEvent("VM %d now belongs to %s", v.options.ID, target)
 				v.owner = target
 				if v.process != nil {
