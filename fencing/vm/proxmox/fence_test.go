@@ -219,12 +219,26 @@ func TestStopThatWasOvertakenByAStartDidNotRunBeforeIt(t *testing.T) {
 	must.Equal(t, task{StartTime: 90, EndTime: 106}.ranBefore(start), true, "a stop for which the start waited")
 }
 
+func TestQueuedBackupDoesNotBlockFencing(t *testing.T) {
+	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+		l.vm.QueueBackup()
+		must.Equal(t, fencing.Off(t.Context(), l.newHost(), fencing.Timing{}).Outcome, fencing.Confirmed)
+	})
+}
+
+func TestMissingLogOfABackupIsNotOff(t *testing.T) {
+	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
+		l.vm.QueueBackup()
+		l.rewrite = strings.NewReplacer("INFO: trying to get global lock", "unable to open file")
+		l.expectUnconfirmed(t, "the log of its task vzdump is missing")
+	})
+}
+
 func TestBackupOfOtherGuestsDoesNotBlockFencing(t *testing.T) {
 	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
 		l.vm.Backup(time.Minute, true)
 		time.Sleep(2 * time.Minute)
-		host := fencing.Host{Name: "db1", Levels: []fencing.Level{{l.newDevice()}}}
-		must.Equal(t, fencing.Off(t.Context(), host, fencing.Timing{}).Outcome, fencing.Confirmed)
+		must.Equal(t, fencing.Off(t.Context(), l.newHost(), fencing.Timing{}).Outcome, fencing.Confirmed)
 	})
 }
 

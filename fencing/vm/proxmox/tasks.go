@@ -23,8 +23,9 @@ const (
 	restartLimitSeconds = 120
 )
 
-// harmlessTasks lists the types of tasks that never start a VM.
-var harmlessTasks = []string{"qmstop", "qmshutdown", "hastop", "vncproxy"}
+// harmlessTasks lists the types of tasks that never start a stopped VM. A backup starts the VM only
+// if it has found the VM running, and isInBackupJob detects that case.
+var harmlessTasks = []string{"qmstop", "qmshutdown", "hastop", "vncproxy", "vzdump"}
 
 // task is an entry of a node's task list. Its times are seconds by the clock of that node.
 type task struct {
@@ -93,7 +94,12 @@ type logLine struct {
 }
 
 func (e *endpoint) readTaskLog(ctx context.Context, node string, t task, limit int) ([]logLine, error) {
-	return fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), limit))
+	lines, err := fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), limit))
+	// The API reports a missing log file as a successful response with this line.
+	if len(lines) == 1 && strings.HasPrefix(lines[0].Text, "unable to open file") && t.isActive() {
+		return nil, responseError{fmt.Errorf("stopped, but the log of its task %s is missing", t.Type)}
+	}
+	return lines, err
 }
 
 // isInBackupJob reports whether a backup job has started on the VM, and has not finished with it. A
@@ -101,7 +107,8 @@ func (e *endpoint) readTaskLog(ctx context.Context, node string, t task, limit i
 // after `qm unlock`. The task of a job with several guests has no VMID, so only its log names the VM
 // (PVE/VZDump.pm in pve-manager 9.2).
 func (e *endpoint) isInBackupJob(ctx context.Context, guest resource) (bool, error) {
-	jobs, err := fetchData[[]task](ctx, e, nodePath(guest.Node)+"/tasks?source=active&typefilter=vzdump")
+	path := fmt.Sprintf("%s/tasks?source=active&typefilter=vzdump&limit=%d", nodePath(guest.Node), listLimit)
+	jobs, err := fetchData[[]task](ctx, e, path)
 	if err != nil {
 		return false, err
 	}

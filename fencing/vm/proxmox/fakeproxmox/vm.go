@@ -274,6 +274,13 @@ func (v *VM) Backup(duration time.Duration, stopMode bool) {
 	})
 }
 
+// QueueBackup starts a backup of only this VM, which waits indefinitely for another job on the node.
+func (v *VM) QueueBackup() {
+	v.runAsOperator("queue a backup of", func() {
+		v.newTask("vzdump", v.owner, rootUser).log = []string{"INFO: trying to get global lock - waiting..."}
+	})
+}
+
 // Migrate moves the VM to another node within the given time. The lock remains for another second.
 func (v *VM) Migrate(duration time.Duration) {
 	c := v.cluster
