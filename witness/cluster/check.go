@@ -112,8 +112,8 @@ func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", decision.Request)
 	case decision.AwaitApproval && !s.needsApproval(r):
-		return entry.Unsafef("request %d cannot be put on hold for an approval, because it needs none",
-			decision.Request)
+		return entry.Unsafef("the leader decided to wait for an approval of request %d, but that request needs no "+
+			"approval. The request stays open", decision.Request)
 	case startsAction && s.needsApproval(r):
 		return entry.Unsafef("request %d needs approval from a second user", decision.Request)
 	case (startsAction || decision.JoinAction != "") && needsVote:

@@ -175,7 +175,7 @@ func writeChangeContent(w io.Writer, body *adminapi.ChangeBody) {
 			fmt.Fprintln(w, line)
 		}
 		if omitted := c.Differences - len(body.Summary); omitted > 0 {
-			fmt.Fprintf(w, "This list omits %s, because the change is too large to store.\n",
+			fmt.Fprintf(w, "This list omits %s, because the full list was too long to store.\n",
 				formatCount(omitted, "difference"))
 		}
 	}
