@@ -138,7 +138,8 @@ func (c *Cluster) listTasks(name string, query url.Values) []object {
 		hasID := !query.Has("vmid") || (t.hasID && query.Get("vmid") == strconv.Itoa(t.vm.options.ID))
 		hasSource := query.Get("source") == "all" || t.isActive() == (query.Get("source") == "active")
 		hasType := !query.Has("typefilter") || query.Get("typefilter") == t.kind
-		isSelected := t.node == name && hasID && hasSource && hasType
+		matchesQuery := hasID && hasSource && hasType
+		isSelected := t.node == name && matchesQuery
 		if !isSelected || !c.isTaskVisible(t) || len(entries) == limit {
 			continue
 		}
