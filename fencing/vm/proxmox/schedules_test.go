@@ -37,10 +37,17 @@ type randomPlatform struct {
 	hasFaults   bool
 	// lastOffAt is when the last Off reading was requested.
 	lastOffAt time.Time
+	// keepsLocks is true if no operator removes the lock of the VM.
+	keepsLocks bool
 }
 
 func newRandomPlatform(random *rand.Rand) *randomPlatform {
-	p := &randomPlatform{random: random}
+	return (&randomPlatform{random: random}).start()
+}
+
+// start draws the schedule, and runs it until the first power-off is due.
+func (p *randomPlatform) start() *randomPlatform {
+	random := p.random
 	guest := fake.VMOptions{HA: p.oneIn(4), Stopped: p.oneIn(4)}
 	if p.oneIn(5) {
 		guest.HookDelay = p.durationUpTo(12 * time.Second)
@@ -144,7 +151,7 @@ func (p *randomPlatform) drawEvent() func() {
 		func() { p.vm.Backup(duration, true) },
 		func() {
 			p.vm.Backup(duration, true)
-			p.vm.Unlock()
+			p.unlockVM()
 		},
 		func() { failNode(p.vm.Node()) },
 		func() { failNode(node) },
@@ -156,8 +163,14 @@ func (p *randomPlatform) drawEvent() func() {
 	return func() {
 		p.vm.Hibernate()
 		if losesLock {
-			p.vm.Unlock()
+			p.unlockVM()
 		}
+	}
+}
+
+func (p *randomPlatform) unlockVM() {
+	if !p.keepsLocks {
+		p.vm.Unlock()
 	}
 }
 
@@ -203,8 +216,7 @@ func TestSchedules(t *testing.T) {
 	vmtest.RunSchedules(t, func(random *rand.Rand) vmtest.Platform { return newRandomPlatform(random) })
 }
 
-// TestSchedulesDetectMissingRules hides one fact at a time from the driver. The VM's lock is not
-// among them, because the task lists reveal every operation that has the lock.
+// TestSchedulesDetectMissingRules hides one fact at a time from the driver.
 func TestSchedulesDetectMissingRules(t *testing.T) {
 	if os.Getenv("QUORATE_FULL") != "1" {
 		t.Skip("this test runs only with QUORATE_FULL=1")
@@ -228,4 +240,13 @@ func TestSchedulesDetectMissingRules(t *testing.T) {
 			})
 		})
 	}
+	// The lock and the job's log both reveal a backup, so the log is hidden too. The lock alone would
+	// be enough here, because no operator removes it.
+	t.Run("lock", func(t *testing.T) {
+		vmtest.ExpectViolation(t, func(random *rand.Rand) vmtest.Platform {
+			p := (&randomPlatform{random: random, keepsLocks: true}).start()
+			p.rewrite = strings.NewReplacer(`"lock":`, `"x":`, "Starting Backup", "x")
+			return p
+		})
+	})
 }
