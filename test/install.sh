@@ -15,6 +15,7 @@ packages="
 	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils sbd libnss3-tools libxml2-utils openssl
 	redis-server redis-sentinel libfaketime tcc
 	mariadb-server mariadb-client mariadb-backup
+	frr bird2 python3-redis
 	haproxy pgbouncer pgbackrest barman keepalived nscd iputils-arping resource-agents
 	systemd systemd-container
 	${QUORATE_PACKAGES:-}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/routing"
 	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -36,6 +37,10 @@ type Config struct {
 
 	// Providers are the DNS services that host the zones of ExternalRecords.
 	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"`
+
+	// BGP and Routers configure how the service addresses and the anycast addresses are announced.
+	BGP     routing.BGPSpec      `json:"bgp,omitzero" yaml:"bgp,omitempty"`
+	Routers []routing.RouterSpec `json:"routers,omitempty" yaml:"routers,omitempty"`
 
 	Witnesses []membership.WitnessSpec `json:"witnesses,omitempty" yaml:"witnesses,omitempty"`
 	Backup    BackupSpec               `json:"backup,omitzero" yaml:"backup,omitempty"`

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/routing"
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
@@ -47,6 +48,7 @@ type State struct {
 
 	Availability availability.State
 	SignOffs     signoff.State
+	Routing      routing.State
 
 	Config *Config
 

@@ -86,6 +86,23 @@ type ClusterSpec struct {
 
 	// Drift configures the comparison of the members with each other.
 	Drift DriftSpec `json:"drift,omitzero" yaml:"drift,omitempty"`
+
+	// ServiceAddresses are the IP addresses that follow the primary.
+	ServiceAddresses []ServiceAddress `json:"service_addresses,omitempty" yaml:"service_addresses,omitempty"`
+}
+
+// These are the methods that move a service address.
+const (
+	MethodBGP = "bgp" // The witnesses announce the address to the routers.
+	MethodVIP = "vip" // witness-agent holds the address on the primary's host.
+)
+
+// ServiceAddress is an IP address at which clients reach the primary.
+type ServiceAddress struct {
+	// Address is an IPv4 or IPv6 address without a prefix length.
+	Address string `json:"address" yaml:"address"`
+	// Method is one of the Method constants.
+	Method string `json:"method" yaml:"method"`
 }
 
 // PatroniSpec has the settings that only clusters of the kind patroni accept.
@@ -124,6 +141,9 @@ type LeaseSpec struct {
 	MaxLag uint64 `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`
 	// SRVService is the service label in the names of the cluster's SRV records.
 	SRVService string `json:"srv_service,omitempty" yaml:"srv_service,omitempty"`
+	// SentinelName is the master name under which Sentinel clients find the cluster. Without it, the
+	// Sentinel port does not publish the cluster.
+	SentinelName string `json:"sentinel_name,omitempty" yaml:"sentinel_name,omitempty"`
 
 	// MaxLagTime is how long a replica may be disconnected or behind and still be promoted.
 	MaxLagTime entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"`
