@@ -139,6 +139,11 @@ alerts)
 	enable_full_run
 	default_to_serial
 	;;
+routing)
+	found=$(find_packages test/routing witness/routing witness/agent/vip cmd/witness-bgp)
+	enable_full_run
+	default_to_serial
+	;;
 patronistack)
 	found=./test/patronistack
 	enable_full_run
@@ -247,7 +252,7 @@ for peers in $(echo "$list" | cut -d' ' -f1 | sort -u); do prepare_chroot "$peer
 # Everything is compiled once, before the first part, so that the compiler does not compete with
 # running tests for CPU time.
 "$go" build -buildvcs=false -o "$QUORATE_PROGRAMS" ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent \
-	./cmd/fence_witness ./cmd/witness-demo ./test/cmd/...
+	./cmd/witness-bgp ./cmd/fence_witness ./cmd/witness-demo ./test/cmd/...
 # The client libraries of the VM platforms take minutes to compile, so the other suites skip them.
 if echo "$list" | grep -qE ' \./(test/virtual|fencing/vm)'; then
 	"$go" build -buildvcs=false -tags vmclients -o "$QUORATE_PROGRAMS" ./cmd/witness-vmfence

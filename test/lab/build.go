@@ -35,8 +35,8 @@ var builtPackages sync.Map
 // script test/integration.sh builds the commands for all suites, and sets QUORATE_PROGRAMS to their
 // directory. Without that variable, Build compiles the command into out/lab/bin.
 //
-// All commands are in one directory, so a witness finds witness-vmfence once a test has called Build
-// for that command.
+// All commands are in one directory, so a witness finds witness-vmfence or witness-bgp once a test has
+// called Build for that command.
 func Build(t testing.TB, pkg string) string {
 	t.Helper()
 	if dir := os.Getenv("QUORATE_PROGRAMS"); dir != "" {

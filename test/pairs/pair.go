@@ -49,7 +49,7 @@ func Prepare(t testing.TB, o Options) *Pair {
 	p := &Pair{
 		Options:      o,
 		Lab:          l,
-		Witnesses:    l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig}),
+		Witnesses:    l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + o.WitnessConfig}),
 		Members:      NewMembers(t, l),
 		knownMissing: map[int64]bool{},
 	}
