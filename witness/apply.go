@@ -50,6 +50,7 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 		handler.Apply(tx, tx.Entry.Cmd)
 		tx.recordRefusal()
 	}
+	tx.routingTx().FollowPrimaries(&s.Registry)
 	// Discard the uploaded parts of configuration changes that will never be finished.
 	tx.dropAbandonedDrafts(s)
 	// A pending change is valid only for the configuration version that its author saw. A restored

@@ -243,6 +243,11 @@ func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 				return
 			}
 		}
+		for i := range c.Routers {
+			if !yield(c.Routers[i].SecretScope(), c.Routers[i].Settings) {
+				return
+			}
+		}
 	}
 }
 
@@ -268,6 +273,10 @@ func (c Config) WithSettings(change func(scope string, settings map[string]strin
 	}
 	for i := range c.Checks {
 		c.Checks[i].Settings = change(c.Checks[i].SecretScope(), c.Checks[i].Settings)
+	}
+	c.Routers = slices.Clone(c.Routers)
+	for i := range c.Routers {
+		c.Routers[i].Settings = change(c.Routers[i].SecretScope(), c.Routers[i].Settings)
 	}
 	return c
 }
@@ -312,6 +321,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)
 	zone.ValidateExternal(v, c.ExternalRecords)
+	routing.Validate(v, c.routingConfig(), AllKinds)
 	return v.Errors
 }
 
@@ -338,11 +348,13 @@ func (c *Config) FencingRisks() map[string][]host.Risk {
 }
 
 // Warnings returns the problems that do not make the configuration invalid, each with its path in
-// the document. They cover device settings, the placement of the witnesses and fencing risks.
+// the document. They cover device settings, the placement of the witnesses, routers and
+// fencing risks.
 func (c *Config) Warnings() []host.ValidationError {
 	risks := c.FencingRisks()
 	out := append(host.InsecureDeviceWarnings(c.Devices), membership.PlacementWarnings(c.Witnesses)...)
 	out = append(out, host.AttemptTimeoutWarnings(c.Devices, c.Hosts)...)
+	out = append(out, routing.Warnings(c.routingConfig())...)
 	for i := range c.Hosts {
 		for _, r := range risks[c.Hosts[i].Name] {
 			out = append(out, host.ValidationError{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: r.Text})

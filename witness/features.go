@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/routing"
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
@@ -148,6 +149,10 @@ var features = []feature{
 		commands:  adaptHandlers((*applier).signOffTx, signoff.Commands),
 		configure: func(a *applier, _ *Config) { a.signOffTx().Configure() },
 	},
+	{
+		configure: func(a *applier, _ *Config) { a.routingTx().Configure() },
+		restore:   func(a *applier, _ *Restore) { a.routingTx().Restore(a.Entry.Index / zone.SerialsPerSecond) },
+	},
 }
 
 // commands maps the name of each command in the Raft log to its handler. It contains the commands
@@ -230,6 +235,10 @@ func (tx *applier) changeTx() change.Tx {
 func (tx *applier) signOffTx() signoff.Tx {
 	hasService := func(name string) bool { return tx.State.Config.Service(name) != nil }
 	return signoff.Tx{Tx: &tx.Tx, SignOffs: &tx.State.SignOffs, HasService: hasService}
+}
+
+func (tx *applier) routingTx() routing.Tx {
+	return routing.Tx{Tx: &tx.Tx, Routing: &tx.State.Routing, Clusters: &tx.State.Registry}
 }
 
 func (tx *applier) alertTx() alert.Tx {

@@ -16,8 +16,8 @@ type Node interface {
 	State() *State
 	// Changed returns a channel that is closed when a newer state than the current one is
 	// published. Call Changed before State, or a change between the two calls is missed. Routine
-	// client traffic (writes and leases that cause no event and change no DNS response) need not
-	// close the channel.
+	// client traffic (writes and leases that cause no event and change no DNS response or route)
+	// need not close the channel.
 	Changed() <-chan struct{}
 	// View returns the state together with the cluster time and the reachable witnesses.
 	View() View

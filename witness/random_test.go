@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
 	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/routing"
 	"github.com/quorate/quorate/witness/secret"
 )
 
@@ -205,6 +206,14 @@ func (g *commandGenerator) randomConfig() witness.Config {
 			Name: "zz", Kind: patroni.Name, Fencing: pickOne(g, "", "none"),
 			Members: []cluster.MemberSpec{{Name: "z1", Host: "h4"}, {Name: "z2", Host: "h5"}},
 		})
+	}
+	cfg.BGP.LocalAS = 65001
+	cfg.Routers = []routing.RouterSpec{{Name: "r1", AS: 65000, Addresses: []string{"10.0.1.1"}}}
+	for i := range cfg.Clusters {
+		if spec := &cfg.Clusters[i]; spec.Kind == patroni.Name {
+			address := fmt.Sprint("192.0.2.", spec.Name[0])
+			spec.ServiceAddresses = []cluster.ServiceAddress{{Address: address, Method: cluster.MethodBGP}}
+		}
 	}
 	return cfg
 }

@@ -131,7 +131,8 @@ func (s *State) SamePools(o *State) bool { return s.Table.SamePools(&o.Table) }
 // CheckInvariants checks the safety rules that are visible in the state next and in the step from
 // prev to next. It returns one line for each violation. The simulator calls it after every entry.
 func CheckInvariants(prev, next *State) []string {
-	return cluster.CheckInvariants(&prev.Registry, &next.Registry)
+	violations := cluster.CheckInvariants(&prev.Registry, &next.Registry)
+	return append(violations, routing.CheckInvariants(&prev.Routing, &next.Routing, &next.Registry)...)
 }
 
 // SealedValues returns every value in the state that is encrypted with a data key. The result may

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/routing"
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/service/availability"
 	"github.com/quorate/quorate/witness/service/risklog"
@@ -102,6 +103,7 @@ type fieldsAfterKV struct {
 
 	Availability *availability.Snapshot `json:"availability,omitempty"`
 	SignOffs     []*signoff.Record      `json:"sign_offs,omitempty"`
+	Routing      *routing.Snapshot      `json:"routing,omitempty"`
 
 	WitnessLocations []host.WitnessLocation `json:"witness_locations,omitempty"`
 	LocationIndex    uint64                 `json:"location_index,omitempty"`
@@ -167,6 +169,7 @@ func (s *State) toSnapshot() *snapshot {
 	snap.Changes = s.Changes.All()
 	snap.Risks = s.Risks.Save()
 	snap.SignOffs = s.SignOffs.Save()
+	snap.Routing = s.Routing.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.ExternalRecords = s.Zones.Save()
@@ -237,6 +240,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Changes.Load(snap.Changes),
 		s.Risks.Load(snap.Risks),
 		s.SignOffs.Load(snap.SignOffs),
+		s.Routing.Load(snap.Routing),
 	}
 	for _, err := range loadErrors {
 		if err != nil {

@@ -34,6 +34,7 @@ var corePackages = map[string][]string{
 	"witness/cluster/example":             {"witness/cluster"},
 	"witness/cluster/lease":               {"witness/cluster"},
 	"witness/cluster/slots":               {"witness/cluster"},
+	"witness/routing":                     {"witness/cluster"},
 	"witness/pool":                        {"witness/host"},
 	"witness/zone":                        {"witness/host"},
 	"witness/access":                      {"witness/host"},
@@ -54,7 +55,7 @@ var corePackages = map[string][]string{
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
 		"witness/service/availability",
-		"witness/change",
+		"witness/change", "witness/routing",
 		"witness/pool", "witness/zone", "witness/access", "witness/membership", "witness/secret", "witness/audit",
 		"witness/hardware",
 		"witness/recovery/drill", "witness/alert", "witness/service", "witness/service/risklog",

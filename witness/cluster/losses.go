@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"slices"
+
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/message"
@@ -24,6 +26,7 @@ func (s *Registry) Losses(
 			l.addRemovalLosses(c)
 		} else {
 			l.addChangeLosses(c, spec)
+			l.addRoutingLosses(c.Spec, spec)
 			l.addResidencyLoss(c, spec, residencies[name])
 		}
 	}
@@ -69,6 +72,27 @@ func (l clusterLosses) addRemovalLosses(c *Cluster) {
 		l.Add(host.LossProtection, "the witnesses will no longer fence the cluster's hosts")
 	}
 	l.addDNSLoss(c.Spec)
+	l.addRoutingLosses(c.Spec, &ClusterSpec{})
+}
+
+// addRoutingLosses adds the service addresses and the Sentinel name at which clients would no longer
+// find the primary. A virtual IP is not a loss, because witness-agent holds it for as long as
+// agent.yaml lists it.
+func (l clusterLosses) addRoutingLosses(old, next *ClusterSpec) {
+	for _, before := range old.ServiceAddresses {
+		isKept := slices.ContainsFunc(next.ServiceAddresses, func(after ServiceAddress) bool {
+			isSameAddress := host.CanonicalAddress(after.Address) == host.CanonicalAddress(before.Address)
+			return isSameAddress && after.Method == before.Method
+		})
+		if before.Method == MethodBGP && !isKept {
+			l.Add(host.LossNames, "the witnesses will no longer route the service address %s to the primary of %s",
+				before.Address, old.Name)
+		}
+	}
+	if old.SentinelName != "" && next.SentinelName != old.SentinelName {
+		l.Add(host.LossNames, "Sentinel clients will no longer find the primary of %s under the master name %s",
+			old.Name, old.SentinelName)
+	}
 }
 
 // addRenameLosses adds a loss for each running, unconfigured Patroni cluster that is about to be

@@ -152,7 +152,8 @@ func (m *fsm) ApplyBatch(logs []*raft.Log) []any {
 		})
 		applying = nil
 		m.fingerprints.recordDigest(state, next)
-		hasVisibleEffect := len(events) > 0 || next.DNSIndex != state.DNSIndex
+		hasVisibleEffect := len(events) > 0 || next.DNSIndex != state.DNSIndex ||
+			next.Routing.Version != state.Routing.Version
 		significant = significant || !isRoutineCommand(cmd) || hasVisibleEffect
 		state, out[i] = next, res
 		if len(events) > 0 {

@@ -71,7 +71,7 @@ func (v *Validator) CheckDNSPolicy(path string, p *DNSPolicy, extraWhenEmpty ...
 type Loss struct {
 	Kind         string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
 	Name         string `json:"name" doc:"the name of the affected object. To confirm the change, pass this name in the confirm parameter"`
-	What         string `json:"what" enum:"vote,protection,names" doc:"what the change takes away: vote (the ability to be primary or to vote), protection (fencing) or names (DNS names)"`
+	What         string `json:"what" enum:"vote,protection,names" doc:"what the change takes away: vote (the ability to be primary or to vote), protection (fencing) or names (DNS names, service addresses or Sentinel names)"`
 	CurrentState string `json:"current_state" doc:"the current state of the object"`
 	Text         string `json:"text" doc:"the effect of the change"`
 }
@@ -81,7 +81,8 @@ const (
 	LossVote = "vote" // LossVote means that one or all members can no longer be primary or vote.
 	// LossProtection means that failed hosts are no longer powered off, or by fewer devices.
 	LossProtection = "protection"
-	LossNames      = "names" // LossNames means that DNS names are removed.
+	// LossNames means that DNS names, service addresses or Sentinel names are removed.
+	LossNames = "names"
 )
 
 // LossCollector collects the losses that a new configuration would cause. Before calling Add, the

@@ -15,6 +15,8 @@ import (
 	"github.com/quorate/quorate/internal/settings"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/routing"
 )
 
 // Limits bound the memory that reading a configuration takes. They apply to all documents together,
@@ -293,6 +295,11 @@ func (d *decoder) decodeStruct(n *yaml.Node, v reflect.Value, path string) {
 	}
 	names := d.fieldsOf(v.Type())
 	d.forEachPair(n, path, func(key, val *yaml.Node, keyPath string) {
+		if isASPerWitness(v.Type(), key, val) {
+			d.invalid[keyPath] = true
+			d.addError(key, keyPath, "%s", routing.OneASAdvice)
+			return
+		}
 		i := slices.Index(names, key.Value)
 		if i < 0 {
 			d.addError(key, keyPath, "unknown key %q. The allowed keys are: %s", key.Value, strings.Join(names, ", "))
@@ -307,6 +314,18 @@ func (d *decoder) decodeStruct(n *yaml.Node, v reflect.Value, path string) {
 			d.addError(val, keyPath, "%v", settings.ZeroError(key.Value, val.Value))
 		}
 	})
+}
+
+// isASPerWitness reports whether a key in a section of the given type tries to give the witnesses
+// their own AS numbers. The schema cannot express that, and the usual error would not explain why.
+func isASPerWitness(section reflect.Type, key, val *yaml.Node) bool {
+	switch section {
+	case reflect.TypeFor[membership.WitnessSpec]():
+		return slices.Contains([]string{"as", "asn", "local_as", "bgp"}, key.Value)
+	case reflect.TypeFor[routing.BGPSpec]():
+		return key.Value == "local_as" && val.Kind != yaml.ScalarNode
+	}
+	return false
 }
 
 // isAmbiguousZero reports whether a number is 0 although the field uses 0 for "not set". The author

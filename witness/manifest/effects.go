@@ -88,6 +88,9 @@ var changeEffects = map[string]string{
 	"clusters.promote_timeout": "a promotion that takes longer than this is rolled back",
 	"clusters.max_lag":         "a replica that is further behind than this is not promoted",
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
+	"clusters.sentinel_name":   "Sentinel clients find the cluster only under the new master name",
+	"clusters.service_addresses": "the witnesses announce the addresses with `method: bgp` to the routers. " +
+		"A virtual IP must also be configured in agent.yaml",
 	"clusters.depends_on": "recovery plans switch over or fail over the clusters in `depends_on` " +
 		"before this cluster",
 	"clusters.drift": "this setting controls the alerts about differences between the members, " +
@@ -190,6 +193,17 @@ var changeEffects = map[string]string{
 	"-providers":         "external records can no longer use this DNS provider",
 	"providers.driver":   "the external records of this provider are written again with the new settings",
 	"providers.settings": "the external records of this provider are written again with the new settings",
+
+	"bgp":          "the BGP sessions may restart, which can interrupt the routes to the service addresses",
+	"bgp.local_as": "the BGP sessions stay down until the routers expect the new AS number",
+	"bgp.without_quorum": "this setting controls whether a witness without a quorum keeps announcing its last " +
+		"routes",
+	"bgp.dns_anycast": "the witnesses announce these addresses. DNS clients can no longer reach a removed address",
+
+	"+routers":     "the witnesses connect to this router, and announce their routes to it",
+	"-routers":     "the BGP sessions end, and this router no longer receives routes from the witnesses",
+	"routers":      "the BGP sessions with this router may restart, which can interrupt its routes",
+	"routers.site": "this setting is used only to find single points of failure",
 
 	"+witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
 	"-witnesses": "the witness stays in the witness cluster. " +

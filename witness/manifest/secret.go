@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
@@ -96,6 +97,17 @@ func listSecretOwners(cfg *witness.Config) (out []secretOwner) {
 			label:    fmt.Sprintf("check %q", check.Name),
 			driver:   check.Driver + " " + check.Cluster,
 			settings: check.Settings,
+		})
+	}
+	// The receiver of a TCP MD5 signature can test guesses of the password, so a change of a router's
+	// addresses counts as a change of the driver.
+	for i, router := range cfg.Routers {
+		out = append(out, secretOwner{
+			scope:    router.SecretScope(),
+			path:     fmt.Sprintf("routers[%d]", i),
+			label:    fmt.Sprintf("router %q", router.Name),
+			driver:   strings.Join(router.Addresses, " "),
+			settings: router.Settings,
 		})
 	}
 	return out

@@ -174,6 +174,7 @@ func (w *world) configureHost(cfg *witness.Config, h *machine, address string) {
 // bootstrap gives every witness the same first log entries, as in a new installation, and applies
 // them. It reports a violation if the state machine refuses any of them.
 func (w *world) bootstrap(cfg witness.Config) {
+	addServiceAddresses(&cfg)
 	first := []entry.Command{
 		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
 		witness.Configure{Config: cfg, By: "anna"},

@@ -145,6 +145,8 @@ func (p *Predictor) buildProfile() string {
 	policies.Tier = ""
 	policies.PreferredSite = ""
 	policies.SRVService = ""
+	policies.SentinelName = ""
+	policies.ServiceAddresses = nil
 	policies.DependsOn = nil
 	policies.Members = nil
 	profile := fmt.Appendln(make([]byte, 0, 1024), policies, c.Settings, p.leaseTTL(c.PrimaryLease), len(p.view.Voters),

@@ -86,6 +86,7 @@ func (k Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec
 			"cluster %q has `fencing: %s`, so no host is powered off. Remove `grace_period`, which has no effect",
 			spec.Name, spec.Fencing)
 	}
+	validateSentinelName(v, path+".sentinel_name", spec)
 	if spec.SRVService != "" {
 		v.CheckName(map[string]bool{}, path+".srv_service", spec.SRVService, "service")
 		lacksPort := slices.ContainsFunc(spec.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 })
@@ -199,6 +200,20 @@ func (Kind) Load(c *cluster.Cluster, own []byte) bool {
 	r := new(State)
 	c.KindState = r
 	return json.Unmarshal(own, r) == nil
+}
+
+// validateSentinelName checks that Sentinel clients can find exactly one cluster under the name.
+func validateSentinelName(v *host.Validator, path string, spec *cluster.ClusterSpec) {
+	if spec.SentinelName == "" {
+		return
+	}
+	v.CheckName(map[string]bool{}, path, spec.SentinelName, "Sentinel master")
+	owners := v.Owners("sentinel name")
+	if other, isUsed := owners[spec.SentinelName]; isUsed {
+		v.Add(path, "cluster %q has the same `sentinel_name` as cluster %q. "+
+			"Sentinel clients select a cluster by this name, so give each cluster its own", spec.Name, other)
+	}
+	owners[spec.SentinelName] = spec.Name
 }
 
 // CurrentPrimary returns the lease holder if its lease is alive and it has reported that it accepts

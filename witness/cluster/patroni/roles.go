@@ -127,9 +127,16 @@ func (Kind) CurrentPrimary(s *cluster.Registry, c *cluster.Cluster) string {
 }
 
 // IsStandbyCluster reports whether the cluster replicates from another cluster, which is configured
-// with Patroni's standby_cluster setting.
+// with Patroni's standby_cluster setting. The state machine calls it for the routes of service
+// addresses, so it reads only the config key.
 func (Kind) IsStandbyCluster(s *cluster.Registry, c *cluster.Cluster) bool {
-	return newLeaderRace(s, c).keys.Settings.Standby
+	config := s.KV.Get(c.Spec.Prefix() + "config")
+	if config == nil {
+		return false
+	}
+	var keys eligibility.Cluster
+	keys.SetKey("config", config.Value)
+	return keys.Settings.Standby
 }
 
 // CheckEligible returns an error if a member could not take over from the primary. It applies the
