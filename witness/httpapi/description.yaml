@@ -287,6 +287,7 @@ words:
   - {of: [StartExecutionRequest.mode]}
   - {of: [StatusBody.role], are: [leader, follower, candidate]}
   - {of: [ClusterView.kind, ClusterSpec.kind, ServiceSummary.kind], open: true, are: [patroni, corosync, lease]}
+  - {go: witness/cluster ^Method(BGP|VIP), of: [ServiceAddress.method], open: true, are: [bgp, vip]}
   - {go: witness/host ^Signal(Reach|Session|Renewal|Rejected|Overloaded), of: [Signal.kind], open: true, are: [reach, session, renewal, rejected, overloaded]}
   - go: witness/health ^Cause
     of: [Health.cause]

@@ -812,6 +812,20 @@
 - key: clusters[].srv_service
   text: For lease clusters, the service name in SRV records. It requires `zone`, and a `port` for every member.
   example: mysql
+- key: clusters[].sentinel_name
+  text: For lease clusters, the master name under which Sentinel clients find the cluster. Each cluster needs its own name. Without this key, the Sentinel port does not publish the cluster.
+  example: mymaster
+- key: clusters[].service_addresses
+  text: Up to 8 IP addresses at which clients reach the primary. An address must not have another use in the configuration.
+- key: clusters[].service_addresses[].address
+  text: An IPv4 or IPv6 address without a prefix length.
+  required: true
+  example: 192.0.2.10
+- key: clusters[].service_addresses[].method
+  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The next hop is the first address of the same family that the primary's host has in `hosts`, except for link-local addresses. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` holds the address, which must also be configured in `agent.yaml`.
+  required: true
+  values: [bgp, vip]
+  example: bgp
 - key: clusters[].members
   text: The members of the cluster, such as its database servers. A cluster can have up to 32 members.
   required: true
@@ -1253,6 +1267,59 @@
   unit: seconds
   default_text: 30, or the provider's minimum
   example: 60
+
+- key: bgp
+  text: The BGP settings of all witnesses. The witnesses announce the service addresses and the anycast addresses to the `routers`.
+- key: bgp.local_as
+  text: The AS number of all witnesses. It is required if any router is configured. The witnesses cannot have different AS numbers, because routers compare the MED only between routes from the same AS.
+  typical: true
+  example: 65001
+- key: bgp.hold_time
+  text: The hold time that the witnesses propose, in whole seconds from `3s` to `65535s`. A router ends the session with a witness that is unreachable for this long. A shorter time does not make a failover faster.
+  default_text: "`30s`, or `9s` with `dns_anycast`"
+  example: 15s
+- key: bgp.graceful_restart
+  text: Whether the witnesses ask the routers to keep their routes after a session is lost (RFC 4724). Graceful restart is always off for an address family that has an anycast address.
+  values: ["on", "off"]
+  default_text: "`on`"
+  example: "off"
+- key: bgp.restart_time
+  text: How long a router keeps the routes of a lost session, in whole seconds from `1s` to `4095s`. It applies only with graceful restart.
+  default_text: "`2m`"
+  example: 5m
+- key: bgp.without_quorum
+  text: Whether a witness without a quorum keeps or withdraws its routes to the service addresses. Routers prefer the route of a current witness in both cases. With `withdraw`, the service addresses are unreachable while no witness has a quorum.
+  values: [keep, withdraw]
+  default_text: "`keep`"
+  example: withdraw
+- key: bgp.dns_anycast
+  text: Up to 8 IP addresses at which every witness answers DNS queries. Each witness announces them with itself as the next hop.
+  example: [192.0.2.53]
+
+- key: routers
+  text: Up to 64 routers to which the witnesses announce routes by BGP.
+- key: routers[].name
+  text: The name of the router.
+  required: true
+  example: north-1
+- key: routers[].site
+  text: The site whose clients use the router.
+  example: north
+- key: routers[].addresses
+  text: One IPv4 address, one IPv6 address, or both. Each witness opens a session to each address. A session carries only the routes of its own address family.
+  required: true
+  example: [10.0.1.1]
+- key: routers[].as
+  text: The AS number of the router. If it equals `bgp.local_as`, the sessions use iBGP.
+  required: true
+  example: 65000
+- key: routers[].witnesses
+  text: The witnesses that connect to the router. Each must be in the top-level list `witnesses`. A router that is connected only to stale witnesses misses a failover.
+  default_text: all witnesses
+  example: [w1, w2]
+- key: routers[].settings
+  text: The only setting is `password`, the key for TCP MD5 signatures (RFC 2385). It can have up to 80 bytes, and is stored encrypted.
+  example: {password: CHANGE-ME}
 
 - key: providers
   text: External DNS providers for `external_records`.
