@@ -196,16 +196,7 @@ func (s *Server) Run(ctx context.Context) error {
 		group.Go(func() error { n.run(ctx); return nil })
 	}
 	for _, p := range pairs {
-		// A reader answers each packet before it reads again. Answering never blocks, so no
-		// goroutine per packet is needed.
-		serve := s.serveUDP
-		if s.cfg.PortableUDP {
-			serve = s.serveUDPPortable
-		}
-		for _, c := range p.udp {
-			group.Go(func() error { return serve(ctx, c) })
-		}
-		group.Go(func() error { return s.serveTCP(ctx, p.tcp, transportTCP) })
+		s.servePair(ctx, group, p)
 	}
 	for _, l := range secure {
 		group.Go(func() error { return s.serveTCP(ctx, tls.NewListener(l, s.cfg.TLS), transportTLS) })
@@ -222,6 +213,20 @@ func (s *Server) Run(ctx context.Context) error {
 		s.updateSlots <- struct{}{} // Taking every slot waits for the updates in progress.
 	}
 	return err
+}
+
+// servePair starts the jobs that answer queries on the sockets of one address.
+func (s *Server) servePair(ctx context.Context, group *panics.Supervisor, p socketPair) {
+	// A reader answers each packet before it reads again. Answering never blocks, so no goroutine
+	// per packet is needed.
+	serve := s.serveUDP
+	if s.cfg.PortableUDP {
+		serve = s.serveUDPPortable
+	}
+	for _, c := range p.udp {
+		group.Go(func() error { return serve(ctx, c) })
+	}
+	group.Go(func() error { return s.serveTCP(ctx, p.tcp, transportTCP) })
 }
 
 // readerCount returns how many UDP sockets, each with its own reader, share one address.

@@ -37,6 +37,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill/outage"
 	"github.com/quorate/quorate/witness/recovery/report"
 	"github.com/quorate/quorate/witness/recovery/runner"
+	"github.com/quorate/quorate/witness/routing/announce"
 	"github.com/quorate/quorate/witness/secret/seal"
 	"github.com/quorate/quorate/witness/service/availability/recorder"
 	"github.com/quorate/quorate/witness/service/risk"
@@ -66,6 +67,7 @@ type components struct {
 	hardwareMonitor *monitor.Monitor
 	zoneKeys        *dnssec.KeyManager
 	zones           *view.Source
+	announcer       *announce.Announcer
 	outageSimulator *outage.OutageSimulator
 	reportSigner    *report.ReportSigner
 	plans           *runner.Runner
@@ -103,7 +105,7 @@ func (p *components) open() error {
 	p.supervisor.RecordStart()
 	for _, step := range []func() error{
 		p.openSecurity, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openAlerts, p.openEtcd, p.openQnetd,
-		p.openDNS, p.openRisks, p.openHTTP,
+		p.openDNS, p.openAnnouncer, p.openRisks, p.openHTTP,
 	} {
 		if err := step(); err != nil {
 			if p.etcd != nil {

@@ -93,6 +93,9 @@ func (p *components) listWorkers() []worker {
 		(&leader.Loop{Node: node, Executor: p.fencer, Jobs: p.leaderJobs(), Log: log}).Run,
 		p.fenceChecker.Run,
 
+		// This worker announces the service addresses and the anycast addresses to the routers.
+		p.announcer.Run,
+
 		// These workers check hosts and services.
 		p.serviceChecker.Run,
 		p.learner.Run,

@@ -7,13 +7,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
-	"os/exec"
 	"runtime"
 	"sync"
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/childproc"
 	"github.com/quorate/quorate/internal/panics"
 )
 
@@ -24,11 +23,6 @@ const (
 	// context has ended. That error names the server that did not respond.
 	errorWait = 250 * time.Millisecond
 )
-
-// inheritedVariables lists the only environment variables that the child receives. They select the
-// trusted CAs and the behavior of Go's TLS client and resolver. Other variables may hold secrets,
-// or credentials that a client library would pick up.
-var inheritedVariables = []string{"SSL_CERT_FILE", "SSL_CERT_DIR", "GODEBUG"}
 
 var errHung = errors.New(ProgramName + " stopped responding and was killed. It restarts when it is next needed")
 
@@ -74,15 +68,7 @@ func startChild(path string, hangTimeout time.Duration) *child {
 
 // runProcess runs the program, and returns the reason why it has ended.
 func (c *child) runProcess(path string) error {
-	cmd := exec.CommandContext(c.alive, path, ServeArgument)
-	cmd.Env = []string{"LANG=C"}
-	for _, name := range inheritedVariables {
-		if value, ok := os.LookupEnv(name); ok {
-			cmd.Env = append(cmd.Env, name+"="+value)
-		}
-	}
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = childAttributes()
+	cmd := childproc.Command(c.alive, path, ServeArgument)
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()
 	// Start also closes the pipes if it fails.

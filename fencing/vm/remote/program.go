@@ -2,12 +2,10 @@ package remote
 
 import (
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/childproc"
 	"github.com/quorate/quorate/internal/panics"
 )
 
@@ -37,15 +35,7 @@ func SetRelease(version string) {
 	shared.release = version
 }
 
-// findInstalledProgram returns the path of the child. No setting can change it, because a user who
-// may configure devices must not be able to run other programs on the witnesses.
-func findInstalledProgram() (string, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return "", fmt.Errorf("cannot find the directory of %s: %w", ProgramName, err)
-	}
-	return filepath.Join(filepath.Dir(self), ProgramName), nil
-}
+func findInstalledProgram() (string, error) { return childproc.FindProgram(ProgramName) }
 
 // beginCall returns the child, and starts one if there is none. Unless it returns an error, the
 // caller must call endCall.

@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,7 +13,3 @@ func readSharedClock() time.Duration {
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // Every kernel that Go supports has this clock.
 	return time.Duration(now.Nano())
 }
-
-// childAttributes makes the kernel kill the child when the thread that started it ends. A
-// suspended child would not notice that its input was closed.
-func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

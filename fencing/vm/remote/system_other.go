@@ -2,13 +2,8 @@
 
 package remote
 
-import (
-	"syscall"
-	"time"
-)
+import "time"
 
 // readSharedClock returns the wall-clock time. A witness runs only on Linux, so no power command
 // depends on this clock.
 func readSharedClock() time.Duration { return time.Duration(time.Now().UnixNano()) }
-
-func childAttributes() *syscall.SysProcAttr { return nil }

@@ -1,0 +1,37 @@
+package daemon
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/witness/consensus"
+	"github.com/quorate/quorate/witness/routing/announce"
+)
+
+// openAnnouncer creates the announcer of BGP routes. It must be called after openDNS.
+func (p *components) openAnnouncer() error {
+	p.announcer = &announce.Announcer{
+		Node:            p.node,
+		WitnessCluster:  p.cfg.Cluster,
+		ContactAge:      p.node.ContactAge,
+		InService:       func() bool { return p.node.InService() && !p.node.wasRemoved() },
+		DecryptSettings: p.secrets.DecryptSettings,
+		// The timeout is longer than a change of the Raft leader takes on a busy machine.
+		QuorumTimeout: 5*p.cfg.Timing.Election + 2*time.Second,
+		Log:           p.log,
+	}
+	if p.dns != nil {
+		p.announcer.DNS = p.dns
+	}
+	return nil
+}
+
+// wasRemoved reports whether this witness knows that it was removed from the witness cluster. The
+// others may disconnect it before it has received the new Raft configuration.
+func (b *backend) wasRemoved() bool {
+	if b.State().WitnessRemovalIndex(b.Name()) == 0 {
+		return false
+	}
+	isSelf := func(w consensus.Witness) bool { return w.Name == b.Name() }
+	return b.IsStale() || !slices.ContainsFunc(b.Witnesses(), isSelf)
+}
