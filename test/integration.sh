@@ -143,6 +143,7 @@ routing)
 	found=$(find_packages test/routing witness/routing witness/agent/vip cmd/witness-bgp)
 	enable_full_run
 	default_to_serial
+	export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-7}"
 	;;
 patronistack)
 	found=./test/patronistack

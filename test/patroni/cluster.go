@@ -62,6 +62,8 @@ type Settings struct {
 	SmallWAL bool
 	// LogicalWAL sets wal_level to logical, which logical replication slots require.
 	LogicalWAL bool
+	// ExtraListenAddress is a second address on which PostgreSQL listens, such as a service address.
+	ExtraListenAddress string
 }
 
 // Cluster is a set of hosts that run Patroni and PostgreSQL.

@@ -55,7 +55,7 @@ bootstrap:
   - wal-segsize: SEGMENT
   - auth: trust
 postgresql:
-  listen: IP:5432
+  listen: LISTEN:5432
   connect_address: IP:5432
   use_unix_socket: true
   data_dir: DIR/data
@@ -105,9 +105,13 @@ func (m *Member) renderConfig(s Settings) string {
 	if s.Identity != nil {
 		endpoints += strings.ReplaceAll(storeTLSTemplate, "DIR", m.dir)
 	}
+	listen := m.Host.IP()
+	if s.ExtraListenAddress != "" {
+		listen += "," + s.ExtraListenAddress
+	}
 	loopWait := cmp.Or(s.LoopWait, loopSeconds)
 	return strings.NewReplacer(
-		"KEEP", keep, "SEGMENT", segment, "LEVEL", walLevel,
+		"KEEP", keep, "SEGMENT", segment, "LEVEL", walLevel, "LISTEN", listen,
 		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
 		"IP", m.Host.IP(), "BIN", m.binDir, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", endpoints,

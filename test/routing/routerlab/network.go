@@ -67,7 +67,8 @@ func Attach(t testing.TB, hosts ...*lab.Host) {
 		for n := 1; n <= maxRouters; n++ {
 			gateway := fmt.Sprint("10.77.0.", n)
 			commands = append(commands,
-				formatRoutes(fmt.Sprintf("10.78.%d.0", n), gateway), formatRoutes(fmt.Sprintf("10.79.%d.0", n), gateway))
+				formatRoutes(fmt.Sprintf("10.78.%d.0", n), gateway),
+				formatRoutes(fmt.Sprintf("10.79.%d.0", n), gateway))
 		}
 		runIP(t, h, commands...)
 	}

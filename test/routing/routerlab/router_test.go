@@ -57,9 +57,9 @@ func TestSplitIsDetected(t *testing.T) {
 		}
 	}
 	for _, r := range n.Routers {
-		must.Contain(t, must.Get(r.Query(t.Context(), map[Software]string{
-			FRR: "show bgp neighbors", BIRD: "show protocols",
-		}[r.Software()]))(t), "Established")
+		r.WaitSessions(t, 4)
+		r.WaitReceived(t, ServiceIPv4, databases...)
+		r.WaitReceived(t, ServiceIPv6, databases...)
 		r.Stop(t)
 		r.WaitNextHops(t, ServiceIPv4)
 	}

@@ -47,11 +47,19 @@ func (r *Router) NextHops(ctx context.Context, address string) ([]string, error)
 // waits until the route is gone.
 func (r *Router) WaitNextHops(t testing.TB, address string, hosts ...*lab.Host) {
 	t.Helper()
+	r.waitForHops(t, "use", r.NextHops, address, hosts)
+}
+
+// waitForHops waits until read returns the addresses of the hosts. verb is part of the failure message.
+func (r *Router) waitForHops(
+	t testing.TB, verb string, read func(context.Context, string) ([]string, error), address string, hosts []*lab.Host,
+) {
+	t.Helper()
 	want := lab.Map(hosts, func(h *lab.Host) string { return AddressFor(h, address) })
 	slices.Sort(want)
-	what := fmt.Sprintf("%s to route %s to %v", r, address, want)
+	what := fmt.Sprintf("%s to %s the next hops %v for %s", r, verb, want, address)
 	lab.Wait(t, lab.DefaultTimeout/2, what, func(ctx context.Context) error {
-		got, err := r.NextHops(ctx, address)
+		got, err := read(ctx, address)
 		if err != nil {
 			return err
 		}
@@ -89,7 +97,8 @@ func (r *Router) CheckNeverSplit(t testing.TB, address string, since time.Time, 
 	for _, change := range r.Changes(t, address, since) {
 		for _, h := range databases {
 			if len(change.NextHops) > 1 && slices.Contains(change.NextHops, AddressFor(h, address)) {
-				return fmt.Errorf("%s split the traffic for %s between %v at %s", r, address, change.NextHops, change.At)
+				return fmt.Errorf("%s split the traffic for %s between %v at %s",
+					r, address, change.NextHops, change.At)
 			}
 		}
 	}
