@@ -128,6 +128,7 @@ func TestRouteAvoidsAFencedHost(t *testing.T) {
 	f.promote("pg", "pg1")
 	f.Run("request confirm-off h1 reason=unplugged\ndecide")
 	must.Equal(t, f.State().Host("h1").Fenced, true, "the host is fenced")
+	must.Equal(t, f.State().Cluster("pg").Primary, "pg1")
 	f.expect(address4, "")
 }
 
