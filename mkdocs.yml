@@ -129,6 +129,7 @@ nav:
       - dev/leases.md
       - dev/recovery.md
       - dev/releases.md
+      - dev/routing.md
       - dev/residual-risks.md
       - dev/known-defects.md
       - dev/scaling.md
