@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/image/ondemand"
 	"github.com/quorate/quorate/image/update"
-	"github.com/quorate/quorate/image/vmfence"
 )
 
 // Appliance describes a bootable system that consists of a Debian kernel and the given programs,
@@ -27,9 +27,9 @@ type Appliance struct {
 	KernelArgs       string // KernelArgs is appended to the kernel command line.
 	CompressionLevel int    // CompressionLevel is the zstd level, from 1 to 22.
 
-	// VMFence is the program witness-vmfence, which stays on the disk until the witness uses it. If
-	// it is empty, the appliance cannot fence VMs.
-	VMFence []byte
+	// OnDemand has the binaries that stay on the disk until the witness uses them. An appliance that
+	// lacks one of them lacks only the feature of that program.
+	OnDemand map[ondemand.Program][]byte
 
 	SecureBoot *SecureBootKeys // If nil, the image is unsigned and does not boot under Secure Boot.
 }
@@ -117,8 +117,8 @@ func (a *Appliance) UKI() ([]byte, error) {
 		{".uname", []byte(release)},
 		{".initrd", initramfs},
 	}
-	if len(a.VMFence) > 0 {
-		sections = append(sections, Section{vmfence.SectionName, a.compressVMFence()})
+	for _, program := range a.listOnDemand() {
+		sections = append(sections, Section{program.Section, a.compressProgram(program)})
 	}
 	// The kernel must be the last section, because it may use the memory that follows it.
 	uki, err := UKI(stub, append(sections, Section{".linux", kernel}))
@@ -128,9 +128,15 @@ func (a *Appliance) UKI() ([]byte, error) {
 	return a.SecureBoot.signEFI(uki)
 }
 
-// compressVMFence returns witness-vmfence in the format that [vmfence.Unpack] reads.
-func (a *Appliance) compressVMFence() []byte {
-	return compressGzip(a.VMFence, min(max(a.CompressionLevel, gzip.BestSpeed), gzip.BestCompression))
+// listOnDemand returns the programs in a.OnDemand in a fixed order, which keeps the image reproducible.
+func (a *Appliance) listOnDemand() []ondemand.Program {
+	isMissing := func(program ondemand.Program) bool { return len(a.OnDemand[program]) == 0 }
+	return slices.DeleteFunc(slices.Clone(ondemand.Programs), isMissing)
+}
+
+// compressProgram returns a program in the format that [ondemand.Unpack] reads.
+func (a *Appliance) compressProgram(program ondemand.Program) []byte {
+	return compressGzip(a.OnDemand[program], min(max(a.CompressionLevel, gzip.BestSpeed), gzip.BestCompression))
 }
 
 // systemdBootPath returns the path of an EFI file of systemd-boot in the unpacked Debian packages.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/image/vmfence"
+	"github.com/quorate/quorate/image/ondemand"
 )
 
 // Types of files in a mode, inode(7).
@@ -89,10 +89,10 @@ func (a *Appliance) buildInitramfs(modules []File) ([]byte, error) {
 			"/sbin/reboot":     "/init", // The kernel runs these two programs.
 		},
 	}
-	if len(a.VMFence) > 0 {
-		checksum := File{Path: vmfence.ChecksumPath, Mode: 0o644, Data: vmfence.Checksum(a.VMFence)}
+	for _, program := range a.listOnDemand() {
+		checksum := File{Path: program.ChecksumPath(), Mode: 0o644, Data: ondemand.Checksum(a.OnDemand[program])}
 		root.Files = append(root.Files, checksum)
-		root.Links[vmfence.LauncherPath] = "/init"
+		root.Links[program.LauncherPath()] = "/init"
 	}
 	archive, err := root.Bytes()
 	if err != nil {

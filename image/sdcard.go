@@ -12,8 +12,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/quorate/quorate/image/vmfence"
 )
 
 // SDCard describes the SD card image for a Raspberry Pi. The Pi's firmware does not support EFI. It
@@ -93,8 +91,8 @@ func (a *Appliance) PiSystemImage(partsDir string) ([]byte, error) {
 		{Path: "/kernel8.img", Data: compressGzip(kernel, gzip.BestCompression)},
 		{Path: "/initramfs8", Data: root},
 	}, files...)
-	if len(a.VMFence) > 0 {
-		files = append(files, File{Path: vmfence.PiPath, Data: a.compressVMFence()})
+	for _, program := range a.listOnDemand() {
+		files = append(files, File{Path: program.PiPath(), Data: a.compressProgram(program)})
 	}
 	return a.buildSystemFAT(files)
 }

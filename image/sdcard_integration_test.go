@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/image/ondemand"
 	"github.com/quorate/quorate/image/update"
-	"github.com/quorate/quorate/image/vmfence"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -57,7 +57,10 @@ func TestSDCardImage(t *testing.T) {
 		Created:          time.Unix(1_700_000_000, 0),
 		CompressionLevel: 1,
 		Programs:         []File{{"/init", 0o755, []byte("program")}},
-		VMFence:          []byte("VM drivers"),
+		OnDemand: map[ondemand.Program][]byte{
+			ondemand.VMFence: []byte("VM drivers"),
+			ondemand.BGP:     []byte("BGP speaker"),
+		},
 	}
 	system := must.Get(a.PiSystemImage(from))(t)
 	c := must.Get(a.SDCard(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")}))(t)
@@ -102,8 +105,10 @@ func TestSDCardImage(t *testing.T) {
 	if got != "kernel/overlays/rpi-poe.dtbokernel/LICENSE.linux" {
 		t.Errorf("files: %q", got)
 	}
-	compressed := strings.NewReader(read("68", vmfence.PiPath))
-	must.NoError(t, vmfence.Unpack(io.Discard, compressed, vmfence.Checksum(a.VMFence)))
+	for program, content := range a.OnDemand {
+		compressed := strings.NewReader(read("68", program.PiPath()))
+		must.NoError(t, ondemand.Unpack(io.Discard, compressed, ondemand.Checksum(content)))
+	}
 	part := filepath.Join(t.TempDir(), "system")
 	must.WriteFile(t, part, system)
 	runTool(t, "fsck.vfat", "-n", part)

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/ondemand"
 	"github.com/quorate/quorate/image/secureboot"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/image/update"
@@ -103,21 +104,25 @@ func runDiskCommand(args []string) error {
 	return buildUEFIImage(appliance, *out, signer, bootFiles, formats)
 }
 
-// addPrograms adds the init program, witnessd and witness-vmfence from binDir to the appliance.
+// addPrograms adds the init program, witnessd and its child programs from binDir to the appliance.
 func addPrograms(appliance *image.Appliance, binDir string) error {
-	programs := map[string][]byte{}
-	for _, name := range []string{"witness-init", "witnessd", "witness-vmfence"} {
+	var errs []error
+	read := func(name string) []byte {
 		data, err := os.ReadFile(filepath.Join(binDir, name))
-		if err != nil {
-			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make image`. Cause: %w",
-				err)
-		}
-		programs[name] = data
+		errs = append(errs, err)
+		return data
 	}
 	appliance.Programs = append(appliance.Programs,
-		image.File{Path: "/init", Mode: 0o755, Data: programs["witness-init"]},
-		image.File{Path: "/bin/witnessd", Mode: 0o755, Data: programs["witnessd"]})
-	appliance.VMFence = programs["witness-vmfence"]
+		image.File{Path: "/init", Mode: 0o755, Data: read("witness-init")},
+		image.File{Path: "/bin/witnessd", Mode: 0o755, Data: read("witnessd")})
+	appliance.OnDemand = map[ondemand.Program][]byte{}
+	for _, program := range ondemand.Programs {
+		appliance.OnDemand[program] = read(program.Name)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make image`. Cause: %w",
+			err)
+	}
 	return nil
 }
 

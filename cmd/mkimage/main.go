@@ -58,7 +58,7 @@ func run() error {
 	if *arch == "arm" {
 		oci.Variant = "v7"
 	}
-	for _, name := range []string{"witnessd", "witnessctl", "witness-vmfence"} {
+	for _, name := range []string{"witnessd", "witnessctl", "witness-vmfence", "witness-bgp"} {
 		data, err := os.ReadFile(filepath.Join(*bin, name))
 		if err != nil {
 			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make oci`. Cause: %w",

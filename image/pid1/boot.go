@@ -22,9 +22,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/ondemand"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/image/update"
-	"github.com/quorate/quorate/image/vmfence"
 	"github.com/quorate/quorate/internal/retry"
 )
 
@@ -46,15 +46,15 @@ Example kernel command line:
 // Main runs the init program. programBuilt is the build time in seconds since 1970. As process 1,
 // Main boots the appliance, ends with a reboot or a power-off, and does not return. If the kernel
 // has started the program as /sbin/poweroff or /sbin/reboot, Main signals process 1. Started as
-// witness-vmfence, it launches that program. In all other cases it prints a help text.
+// a program of package ondemand, it launches that program. In all other cases it prints a help text.
 func Main(programVersion, programBuilt string) {
 	version, built = programVersion, programBuilt
 	if sig, ok := kernelHelperSignals[os.Args[0]]; ok {
 		_ = unix.Kill(1, sig) // Only root may signal init.
 		return
 	}
-	if os.Args[0] == vmfence.LauncherPath {
-		fmt.Fprintln(os.Stderr, "cannot start witness-vmfence:", launchVMFence())
+	if program, ok := ondemand.FindByLauncher(os.Args[0]); ok {
+		fmt.Fprintf(os.Stderr, "cannot start %s: %v\n", program.Name, launchProgram(program))
 		os.Exit(1)
 	}
 	if os.Getpid() != 1 {

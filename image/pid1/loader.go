@@ -12,6 +12,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/image/ondemand"
 )
 
 // bootLoader is the mechanism that boots the installed versions of the appliance. A new version is
@@ -30,8 +32,8 @@ type bootLoader interface {
 	rebootArgument() string
 	// variantID returns the VARIANT_ID (see os-release(5)) that updates for this machine must have.
 	variantID() string
-	// readVMFence calls read with the compressed witness-vmfence of the running version.
-	readVMFence(read func(io.Reader) error) error
+	// readProgram calls read with a compressed program of the running version.
+	readProgram(program ondemand.Program, read func(io.Reader) error) error
 }
 
 // findLoader returns the boot loader of this machine. boot is the device of the boot partition. If

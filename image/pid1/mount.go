@@ -78,6 +78,8 @@ func setKernelParameters() {
 		// With two connected interfaces, only the one that has an address answers ARP requests for
 		// it.
 		{"net/ipv4/conf/all/arp_ignore", "1"},
+		// An ARP request never names an anycast address as its sender.
+		{"net/ipv4/conf/all/arp_announce", "2"},
 		{"net/ipv6/conf/all/accept_redirects", "0"},
 		{"net/ipv6/conf/default/accept_redirects", "0"},
 	} {

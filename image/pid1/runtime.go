@@ -86,6 +86,8 @@ func (r *witnessRuntime) applySettings(next *settings.Settings, address netip.Ad
 	} else {
 		s.preferredInterface = old.preferredInterface
 	}
+	logIfError("this witness may not answer on its anycast addresses, because they cannot be assigned",
+		setAnycastAddresses(s.Anycast))
 	markNetworkUp := r.markNetworkUp
 	networkUp := r.networkUp
 	r.stopNetwork = startBackground(r.ctx, func(ctx context.Context) {

@@ -61,8 +61,8 @@ func (sup *supervisor) handleWitnessRequest(ctx context.Context, request, text s
 	switch manager := sup.settingsManager.Load(); {
 	case request == settings.RequestInstall:
 		return sup.installUpdate(fmt.Sprintf("%.200s", text))
-	case request == settings.RequestUnpackVMFence:
-		return "", unpackVMFence(sup.loader)
+	case request == settings.RequestUnpack:
+		return "", unpackProgram(sup.loader, text)
 	case sup.isOnTrial() && (request == settings.RequestCheckConfirmed || request == settings.RequestChange):
 		return "", errors.New("this appliance accepts no changes while it is testing its last upgrade. " +
 			"The test ends when the witness is healthy or the upgrade is rolled back. " +

@@ -33,5 +33,8 @@
 # A syslog server that receives the console output.
 #syslog: udp 10.0.1.5
 
+# The anycast addresses for DNS, as in `bgp.dns_anycast` of the witnesses' configuration.
+#anycast: 10.100.0.53
+
 # How long the witness can be unhealthy before the machine reboots.
 #unhealthy_timeout: 5m

@@ -113,7 +113,7 @@ func (s *Settings) HasAddress(a netip.Addr) bool {
 // Names lists all settings in display order.
 var Names = []string{
 	"name", "site", "join", "address", "gateway", "dns", "ntp", "interface", "bond", "vlan", "syslog",
-	"unhealthy_timeout",
+	"anycast", "unhealthy_timeout",
 }
 
 // DisruptiveNames lists the settings whose change briefly disconnects a witness from the network.

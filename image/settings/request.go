@@ -44,8 +44,9 @@ const (
 	RequestChange = "change"
 	// RequestConfirm carries the ID of a trial to confirm, and returns the hw.Trial.
 	RequestConfirm = "confirm"
-	// RequestUnpackVMFence makes the program witness-vmfence available until the next boot.
-	RequestUnpackVMFence = "unpack-vmfence"
+	// RequestUnpack carries the launcher path of a program in package ondemand, and makes that
+	// program available until the next boot.
+	RequestUnpack = "unpack"
 )
 
 // SetupState holds the settings that a new machine received before its setup page started, and the

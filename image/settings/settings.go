@@ -34,6 +34,9 @@ type Settings struct {
 	DNS     List[netip.Addr]   `yaml:"dns,omitempty"`
 	NTP     List[string]       `yaml:"ntp,omitempty"`
 
+	// Anycast has the addresses of `bgp.dns_anycast`, which are assigned to the loopback interface.
+	Anycast List[netip.Addr] `yaml:"anycast,omitempty"`
+
 	// UnhealthyTimeout is how long the witness may run unhealthy before the machine reboots. The
 	// default is 5m.
 	UnhealthyTimeout time.Duration `yaml:"unhealthy_timeout,omitempty"`
@@ -49,6 +52,7 @@ var expectedFormats = map[string]string{
 	"address": "an address with a prefix length, such as 10.0.2.11/24",
 	"gateway": "an IP address, such as 10.0.2.1",
 	"dns":     "an IP address, such as 10.0.2.1",
+	"anycast": "an IP address without a prefix length, such as 10.100.0.53",
 
 	"unhealthy_timeout": "a duration such as 5m",
 }
@@ -281,6 +285,16 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 		} else if mustBeInSubnet && len(s.Address) > 0 && !s.IsOnLink(gateway) {
 			// With this gateway, no operator could reach the machine to correct the setting.
 			add("gateway", "%s is unreachable because it is outside the subnet of `address`", gateway)
+		}
+	}
+	for _, address := range s.Anycast {
+		switch {
+		case !address.IsGlobalUnicast() || address.Is4In6() || address.Zone() != "":
+			add("anycast", "%s is not a valid anycast address. Use an address from `bgp.dns_anycast`", address)
+		case s.IsOnLink(address):
+			// This could be the address of the gateway or of another witness, which would become unreachable.
+			add("anycast", "%s is in the subnet of `address`, whose hosts would not ask a router for it. "+
+				"Use an address outside that subnet", address)
 		}
 	}
 	if s.UnhealthyTimeout != 0 && s.UnhealthyTimeout < minUnhealthyTimeout {

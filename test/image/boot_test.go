@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/ondemand"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/adminapi"
@@ -36,7 +37,10 @@ func TestAppliance(t *testing.T) {
 	requireQEMU(t)
 	a := newAppliance(t, "v9.1.0")
 	if *full { // The client libraries take minutes to compile.
-		a.VMFence = buildProgram(t, a.Version, "-tags", "vmclients", "../../cmd/witness-vmfence")
+		a.OnDemand = map[ondemand.Program][]byte{
+			ondemand.VMFence: buildProgram(t, a.Version, "-tags", "vmclients", "../../cmd/witness-vmfence"),
+			ondemand.BGP:     buildProgram(t, a.Version, "../../cmd/witness-bgp"),
+		}
 	}
 	files, client := initWitnessFiles(t, "w1", guestIP)
 	disk, size := flashDisk(t, a, files...)

@@ -42,7 +42,7 @@ func (a *app) applianceCommand() command {
 				changes: reasonOptional,
 				flags:   a.changeAppliance,
 				short:   "Change the settings of an appliance, with automatic rollback",
-				long: `The settings are address, gateway, dns, ntp, interface, bond, vlan, syslog and
+				long: `The settings are address, gateway, dns, ntp, interface, bond, vlan, syslog, anycast and
 unhealthy_timeout (see docs/guides/appliance.md). Settings that you omit are unchanged.
 An empty value, as in ntp=, restores the default. If a setting has several values,
 separate them with commas.

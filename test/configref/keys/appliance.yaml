@@ -39,6 +39,9 @@
   text: The time servers.
   default_text: from DHCP, or `pool.ntp.org`
   example: [ntp1.example.org]
+- key: anycast
+  text: The addresses that the appliance assigns to its loopback interface. List the addresses of `bgp.dns_anycast` in `quorate.yaml`.
+  example: [10.100.0.53]
 - key: unhealthy_timeout
   text: How long the witness can be unhealthy before the machine reboots. The minimum is 1m. If a reboot does not help, the timeout doubles.
   default: 5m

@@ -63,8 +63,8 @@ func main() {
 			err = triggerPowerOff()
 		case "block":
 			err = os.WriteFile(blockMarker, nil, 0o644)
-		case "vmfence":
-			err = reportVMFenceUsage()
+		case "witness-vmfence", "witness-bgp":
+			err = reportProgramUsage(in.Text())
 		}
 		reportResult(in.Text(), err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/ondemand"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 )
@@ -104,7 +105,9 @@ func writeApplianceDisk(t *testing.T, node *lab.Node, disk string) {
 	}
 	system := &image.Appliance{
 		Arch: "amd64", Version: applianceVersion, Created: time.Now(), DebianDir: unpackDebian(t), CompressionLevel: 1,
-		VMFence: must.ReadFile(t, filepath.Join(bin, "witness-vmfence")),
+		OnDemand: map[ondemand.Program][]byte{
+			ondemand.VMFence: must.ReadFile(t, filepath.Join(bin, "witness-vmfence")),
+		},
 		// The kernel starts the injector, which starts /init.
 		KernelArgs: "rdinit=/faultinjector",
 		Programs: []image.File{
@@ -139,7 +142,7 @@ func (a *appliance) readVMFenceUsage(t *testing.T) (usage vmFenceUsage) {
 	seen := len(a.qemu.Output())
 	injector := must.Get(net.Dial("unix", a.socket))(t)
 	defer injector.Close()
-	must.Get(fmt.Fprintln(injector, "vmfence"))(t)
+	must.Get(fmt.Fprintln(injector, "witness-vmfence"))(t)
 	waitFor(t, "the memory use of witness-vmfence", func(context.Context) error {
 		console := a.qemu.Output()[seen:]
 		_, report, _ := strings.Cut(console, "faultinjector: usage: ")

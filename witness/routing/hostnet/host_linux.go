@@ -69,7 +69,8 @@ func (h *Host) syncAddresses(desired []netip.Addr) (problems []string) {
 		}
 		if err := netlink.AddrReplace(loopback, newLoopbackAddress(address)); err != nil {
 			problems = append(problems, fmt.Sprintf("This witness cannot add the anycast address %s to lo. "+
-				"Give witnessd the capability CAP_NET_ADMIN, or run `ip address add %s dev lo` at every boot.\n%v",
+				"Give witnessd the capability CAP_NET_ADMIN, or run `ip address add %s dev lo` at every boot. "+
+				"On an appliance, add the address to the setting `anycast`.\n%v",
 				address, hostPrefix(address), err))
 			continue
 		}

@@ -12,12 +12,12 @@ import (
 	"strings"
 )
 
-// reportVMFenceUsage prints how much memory witness-vmfence uses on the appliance, as processes and
+// reportProgramUsage prints how much memory a program uses on the appliance, as processes and
 // as files in RAM. It also prints the memory that is still available.
-func reportVMFenceUsage() error {
+func reportProgramUsage(program string) error {
 	var processes, residentKiB int
 	processErr := forEachUserProcess(func(pid int, name string) error {
-		if name != "witness-vmfence" {
+		if name != program {
 			return nil
 		}
 		processes++
@@ -26,7 +26,7 @@ func reportVMFenceUsage() error {
 		residentKiB += kib
 		return err
 	})
-	fileBytes, fileErr := sumFilesInRAM("vmfence")
+	fileBytes, fileErr := sumFilesInRAM(program)
 	availableKiB, memoryErr := readKiB("/proc/meminfo", "MemAvailable")
 	if err := errors.Join(processErr, fileErr, memoryErr); err != nil {
 		return err
