@@ -13,6 +13,9 @@ EPOCH      ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 DATED_VERSION := $(or $(shell image/version.sh $(VERSION)),$(VERSION))
 LDFLAGS    := -s -w -X main.version=$(DATED_VERSION)
 
+# witnessd starts these programs from its own directory when it needs them.
+CHILDREN := ./cmd/witness-vmfence ./cmd/witness-bgp
+
 FAST_COMPILE := -gcflags='all=-l -dwarf=false'
 
 .PHONY: help build test race lint fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
@@ -41,9 +44,8 @@ check: lint ## run the linters, and check the architecture rules and the links i
 docs: ## build the documentation site in out/site, and check its spelling and search (installs Debian packages as root)
 	test/docs/site.sh
 
-VMFENCE ?= ./cmd/witness-vmfence
-cross: ## compile the released programs for 32-bit ARM, where some system types are narrower (VMFENCE= omits witness-vmfence)
-	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build -tags vmclients $(FAST_COMPILE) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness $(VMFENCE)
+cross: ## compile the released programs for 32-bit ARM, where some system types are narrower (CHILDREN= omits witness-vmfence and witness-bgp)
+	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build -tags vmclients $(FAST_COMPILE) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness $(CHILDREN)
 
 # The linter is not in go.mod, so that its dependencies do not reach programs that import the client.
 GOLANGCI_VERSION := v2.12.2
@@ -114,7 +116,7 @@ endif
 image: ## build a reproducible appliance disk image for ARCH=amd64|arm64 or BOARD=rpi. FORMAT=qcow2|ova|vhdx builds a VM image
 	@mkdir -p out/bin-$(ARCH)
 	$(if $(BOARD),GO=$(GO) image/$(BOARD).sh out/$(BOARD),image/debian.sh $(ARCH) out/debian-$(ARCH))
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags vmclients -trimpath -buildvcs=false -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd ./cmd/witness-vmfence
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags vmclients -trimpath -buildvcs=false -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd $(CHILDREN)
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED_VERSION) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-compression-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
 
 image-test: ## test the appliance's clustering, upgrades and watchdog in QEMU (requires root, but not KVM)
@@ -126,7 +128,7 @@ image-test: ## test the appliance's clustering, upgrades and watchdog in QEMU (r
 
 oci: ## build a reproducible OCI container image for ARCH
 	@mkdir -p out/bin-$(ARCH)
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags vmclients -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-vmfence
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags vmclients -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl $(CHILDREN)
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage -arch $(ARCH) -bin out/bin-$(ARCH) -version $(VERSION)
 
 release: ## build the release in out/release: archives, deb and rpm packages, OCI images, SBOMs and checksums

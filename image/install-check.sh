@@ -26,9 +26,9 @@ fi
 dpkg -i ./quorate_*_"$arch".deb ./quorate-agent_*_"$arch".deb >/dev/null
 [ "$(stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail "the data directory has the wrong owner or mode"
 pgrep -x witnessd -u quorate >/dev/null && fail "the package has started the witness"
-for program in witnessd witnessctl witness-vmfence witness-agent fence_witness; do $program --version; done
+for program in witnessd witnessctl witness-vmfence witness-bgp witness-agent fence_witness; do $program --version; done
 /usr/lib/ocf/resource.d/quorate/lease meta-data | grep -q '<resource-agent name="lease"'
-man -w witnessctl-doctor witness-agent witness-agent-run fence_witness witnessd witness-vmfence >/dev/null
+man -w witnessctl-doctor witness-agent witness-agent-run fence_witness witnessd witness-vmfence witness-bgp >/dev/null
 
 print_step "creating a cluster of one witness"
 export HOME=$home XDG_CONFIG_HOME=$home
@@ -46,6 +46,7 @@ for _ in $(seq 300); do
 done
 grep -q "| w1 .*leader" "$home/status" || { cat "$home/status" "$home/log"; fail "no leader"; }
 head -5 "$home/status"
+pgrep -x witness-bgp -P "$pid" >/dev/null && fail "a witness without routers has started witness-bgp"
 witnessctl doctor || true
 kill "$pid" && wait "$pid" || fail "the witness did not shut down cleanly: $(tail -3 "$home/log")"
 pid=

@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 export SOURCE_DATE_EPOCH CGO_ENABLED=0 LC_ALL=C TZ=UTC
 umask 022
 
-programs="witnessd witnessctl witness-vmfence witness-agent fence_witness"
+programs="witnessd witnessctl witness-vmfence witness-bgp witness-agent fence_witness"
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 rm -rf "$OUT"
@@ -35,7 +35,7 @@ GOBIN=$stage/tool $GO install -trimpath "$CYCLONEDX" # An SBOM includes the hash
 $GO build -o "$stage/tool/" ./cmd/mkimage ./cmd/witnessctl
 $GO test -count=1 ./cmd/witnessd/command ./cmd/witnessctl/cli ./cmd/witness-agent ./witness/agent/fenceagent \
 	-run '^TestManPages?$' -man "$stage/man" >/dev/null
-cp image/package/witness-vmfence.8 "$stage/man/"
+cp image/package/witness-vmfence.8 image/package/witness-bgp.8 "$stage/man/"
 gzip -n9 "$stage"/man/*
 for shell in bash zsh fish; do "$stage/tool/witnessctl" completion $shell >"$stage/completion/witnessctl.$shell"; done
 gzip -n9c CHANGELOG.md >"$stage/changelog.gz"

@@ -2,6 +2,7 @@
 # Boots systemd in a container that uses this machine's programs, and runs the packaged unit there.
 # It checks that `witnessctl init` starts the unit, that the witness works in the sandbox and
 # notifies the watchdog, that it can start witness-vmfence, and that systemd restarts a hung witness.
+# It also checks that BGP with a password and the documented drop-in for anycast DNS work in the sandbox.
 # The script requires root, Debian and the package systemd-container.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -22,6 +23,7 @@ install -d -o 990 -g 990 "$root/etc/quorate"
 
 units=$root/etc/systemd/system
 cp "$work/package/lib/systemd/system/witnessd.service" "$units/"
+cp examples/requirements/anycast.conf "$root/root/"
 for unit in systemd-networkd.service systemd-resolved.service systemd-timesyncd.service systemd-logind.service \
 	console-getty.service getty.target dbus.service dbus.socket; do
 	ln -s /dev/null "$units/$unit"
@@ -61,6 +63,31 @@ devices:
     settings: {url: "https://192.0.2.1", token_id: "quorate@pve!fence", token: secret, vmid: "101", uuid: 5c1f0a52-7e0b-4c55-9a41-0d6f3b8e2a17}
 DEVICE
 pgrep -x witness-vmfence -P "$(unit_property MainPID)" >/dev/null && echo "witness-vmfence is running"
+pgrep -x witness-bgp >/dev/null || echo "witness-bgp is not started without routers"
+
+# The router is an address of the container, on which no program listens.
+ip address add 192.0.2.179/32 dev lo
+install -D -m 644 /root/anycast.conf /etc/systemd/system/witnessd.service.d/anycast.conf
+systemctl daemon-reload
+systemctl restart witnessd
+for _ in $(seq 120); do witnessctl status | grep -q "^| w1 .*leader" && break; sleep 0.5; done
+witnessctl apply -f - <<'ROUTER'
+bgp: {local_as: 65100, dns_anycast: [10.100.0.53]}
+routers:
+  - {name: r1, addresses: [192.0.2.179], as: 65000, settings: {password: secret}}
+ROUTER
+# wait_for_socket prints a message once ss(8) lists a socket that contains a text.
+wait_for_socket() {
+	for _ in $(seq 120); do
+		ss -Hantuip | grep -qF "$1" && echo "$2" && return
+		sleep 0.5
+	done
+}
+wait_for_socket md5keys:192.0.2.179/ "witness-bgp signs its connections"
+wait_for_socket 10.100.0.53:53 "the witness listens on the anycast address"
+ip -brief address show dev lo deprecated
+sysctl net.ipv4.conf.all.arp_announce
+grep CapEff "/proc/$(pgrep -x witness-bgp)/status"
 systemd-analyze security witnessd --no-pager | tail -1
 kill -STOP "$(unit_property MainPID)"
 wait_for_property NRestarts 1 && wait_for_property SubState running && echo "the hung witness was restarted"
@@ -77,7 +104,8 @@ timeout 600 systemd-nspawn -q -D "$root" -M "quorate-$$" --register=no --keep-un
 	--overlay="/usr:$work/package/usr:/usr" --boot </dev/null >"$work/console" 2>&1 || true
 cat "$root/root/result"
 for want in "the service is enabled" "| w1 " "the watchdog is fed" "witness-vmfence is running" "was restarted" \
-	"exited with success"; do
+	"not started without routers" "signs its connections" "listens on the anycast address" 2001:db8:100::53/128 \
+	"arp_announce = 2" $'CapEff:\t0000000000000400' "exited with success"; do
 	grep -qF "$want" "$root/root/result" || {
 		tail -n 40 "$root/root/log" "$work/console"
 		echo "systemd-check: missing: $want" >&2
