@@ -53,13 +53,20 @@ func TestBGP(t *testing.T) {
 	})
 	v := startSpeakerVM(t, l, router.Host)
 	v.waitForConsole("this witness is now the Raft leader")
-	v.getWithRetry("/v1/status")
+	// On a busy host, the emulated machine can miss the deadline of a TLS handshake for minutes.
+	callAPI := func(method, path, body string) {
+		must.NoError(t, lab.PollEvery(t.Context(), bootTimeout, vmPollInterval, path, func(ctx context.Context) error {
+			_, err := v.callAPI(ctx, v.clientTLS, method, path, body)
+			return err
+		}))
+	}
+	callAPI("GET", "/v1/status", "")
 	// The checksum of the program is in RAM, but has less than 1 KiB.
 	const unused = "0 processes with 0 KiB, files with 0 KiB"
 	must.Contain(t, v.readProgramUsage(ondemand.BGP), unused)
 
 	manifest := fmt.Sprintf(speakerManifest, router.Host.IP(), routerlab.IPv6(router.Host))
-	v.callAPIWithRetries(t.Context(), t, v.clientTLS, "PUT", "/v1/config?by=test", manifest)
+	callAPI("PUT", "/v1/config?by=test", manifest)
 	v.waitForConsole("witness-bgp is unpacked")
 	for address, want := range map[string]string{
 		routerlab.ServiceIPv4: speakerIPv4, routerlab.AnycastIPv4: speakerIPv4, routerlab.AnycastIPv6: speakerIPv6,
