@@ -23,7 +23,8 @@ func (s *supervisor) publishStatus() {
 	status := &api.SpeakerStatus{}
 	var problems []string
 	if s.failure != nil {
-		problems = append(problems, s.failure.Error())
+		text := s.failure.Error()
+		problems = append(problems, strings.ToUpper(text[:1])+text[1:])
 	}
 	if s.condition.isOutOfService {
 		problems = append(problems, messageOutOfService)

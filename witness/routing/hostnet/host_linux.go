@@ -69,9 +69,9 @@ func (h *Host) syncAddresses(desired []netip.Addr) (problems []string) {
 		}
 		if err := netlink.AddrReplace(loopback, newLoopbackAddress(address)); err != nil {
 			problems = append(problems, fmt.Sprintf("This witness cannot add the anycast address %s to lo. "+
-				"Give witnessd the capability CAP_NET_ADMIN, or run `ip address add %s dev lo` at every boot. "+
+				"Run `%s` at every boot, or give witnessd the capability CAP_NET_ADMIN. "+
 				"On an appliance, add the address to the setting `anycast`.\n%v",
-				address, hostPrefix(address), err))
+				address, formatAddCommand(address), err))
 			continue
 		}
 		h.addresses[address] = true
@@ -104,6 +104,14 @@ func newLoopbackAddress(address netip.Addr) *netlink.Addr {
 		entry.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
 	}
 	return entry
+}
+
+// formatAddCommand returns the command that adds a permanent address with the same properties.
+func formatAddCommand(address netip.Addr) string {
+	if address.Is4() {
+		return fmt.Sprintf("ip address add %s dev lo scope host", hostPrefix(address))
+	}
+	return fmt.Sprintf("ip address add %s dev lo nodad preferred_lft 0", hostPrefix(address))
 }
 
 // syncRoutes adds an unreachable route for each rejected address if the machine forwards packets.

@@ -91,6 +91,9 @@ func explainConnectError(raw string) string {
 	case strings.Contains(raw, "protocol not available"):
 		return "This witness cannot use the session password. Its kernel lacks CONFIG_TCP_MD5SIG. " +
 			"Use another kernel, or a session without a password.\n" + raw
+	case strings.Contains(raw, "protocol not available"):
+		return "The witness cannot use a session password. Its kernel lacks CONFIG_TCP_MD5SIG. " +
+			"Use another kernel, or remove the password on both sides.\n" + raw
 	case strings.Contains(raw, "timeout"):
 		// The kernel drops segments with a wrong or missing signature without a response.
 		return "The router did not respond. " +
