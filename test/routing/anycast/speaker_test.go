@@ -43,7 +43,7 @@ func TestChangeOfOneRouter(t *testing.T) {
 	changed, unchanged := f.network.Routers[0], f.network.Routers[1]
 	f.witnesses.Apply(t, strings.Replace(correct, "as: 65000", "as: 65001", 1)+clusters)
 	changed.WaitNextHops(t, routerlab.ServiceIPv4)
-	waitLog(t, w[0], "BGP session lost")
+	waitLog(t, w[0], "The router has another AS number than configured")
 	f.witnesses.Apply(t, correct+clusters)
 	f.waitNextHops(t, serviceAddresses, w...)
 	must.Equal(t, strings.Count(w[0].Output(), "BGP session lost"), 2, "the sessions of the changed router")
@@ -98,7 +98,7 @@ func TestManyRoutesAndIPForwarding(t *testing.T) {
 	}
 	f.witnesses.Apply(t, f.network.YAML(t, "")+formatClusters(addresses...))
 	countRoutes := func(filter string) string {
-		return fmt.Sprintf("echo count=$({ ip -4 route; ip -6 route; } | grep -cE '^%s(10.100.|2001:db8:100:)').", filter)
+		return "echo count=$({ ip -4 route; ip -6 route; } | grep -cE '^" + filter + "(10.100.|2001:db8:100:)')."
 	}
 	for _, r := range f.network.Routers {
 		waitOutput(t, r.Host, countRoutes(""), "count=2000.")

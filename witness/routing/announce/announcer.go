@@ -107,7 +107,8 @@ func (a *Announcer) readCurrentState(ctx context.Context) bool {
 	return a.Node.Barrier(ctx) == nil && a.InService()
 }
 
-// logChanges logs the sessions that were established or lost, and each new error.
+// logChanges logs the sessions that were established or lost, the first error of a session, and each
+// new problem of the speaker.
 func (a *Announcer) logChanges(before, after *api.SpeakerStatus) {
 	if before == nil {
 		before = &api.SpeakerStatus{}
@@ -116,13 +117,19 @@ func (a *Announcer) logChanges(before, after *api.SpeakerStatus) {
 		a.Log.Warn("the BGP speaker has a problem", "err", after.Error)
 	}
 	for _, session := range after.Sessions {
-		wasEstablished := slices.ContainsFunc(before.Sessions, func(old api.BGPSession) bool {
-			return old.Address == session.Address && old.Established
-		})
-		if session.Established && !wasEstablished {
+		var old api.BGPSession
+		isSame := func(other api.BGPSession) bool { return other.Address == session.Address }
+		if i := slices.IndexFunc(before.Sessions, isSame); i >= 0 {
+			old = before.Sessions[i]
+		}
+		switch {
+		case session.Established && !old.Established:
 			a.Log.Info("BGP session established", "router", session.Router, "address", session.Address)
-		} else if !session.Established && wasEstablished {
+		case !session.Established && old.Established:
 			a.Log.Warn("BGP session lost", "router", session.Router, "address", session.Address,
+				"err", session.LastError)
+		case !session.Established && session.LastError != "" && old.LastError == "":
+			a.Log.Warn("cannot establish a BGP session", "router", session.Router, "address", session.Address,
 				"err", session.LastError)
 		}
 	}
