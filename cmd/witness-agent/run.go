@@ -14,12 +14,13 @@ import (
 	"github.com/quorate/quorate/hw/supervise"
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/vip"
 )
 
 const defaultConfig = "/etc/quorate/agent.yaml"
 
-// runCommand returns the command run, which is the agent's daemon. It manages the configured leases
-// and tasks until it receives a signal.
+// runCommand returns the command run, which is the agent's daemon. It manages the configured leases,
+// tasks and virtual IPs until it receives a signal.
 func runCommand() *cobra.Command {
 	var path, output string
 	var check bool
@@ -31,6 +32,9 @@ process (witness-guard) stops the service. If the service cannot be stopped, tha
 
 If the configuration has tasks, the agent also runs the steps of recovery plans on this host: Pacemaker resource
 moves, backups, restore tests and your own commands. Tasks do not require a lease.
+
+If the configuration has virtual IPs, the agent adds them to this host while the host runs the primary of a lease
+cluster or a Patroni cluster, or is the chosen node of a corosync cluster.
 
 On SIGTERM, the agent demotes the service, releases the lease and exits. The service keeps running as a replica.
 If the witnesses are unreachable, a background process releases the lease when they are reachable again.
@@ -51,7 +55,7 @@ Exit codes:
 			config, configErr := agent.ParseConfig(raw)
 			witnesses, err := leaseclient.New(config.Client)
 			tasks, tasksErr := parseTasks(raw)
-			if err := errors.Join(configErr, tasksErr, err); err != nil {
+			if err := errors.Join(configErr, tasksErr, vip.CheckFiles(config.VirtualIPs), err); err != nil {
 				return fmt.Errorf("%s has errors:\n%w", path, err)
 			} else if check {
 				return nil
@@ -63,15 +67,16 @@ Exit codes:
 				return err
 			}
 			defer endTasks()
-			// An agent with only tasks needs no self-fencing process. It is always healthy, and
+			// An agent without leases needs no self-fencing process. It is always healthy, and
 			// waits for a signal.
 			healthy := func(context.Context) error { return nil }
 			run := func(ctx context.Context) error {
 				<-ctx.Done()
 				return nil
 			}
+			var leaseAgent *agent.Agent
 			if len(config.Leases) > 0 {
-				leaseAgent, err := agent.Open(c.Context(), config, witnesses,
+				leaseAgent, err = agent.Open(c.Context(), config, witnesses,
 					selfCommand(c, "self-fencing", "-o", output), log)
 				if err != nil {
 					return err
@@ -79,6 +84,11 @@ Exit codes:
 				healthy = leaseAgent.CheckHealth
 				run = func(ctx context.Context) error { return leaseAgent.Run(ctx, selfCommand(c, "release")) }
 			}
+			endVirtualIPs, err := agent.StartVirtualIPs(c.Context(), config, leaseAgent, log)
+			if err != nil {
+				return err
+			}
+			defer endVirtualIPs()
 			// The notifications to systemd outlast the signal, so that they continue while the
 			// agent shuts down.
 			alive, stop := context.WithCancel(context.WithoutCancel(c.Context()))

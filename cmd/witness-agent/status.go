@@ -6,17 +6,21 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/vip"
 )
 
 // errNotHeld is the start of a message that callers complete with the lease. It selects the exit
 // code ExitCheckFailed.
 var errNotHeld = errors.New("this host does not hold")
+
+var errNoVirtualIPs = errors.New("the agent has no virtual IPs")
 
 // statusCommand returns the command status, which checks in the agent's state files whether this
 // host holds a lease.
@@ -25,12 +29,15 @@ func statusCommand() *cobra.Command {
 	var leases []string
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Check whether this host currently holds a lease",
+		Short: "Check whether this host currently holds a lease or a virtual IP",
 		Long: `Reads the agent's state files and does not contact the witnesses. Use it in scripts, such as a keepalived
 track_script, a systemd ExecStartPre= line, or a cron job that must run only on the lease holder.
 
+The output also shows whether this host has each virtual IP, and any problem that the agent has reported for it.
+Virtual IPs affect the exit code only if the agent has no leases.
+
 Exit codes:
-  0  this host holds the lease (without --lease: all of its leases)
+  0  this host holds the lease (without --lease: all of its leases, or else all of its virtual IPs)
   1  unknown: the usage is invalid, or the state files cannot be read
   2  this host does not hold the lease, or the lease may have expired`,
 		Example: "  witness-agent status\n" +
@@ -53,11 +60,15 @@ Exit codes:
 						"Fix the file, or specify the agent's state directory with --state-dir", path)
 				}
 			}
+			addressErr := checkVirtualIPsHeld(c, dir, leases, output)
 			if len(leases) == 0 {
 				files, _ := filepath.Glob(filepath.Join(dir, "*.json"))
 				for _, file := range files {
 					leases = append(leases, strings.TrimSuffix(filepath.Base(file), ".json"))
 				}
+			}
+			if len(leases) == 0 && !errors.Is(addressErr, errNoVirtualIPs) {
+				return addressErr
 			}
 			return checkLeasesHeld(c, dir, leases, output)
 		},
@@ -66,7 +77,7 @@ Exit codes:
 		"path of the agent's configuration file, from which state_dir is read")
 	c.Flags().StringVar(&dir, "state-dir", "", "state directory of the agent (overrides --config)")
 	c.Flags().StringSliceVar(&leases, "lease", nil, "names of the leases to check (default: all)")
-	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text, or json with one line for each lease")
+	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text, or json with one object on each line")
 	return c
 }
 
@@ -104,4 +115,52 @@ func checkLeasesHeld(c *cobra.Command, dir string, leases []string, output strin
 		return fmt.Errorf("%w the lease %s", errNotHeld, strings.Join(notHeld, ", "))
 	}
 	return nil
+}
+
+// checkVirtualIPsHeld prints the status of the virtual IPs of the given clusters, or of all
+// clusters if the list is empty. It returns an error that wraps errNotHeld if this host lacks one
+// of the addresses.
+func checkVirtualIPsHeld(c *cobra.Command, dir string, clusters []string, output string) error {
+	all, err := vip.ReadStatus(dir)
+	if err != nil {
+		// The error is printed here, because it does not affect the result of a check for a lease.
+		fmt.Fprintln(c.ErrOrStderr(), escape.Line("cannot read the state of the virtual IPs: "+err.Error()))
+		return &exitError{code: ExitError}
+	}
+	if len(all) == 0 {
+		return errNoVirtualIPs
+	}
+	var notHeld []string
+	for _, status := range all {
+		if len(clusters) > 0 && !slices.Contains(clusters, status.Cluster) {
+			continue
+		}
+		if !status.Holds {
+			notHeld = append(notHeld, status.Address.String())
+		}
+		printVirtualIP(c, status, output)
+	}
+	if len(notHeld) > 0 {
+		return fmt.Errorf("%w the virtual IP %s", errNotHeld, strings.Join(notHeld, ", "))
+	}
+	return nil
+}
+
+func printVirtualIP(c *cobra.Command, status vip.Status, output string) {
+	if output == "json" {
+		_ = json.NewEncoder(escape.NewWriter(c.OutOrStdout(), escape.Quoted)).Encode(status)
+		return
+	}
+	verb := "has"
+	if !status.Holds {
+		verb = "does not have"
+	}
+	line := fmt.Sprintf("this host %s the virtual IP %s of %s", verb, status.Address, status.Cluster)
+	fmt.Fprintln(c.OutOrStdout(), escape.Line(line))
+	if status.Message != "" {
+		fmt.Fprintln(c.OutOrStdout(), "  Problem:", escape.Line(status.Message))
+	}
+	if status.Cause != "" {
+		fmt.Fprintln(c.OutOrStdout(), "  Cause:", escape.Line(status.Cause))
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
+	"github.com/quorate/quorate/witness/agent/vip"
 )
 
 // Config is the content of agent.yaml. See docs/reference/configuration.md.
@@ -25,6 +26,7 @@ type Config struct {
 	SelfFencing selffence.Config   `yaml:",inline"`
 	StateDir    string             `yaml:"state_dir"`
 	Leases      []*Lease           `yaml:"leases"`
+	VirtualIPs  []vip.Config       `yaml:"virtual_ips"`
 	// Tasks is left undecoded here. cmd/witness-agent decodes it with [DecodeStrict].
 	Tasks []yaml.Node `yaml:"tasks"`
 
@@ -118,13 +120,15 @@ func ParseConfig(raw []byte) (*Config, error) {
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
 	errs := []error{err, c.SelfFencing.Validate(), c.Failsafe.validate()}
 	seen := map[string]bool{}
-	if len(c.Leases)+len(c.Tasks) == 0 {
-		errs = append(errs, errors.New("the configuration has no leases and no tasks. Add at least one lease or task"))
+	if len(c.Leases)+len(c.Tasks)+len(c.VirtualIPs) == 0 {
+		errs = append(errs, errors.New("the configuration has no leases, tasks or virtual IPs. Add at least one"))
 	}
+	leaseMembers := map[string]string{}
 	for i, lease := range c.Leases {
 		if lease == nil { // The list entry is empty.
 			lease = &Lease{}
 		}
+		leaseMembers[lease.Name] = lease.Member
 		label := lease.Name
 		if label == "" {
 			label = fmt.Sprint(i + 1)
@@ -133,7 +137,7 @@ func ParseConfig(raw []byte) (*Config, error) {
 			errs = append(errs, fmt.Errorf("lease %s: %s", label, problem))
 		}
 	}
-	return c, errors.Join(errs...)
+	return c, errors.Join(append(errs, vip.Validate(c.VirtualIPs, leaseMembers))...)
 }
 
 // validateAndBuildDriver fills in the default timeouts, sets l.Driver, and returns a message for

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
+	"github.com/quorate/quorate/witness/agent/vip"
 	"github.com/quorate/quorate/witness/api"
 )
 
@@ -45,6 +46,7 @@ type leaseHandler struct {
 	writableUntil atomic.Int64                  // A copy of [core.Core.WritableUntil] for the job goroutines.
 	lastPromotion atomic.Pointer[driver.Holder] // The last promotion, with its epoch token.
 	lastLogged    map[string]string             // The last log message for each subject.
+	virtualIPs    vip.Lease                     // It tells the virtual IPs when they may be on this host.
 }
 
 // initCore completes config with the settings that `witness-agent run` and `witness-agent exec`
@@ -80,6 +82,7 @@ func (h *leaseHandler) pendingReleases() []pendingRelease {
 // writes.
 func (h *leaseHandler) run(ctx context.Context) error {
 	defer close(h.exited)
+	defer h.virtualIPs.Set(0, 0)
 	go h.runReconciler(ctx)
 	shutdown := ctx.Done()
 	cancelJob := func() {}
@@ -91,6 +94,7 @@ func (h *leaseHandler) run(ctx context.Context) error {
 		now := selffence.Now()
 		step := h.core.Next(now)
 		h.writableUntil.Store(int64(h.core.WritableUntil()))
+		h.virtualIPs.Set(h.core.RoutableUntil(), h.core.TTL())
 		saveErr := h.saveRecord()
 		// While the agent cannot write to its disk, the core does not acquire the lease.
 		h.core.LocalErr = cmp.Or(saveErr, promiseErr)

@@ -48,7 +48,7 @@
   example: 7412
 
 - key: leases
-  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker` or `script`. `agent.yaml` must have at least one entry in `leases` or `tasks`."
+  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker` or `script`. `agent.yaml` must have at least one entry in `leases`, `virtual_ips` or `tasks`."
 - key: leases[].name
   text: "The name of the cluster to which this service belongs. The cluster must have `kind: lease`."
   required: true
@@ -66,15 +66,15 @@
   default: 1m
   example: 5m
 - key: leases[].hooks
-  text: Shell commands that run after a role change, for example to move a VIP.
+  text: Shell commands that run after a role change, for example to notify another service.
 - key: leases[].hooks.promoted
   text: Runs after a promotion. If the command fails, the primary steps down.
   typical: true
-  example: ip address replace 10.0.1.100/24 dev eth0
+  example: systemctl start shop-jobs.timer
 - key: leases[].hooks.demoted
   text: Runs after each demotion or stop, and can run twice for the same demotion. If the command fails, the failover still proceeds, so do not rely on this hook to prevent split-brain.
   typical: true
-  example: ip address flush dev eth0 to 10.0.1.100/32
+  example: systemctl stop shop-jobs.timer
 - key: leases[].mariadb
   text: The driver for MariaDB 10.11 and later with GTID replication. All paths must be absolute.
   typical: true
@@ -196,6 +196,41 @@
   text: The absolute path of your program, and its first arguments. The agent appends an action such as `monitor`, `promote` or `stop`. For `stop`, report success only if the service can no longer write.
   required: true
   example: [/usr/local/bin/shop-service]
+
+- key: virtual_ips
+  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. The cluster must be an entry of `leases`, a Patroni cluster or a corosync cluster. An agent without `leases` needs no watchdog, and needs only the role `viewer`.
+- key: virtual_ips[].cluster
+  text: The name of the cluster.
+  required: true
+  example: demo
+- key: virtual_ips[].member
+  text: The name under which this host appears in the cluster's `members`.
+  required: true
+  example: db1
+- key: virtual_ips[].addresses
+  text: Unused IPv4 or IPv6 addresses, without a prefix length. The agent never changes an address that another program has added.
+  required: true
+  example: [10.0.1.100, "2001:db8:1::100"]
+- key: virtual_ips[].interface
+  text: The network interface for the addresses. The host must have a route to the clients, because the agent adds none.
+  default_text: the interface that has another address in the same subnet
+  example: bond0
+- key: virtual_ips[].patroni
+  text: The REST API of the Patroni on this host. A Patroni cluster requires this section, and Patroni's `retry_timeout` must be at least 5 seconds.
+- key: virtual_ips[].patroni.url
+  text: The URL of the REST API, without a path.
+  required: true
+  example: http://127.0.0.1:8008
+- key: virtual_ips[].patroni.ca
+  text: A PEM file with the CA of the REST API.
+  default_text: the system's CAs
+  example: /etc/patroni/ca.pem
+- key: virtual_ips[].patroni.cert
+  text: A PEM file with a client certificate, if the REST API requires one.
+  example: /etc/patroni/client.pem
+- key: virtual_ips[].patroni.key
+  text: A PEM file with the private key of `cert`.
+  example: /etc/patroni/client.key
 
 - key: tasks
   text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines, because the witnesses send only a command's name. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman`, `network_drills` and `drift`.

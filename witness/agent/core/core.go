@@ -137,6 +137,7 @@ type term struct {
 	aloneConfirmed bool // The witnesses have recorded ModeAlone.
 
 	failure       string // Why the term ends, if that was not planned.
+	wasPromoted   bool   // Promote succeeded before the term began to close.
 	neverWritable bool   // Promote failed before the service could accept a write.
 	instance      string // The run of the service that was promoted.
 	readOnly      bool   // An administrator has made the primary read-only in maintenance mode.
@@ -300,6 +301,7 @@ func (c *Core) closeTerm(now time.Duration, reason string) {
 	if t == nil || t.phase >= phaseClosing {
 		return
 	}
+	t.wasPromoted = t.phase >= phasePromoted
 	t.phase = phaseClosing
 	t.endReason = reason
 	c.nextJobAt = now
@@ -346,6 +348,24 @@ func (c *Core) WritableUntil() time.Duration {
 	}
 	return c.demoteAt(t.armedExpiry)
 }
+
+// RoutableUntil returns until when clients may be routed to this host, or 0 if they may not be now.
+// That period starts after the promotion and ends before the lease expires. It includes a graceful
+// demotion, so that the service can still close its clients' connections.
+func (c *Core) RoutableUntil() time.Duration {
+	t := c.term
+	if t == nil || t.epoch == 0 || t.lapsed {
+		return 0
+	}
+	isPrimary := t.phase == phasePromoted || t.phase == phaseServing
+	if isPrimary || t.phase == phaseClosing && t.wasPromoted {
+		return c.selfFenceAt(t.expiry)
+	}
+	return 0
+}
+
+// TTL returns the time to live of the lease.
+func (c *Core) TTL() time.Duration { return c.ttl }
 
 // closeTermIfExpired makes the term lapse once [Core.WritableUntil] has passed, so that the service
 // is demoted before the witnesses can promote another member. Event handlers call it first, so that

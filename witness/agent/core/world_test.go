@@ -150,6 +150,9 @@ func (w *world) stepMachine(m *machine) {
 		w.Fatalf("%s: %s counts on its lease until %s, and was last heard at %s",
 			w.now, m.name, m.disk.Expiry, m.lastHeardAt)
 	}
+	if until := agent.RoutableUntil(); until != 0 && until > m.disk.Expiry {
+		w.Fatalf("%s: %s keeps its virtual IP until %s, but its lease until %s", w.now, m.name, until, m.disk.Expiry)
+	}
 	if arm := step.Arm; arm != nil {
 		err := errors.New("its time is over")
 		if arm.Term > m.disarmedTerm && (arm.FirstInTerm || m.selfFenceAt != 0) {

@@ -1,0 +1,194 @@
+package vip
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/selffence"
+	"github.com/quorate/quorate/witness/agent/vip/core"
+	"github.com/quorate/quorate/witness/client"
+)
+
+const (
+	// watchWait is the duration of one long poll. It is short, because the claim after a promotion
+	// counts from the request, and must last until Patroni has confirmed the promotion.
+	watchWait = 1500 * time.Millisecond
+	// maxAnswerAge is how long Patroni may be silent before the witnesses are asked about its
+	// lease.
+	maxAnswerAge    = 3 * pollInterval / 2
+	maxPatroniBytes = 1 << 20
+)
+
+// patroniSource polls the local Patroni, and watches the cluster on every witness. A witness that
+// is down or has no quorum therefore delays nothing.
+type patroniSource struct {
+	config    Config
+	patroni   *http.Client
+	witnesses []*client.Client // Each client calls one witness.
+	changed   signal
+
+	mu             sync.Mutex
+	state          *core.Patroni
+	answeredAt     time.Duration  // When the last request that Patroni has answered was sent.
+	raftLeader     *client.Client // The witness that has last reported the remaining lease.
+	leaseReadAt    time.Duration  // When that request was sent.
+	mismatch       Problem
+	patroniProblem Problem
+	watchErrs      []error // The result of the last long poll of each witness.
+}
+
+func newPatroniSource(config Config, witnesses leaseclient.Config, changed signal) (*patroniSource, error) {
+	tlsConfig, err := config.Patroni.loadTLS()
+	if err != nil {
+		return nil, err
+	}
+	s := &patroniSource{
+		config:    config,
+		patroni:   &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}, Timeout: queryTimeout},
+		changed:   changed,
+		state:     core.NewPatroni(selffence.Now(), config.Member),
+		watchErrs: make([]error, len(witnesses.Witnesses)),
+	}
+	for _, url := range witnesses.Witnesses {
+		witness, err := client.New([]string{url}, witnesses.Identity, client.Options{KeepAlive: true})
+		if err != nil {
+			return nil, err
+		}
+		s.witnesses = append(s.witnesses, witness)
+	}
+	return s, nil
+}
+
+func (s *patroniSource) start(ctx context.Context) {
+	startPolling(ctx, s.pollPatroni)
+	for i, witness := range s.witnesses {
+		startPolling(ctx, func(ctx context.Context) { s.watchWitness(ctx, i) })
+		startPolling(ctx, func(ctx context.Context) { s.pollLease(ctx, witness) })
+	}
+}
+
+// update changes the source's fields under its lock, and wakes the addresses.
+func (s *patroniSource) update(change func()) {
+	defer s.changed.send()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+func (s *patroniSource) claim(now time.Duration) core.Claim {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mismatch != (Problem{}) {
+		return core.Claim{}
+	}
+	return s.state.Claim(now)
+}
+
+func (s *patroniSource) problem() Problem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var witnessProblem Problem
+	if !slices.Contains(s.watchErrs, nil) {
+		witnessProblem = newWitnessProblem(s.watchErrs[0])
+	}
+	return cmp.Or(s.mismatch, s.patroniProblem, witnessProblem)
+}
+
+func (s *patroniSource) pollPatroni(ctx context.Context) {
+	sent := selffence.Now()
+	isLeader, err := s.queryPatroni(ctx)
+	s.update(func() {
+		if err != nil {
+			s.patroniProblem = newProblem("the virtual IP would not survive a loss of the witnesses. "+
+				"Patroni's REST API cannot be queried. Check that Patroni is running, and check `patroni` in "+
+				"agent.yaml", err)
+			return
+		}
+		s.patroniProblem = Problem{}
+		s.answeredAt = sent
+		s.state.HandleAnswer(sent, isLeader)
+	})
+}
+
+// queryPatroni reports whether the local Patroni is the leader and is not stepping down.
+func (s *patroniSource) queryPatroni(ctx context.Context) (isLeader bool, err error) {
+	url := strings.TrimSuffix(s.config.Patroni.URL, "/") + "/leader"
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return false, err
+	}
+	response, err := s.patroni.Do(request)
+	if err != nil {
+		return false, err
+	}
+	defer response.Body.Close()
+	var body struct {
+		State   string
+		Patroni struct{ Name string } // Patroni 3.0 does not report the name.
+	}
+	err = json.NewDecoder(io.LimitReader(response.Body, maxPatroniBytes)).Decode(&body)
+	isHealthCheck := response.StatusCode == http.StatusOK || response.StatusCode == http.StatusServiceUnavailable
+	if err != nil || !isHealthCheck || body.State == "" {
+		return false, fmt.Errorf("%s returned status %d without the state of a member", url, response.StatusCode)
+	}
+	if name := body.Patroni.Name; name != "" && name != s.config.Member {
+		return false, fmt.Errorf("%s belongs to the member %q, not to %s", url, name, s.config.Member)
+	}
+	// A leader that steps down returns status 200 until PostgreSQL has stopped, which can take
+	// long.
+	return response.StatusCode == http.StatusOK && !strings.HasPrefix(body.State, "stop"), nil
+}
+
+// watchWitness follows the cluster on one witness with long polls, until a request fails.
+func (s *patroniSource) watchWitness(ctx context.Context, i int) {
+	for index := uint64(0); ; {
+		query := fmt.Sprintf("?index=%d&wait=%s", index, watchWait)
+		sent := selffence.Now()
+		body, err := getCluster(ctx, s.witnesses[i], s.config.Cluster, query, watchWait)
+		s.update(func() {
+			if s.watchErrs[i] = err; err == nil {
+				s.mismatch = body.findMismatch(s.config, "patroni")
+				s.state.HandleWatch(selffence.Now(), sent, body.patroniView())
+			}
+		})
+		if err != nil {
+			return
+		}
+		index = body.Index
+	}
+}
+
+// pollLease asks a witness how long the primary's lease has left, which only the Raft leader knows.
+// It does so only while this member is the primary and its Patroni does not respond.
+func (s *patroniSource) pollLease(ctx context.Context, witness *client.Client) {
+	sent := selffence.Now()
+	s.mu.Lock()
+	isNeeded := s.state.MayBePrimary() && sent-s.answeredAt > maxAnswerAge
+	mayBeLeader := witness == s.raftLeader || sent-s.leaseReadAt > 2*maxAnswerAge
+	s.mu.Unlock()
+	if !isNeeded || !mayBeLeader {
+		return
+	}
+	body, err := getCluster(ctx, witness, s.config.Cluster, "/overview?consistent=true", 0)
+	if err != nil || body.Lease == nil || body.Lease.SecondsLeft == nil {
+		return
+	}
+	left := time.Duration(*body.Lease.SecondsLeft * float64(time.Second))
+	s.update(func() {
+		s.raftLeader, s.leaseReadAt = witness, sent
+		s.state.HandleLease(sent, body.patroniView(), left)
+	})
+}
+
+func (b *clusterBody) patroniView() core.View {
+	return core.View{Epoch: b.Cluster.Epoch, Primary: b.Cluster.Primary, LeaseEnded: b.Cluster.PendingFence != nil}
+}
