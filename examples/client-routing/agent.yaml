@@ -9,6 +9,7 @@ leases:
     mariadb:
       synchronous: true
       replication: {user: replica, password_file: /etc/quorate/replica.password}
-    hooks:
-      promoted: ip address replace 10.0.1.100/24 dev eth0 && arping -q -U -c 1 -I eth0 10.0.1.100
-      demoted: ip address flush dev eth0 to 10.0.1.100/32
+virtual_ips:
+  - cluster: shop
+    member: a
+    addresses: [10.0.1.100, "2001:db8:1::100"]

@@ -9,22 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/pairs"
 )
-
-// guideHooks returns the commands that the guide's agent.yaml runs after a promotion and a
-// demotion.
-func guideHooks(t *testing.T) struct{ Promoted, Demoted string } {
-	var config struct {
-		Hooks struct{ Promoted, Demoted string }
-	}
-	must.NoError(t, yaml.Unmarshal([]byte(hooksSection(t)), &config))
-	return config.Hooks
-}
 
 // TestVirtualIPHasOneOwner moves the lease away from a primary whose host keeps running, and
 // watches which member has each virtual IP address. When the new primary has an address, the old
@@ -51,7 +39,7 @@ func TestVirtualIPHasOneOwner(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
 			r := newFixture(t, "ttl: 10s")
-			r.startAgents(t, hooksSection(t))
+			r.startAgents(t, "")
 			r.startKeepalived(t, func(m *member) string {
 				return strings.ReplaceAll(readExample(t, "keepalived.conf"), vip, tracked) + plainVRRP(m, plain)
 			})
@@ -82,7 +70,7 @@ func TestVirtualIPHasOneOwner(t *testing.T) {
 				}
 				return len(firstAtB) == 3
 			})
-			t.Logf("by hooks: gone by %.1f s, at b by %.1f s; by keepalived: %.1f s, "+
+			t.Logf("by the agent: gone by %.1f s, at b by %.1f s; by keepalived: %.1f s, "+
 				"%.1f s; without its script at both by %.1f s",
 				lastAtA[vip].Seconds(), firstAtB[vip].Seconds(), lastAtA[tracked].Seconds(),
 				firstAtB[tracked].Seconds(), firstAtB[plain].Seconds())

@@ -69,14 +69,15 @@ clusters:
 	return r
 }
 
-// startAgents starts both agents, with the lines in more added to their lease configuration. It
-// waits until a is the primary and b could take over.
+// startAgents starts both agents, with the lines in more added to their lease configuration. They
+// also manage the virtual IP. It waits until a is the primary and b could take over.
 func (r *fixture) startAgents(t *testing.T, more string) {
 	for _, m := range []*member{r.a, r.b} {
 		config := lab.WriteFile(t, m.dir, "agent.yaml", fmt.Sprintf(
 			"witnesses: [%s]\nca: %s\ncert: %s\nkey: %s\nreset: none\nstop_timeout: 10s\nleases:\n- name: shop\n"+
 				"  member: %s\n  script: {command: [/bin/sh, %s/role]}\n  %s\n",
-			r.URLs(), r.Admin.CA, r.Admin.Cert, r.Admin.Key, m.Name(), m.dir, strings.ReplaceAll(more, "\n", "\n  ")))
+			r.URLs(), r.Admin.CA, r.Admin.Cert, r.Admin.Key, m.Name(), m.dir, strings.ReplaceAll(more, "\n", "\n  "))+
+			formatVirtualIP(t, m))
 		m.MustStart(t, lab.Command{Argv: []string{"witness-agent", "run", "--config", config}})
 		r.waitRole(t, "primary/a")
 	}
@@ -109,10 +110,11 @@ func readExample(t *testing.T, file string) string {
 	return lab.ReadExample(t, "client-routing/"+file)
 }
 
-// hooksSection returns the hooks of the guide's agent.yaml.
-func hooksSection(t *testing.T) string {
-	_, lines, _ := strings.Cut(readExample(t, "agent.yaml"), "hooks:\n")
-	return "hooks:\n" + lines
+// formatVirtualIP returns the guide's virtual_ips section for a member, without the IPv6 address.
+func formatVirtualIP(t *testing.T, m *member) string {
+	_, entry, _ := strings.Cut(readExample(t, "agent.yaml"), "virtual_ips:\n")
+	forMember := strings.NewReplacer("member: a", "member: "+m.Name(), `, "2001:db8:1::100"`, "")
+	return "virtual_ips:\n" + forMember.Replace(entry)
 }
 
 // startAgentCheck starts `witness-agent agent-check` on a host, with the guide's options.

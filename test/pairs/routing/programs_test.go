@@ -80,14 +80,10 @@ func waitResolvesToA(t *testing.T, h *lab.Host) {
 // startRoutes starts the agents and all software between the clients and the members, and returns
 // the routes to test.
 func (r *fixture) startRoutes(t *testing.T) (all []route) {
-	// In addition to the guide's virtual IP address, one address is moved without an ARP
-	// announcement, and keepalived moves two.
-	const silent, plain, tracked = "10.0.1.101", "10.0.1.102", "10.0.1.103"
-	hooks, psql := guideHooks(t), lab.PostgresBinDir(t)+"/psql -h /run -p 5433 -U postgres "
-	withoutARP, _, _ := strings.Cut(hooks.Promoted, "&&")
-	r.startAgents(t, fmt.Sprintf("hooks: {promoted: %q, demoted: %q}",
-		strings.Join([]string{psql + promoteArgs, strings.ReplaceAll(withoutARP, vip, silent), hooks.Promoted}, "; "),
-		strings.Join([]string{hooks.Demoted, strings.ReplaceAll(hooks.Demoted, vip, silent), psql + demoteArgs}, "; ")))
+	// In addition to the agent's virtual IP address, keepalived moves two.
+	const plain, tracked = "10.0.1.102", "10.0.1.103"
+	psql := lab.PostgresBinDir(t) + "/psql -h /run -p 5433 -U postgres "
+	r.startAgents(t, fmt.Sprintf("hooks: {promoted: %q, demoted: %q}", psql+promoteArgs, psql+demoteArgs))
 	r.startKeepalived(t, func(m *member) string {
 		return strings.ReplaceAll(readExample(t, "keepalived.conf"), vip, tracked) + plainVRRP(m, plain)
 	})
@@ -157,7 +153,6 @@ func (r *fixture) startRoutes(t *testing.T) (all []route) {
 	addDirectRoute("libpq, unbound with cache-min-ttl: 300", minTTL, primaryName, "app", "")
 	addDirectRoute("keepalived, as shipped", app, plain, "app", "")
 	addDirectRoute("keepalived, as on the page", app, tracked, "app", "new open")
-	addDirectRoute("address by hooks, without arping", app, silent, "app", "")
-	addDirectRoute("address by hooks", app, vip, "app", "new open")
+	addDirectRoute("virtual IP of the agent", app, vip, "app", "new open")
 	return all
 }

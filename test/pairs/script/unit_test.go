@@ -29,11 +29,10 @@ func TestSystemdUnit(t *testing.T) {
 	for name, from := range map[string]string{"ca.pem": id.CA, "billing-a.pem": id.Cert, "billing-a.key": id.Key} {
 		lab.WriteFile(t, etc, name, lab.ReadFile(t, from))
 	}
-	// The container may not change its addresses, and has no watchdog.
-	_, hooks, _ := strings.Cut(lab.ReadExample(t, "client-routing/agent.yaml"), "hooks:\n")
-	config := strings.NewReplacer("watchdog: /dev/watchdog0\n", "", "billing-ha", "locker.sh, /run",
-		"ip address replace", "echo >/run/address", "ip address flush", "true >/run/address", "arping", "true").
-		Replace(lab.ReadExample(t, "custom-services/agent.yaml") + "    hooks:\n" + hooks)
+	// The container has no watchdog. The hooks record the role in a file.
+	const hooks = "    hooks: {promoted: echo 10.0.1.100 >/run/address, demoted: true >/run/address}\n"
+	config := strings.NewReplacer("watchdog: /dev/watchdog0\n", "", "billing-ha", "locker.sh, /run").
+		Replace(lab.ReadExample(t, "custom-services/agent.yaml") + hooks)
 	lab.WriteFile(t, etc, "agent.yaml", config)
 	lab.WriteFile(t, host.RootDir(), "etc/systemd/system/witness-agent.service",
 		strings.NewReplacer("/usr/sbin/", "/usr/local/bin/", "WatchdogSec=30s", "WatchdogSec=21s").
