@@ -89,6 +89,7 @@ func (p *Predictor) readPatroniKeys() *eligibility.Cluster {
 
 func (p *Predictor) parsePatroniKeys(names ...string) *eligibility.Cluster {
 	var keys eligibility.Cluster
+	keys.SetKey("config", nil) // Patroni's defaults apply while the key does not exist.
 	for _, name := range names {
 		if key := p.view.State.KV.Get(p.cluster.Spec.Prefix() + name); key != nil {
 			keys.SetKey(name, key.Value)
@@ -174,11 +175,12 @@ func (patroniModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
 			return nil, false
 		}
 		own := state.Members[m.Name]
+		lag := judgeLag(s, c, m, keys.Settings.MaxLag)
 		l, hasLease := s.KV.Lease(m.Lease)
 		profile = fmt.Appendln(profile, m.Version, m.NoFailover, isNamed(keys.Sync.Standbys, m.Name),
 			keys.Failsafe[m.Name], own.WatchdogMargin, own.APIAnswered, m.Lease == c.PrimaryLease,
 			p.leaseTTL(m.Lease), p.ageUpTo(own.LeaseSince, p.leaseTTL(m.Lease)),
-			hasLease && s.AccessChecker.LostKeyAccess(l.Owner, c.Name))
+			hasLease && s.AccessChecker.LostKeyAccess(l.Owner, c.Name), lag.isBehindRequired, lag.isBehindLatest)
 	}
 	return profile, true
 }

@@ -33,6 +33,10 @@ type Predictor struct {
 	eligible    *[]string
 	evidence    *[]cluster.EvidenceStatus
 	profile     *string
+
+	// These flags limit for how long the results stay valid. See [Predictor.Inputs].
+	hasOwnTrial bool // A trial could not be shared, so it may depend on any part of the state.
+	showsLag    bool // An estimate of the data loss has used the replication lag.
 }
 
 // NewPredictor returns a predictor for a configured cluster. lags is the replication lag that was
@@ -202,10 +206,14 @@ func (p *Predictor) currentEvidence() []cluster.EvidenceStatus {
 
 // leaseTTL returns the TTL of a lease. If the lease does not exist, it returns the cluster's TTL,
 // whose default in Patroni is 30 seconds.
-func (p *Predictor) leaseTTL(id int64) time.Duration {
-	seconds := cmp.Or(p.cluster.Settings.TTL, 30)
-	if l, ok := p.view.State.KV.Lease(id); ok {
+func leaseTTL(s *witness.State, c *cluster.Cluster, id int64) time.Duration {
+	seconds := cmp.Or(c.Settings.TTL, 30)
+	if l, ok := s.KV.Lease(id); ok {
 		seconds = l.TTL
 	}
 	return time.Duration(min(seconds, 24*3600)) * time.Second
+}
+
+func (p *Predictor) leaseTTL(id int64) time.Duration {
+	return leaseTTL(p.view.State, p.cluster, id)
 }

@@ -141,6 +141,7 @@ func (p *Predictor) estimateDataLoss(t *trial) DataLoss {
 	estimate.estimateLoss(t, p.lags)
 	loss = NoDataLoss()
 	if estimate.lossText != loss.Text {
+		p.showsLag = true
 		loss = DataLoss{
 			Kind:       LossPossible,
 			Text:       estimate.lossText,

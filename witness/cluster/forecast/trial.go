@@ -259,6 +259,16 @@ func (t *trial) survivingFenceLevel(name string) (cluster.SurvivingLevel, bool) 
 	return t.before.Clusters().SurvivingFenceLevel(t.original, &t.failure, name)
 }
 
+// powerOffDuration returns how long a power-off of a host takes. A [Predictor] rounds the duration
+// to seconds, so that a shared trial does not depend on the cluster for which it was run.
+func (t *trial) powerOffDuration(name string) time.Duration {
+	d := cmp.Or(t.before.State.Host(name).MedianPowerOffTime(), powerOffTime)
+	if t.failure.Scenario == cluster.ScenarioCustom {
+		return d.Round(time.Second)
+	}
+	return d
+}
+
 // powerOffEndEvent returns the event that ends a pending power-off, with its time and result. A
 // host that is not isolated has lost its power, which is the slower case with an untested BMC.
 func (t *trial) powerOffEndEvent(act *cluster.Action) scheduledEvent {
@@ -271,7 +281,7 @@ func (t *trial) powerOffEndEvent(act *cluster.Action) scheduledEvent {
 	}
 	after := act.PlannedAt.Sub(t.before.Now) + time.Duration(off.UnreachableLevels)*deviceTimeout
 	if possible {
-		after += cmp.Or(t.before.State.Host(act.Host).MedianPowerOffTime(), powerOffTime)
+		after += t.powerOffDuration(act.Host)
 	} else {
 		end.Outcome = cluster.OutcomeUnknown
 		end.EvidenceKind = host.EvidenceUnknown

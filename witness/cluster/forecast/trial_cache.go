@@ -26,8 +26,7 @@ const (
 //
 // The key is a profile: everything about the cluster and the failure that the decision rules read,
 // without names and replication positions. A cluster in an unusual state has no profile, and gets
-// its own trial. The durations of past power-offs are rounded, so a shared trial can be up to a
-// second shorter or longer than the cluster's own.
+// its own trial.
 //
 // Invariant: equal profiles lead to equal trials. A decision rule that reads a new fact requires an
 // addition to the profile. TestSharedTrialsMatchOwnTrials checks the invariant.
@@ -84,6 +83,7 @@ func (p *Predictor) runOrReuseTrial(t *trial) (blocker string) {
 	if t.outcome == Down && t.verdict.DecisiveRule != "fence.device" {
 		// Any other reason may contain names, so it cannot be shared.
 		if reason := t.describeBlocker(); reason != t.describeUnconfirmedFencing() {
+			p.hasOwnTrial = true
 			return reason
 		}
 	}
@@ -95,6 +95,8 @@ func (p *Predictor) runOrReuseTrial(t *trial) (blocker string) {
 	}
 	if key != "" && len(shared.successors) == len(t.successors) {
 		p.trials.store(key, shared)
+	} else {
+		p.hasOwnTrial = true
 	}
 	return ""
 }
@@ -102,16 +104,10 @@ func (p *Predictor) runOrReuseTrial(t *trial) (blocker string) {
 // trialKey returns the profile of the cluster and of the trial's failure, or "" if the trial must
 // not be shared.
 func (p *Predictor) trialKey(t *trial) string {
-	if p.trials == nil {
+	if p.trials == nil || p.currentProfile() == "" {
 		return ""
 	}
-	if p.profile == nil {
-		p.profile = new(p.buildProfile())
-	}
-	if *p.profile == "" {
-		return ""
-	}
-	s, f := p.view.State, &t.failure
+	f := &t.failure
 	survivors := f.SurvivingWitnesses(p.view.Presence)
 	key := fmt.Appendln(append(make([]byte, 0, 128), *p.profile...), len(survivors), len(p.view.Alive),
 		len(f.Witnesses) > 0)
@@ -122,9 +118,17 @@ func (p *Predictor) trialKey(t *trial) string {
 		}
 		level, canPowerOff := t.survivingFenceLevel(m.Host)
 		key = fmt.Appendln(key, m.Host == f.Host, slices.Contains(f.Isolated, m.Host), canPowerOff, level,
-			p.view.DetectionTime(m.Host), s.Host(m.Host).MedianPowerOffTime().Round(time.Second))
+			p.view.DetectionTime(m.Host), t.powerOffDuration(m.Host))
 	}
 	return string(key)
+}
+
+// currentProfile returns the result of buildProfile, which is computed only once.
+func (p *Predictor) currentProfile() string {
+	if p.profile == nil {
+		p.profile = new(p.buildProfile())
+	}
+	return *p.profile
 }
 
 // buildProfile returns a hash of the facts that do not depend on the failure, or "" if the cluster
