@@ -2,6 +2,7 @@ package risk
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -48,16 +49,24 @@ type Analysis struct {
 	rankedServices  []string              // rankedServices starts with the most important service.
 	fullReport      Report
 
-	// undecidedIDs holds the risks that the run could neither confirm nor rule out. For the clusters
-	// in undecidedClusters, that applies to all risks.
+	// undecided holds the risks of components that the run could neither confirm nor rule out. It is
+	// a list, because it has several entries for each cluster and is rarely read.
+	undecided []riskKey
+	// undecidedIDs holds such risks if their cause is no component. For the clusters in
+	// undecidedClusters, all risks are undecided.
 	undecidedIDs, undecidedClusters map[string]bool
 }
 
-// isUndecided reports whether a risk to the given clusters may exist although it was not found.
-func (a *Analysis) isUndecided(id string, clusters ...string) bool {
-	return a.undecidedIDs[id] || slices.ContainsFunc(clusters, func(name string) bool {
-		return a.undecidedClusters[name]
-	})
+// newUndecidedFilter returns a function that reports whether a risk to the given clusters may exist
+// although it was not found.
+func (a *Analysis) newUndecidedFilter() func(id string, clusters ...string) bool {
+	ids := maps.Clone(a.undecidedIDs)
+	for _, key := range a.undecided {
+		ids[key.id()] = true
+	}
+	return func(id string, clusters ...string) bool {
+		return ids[id] || slices.ContainsFunc(clusters, func(name string) bool { return a.undecidedClusters[name] })
+	}
 }
 
 // analyzer holds what the rules need during one run.
@@ -67,6 +76,7 @@ type analyzer struct {
 	graph   *service.Graph
 	sources Sources
 	whatif  *whatif.Analyzer
+	cache   *cache
 	pacer   pacer
 
 	quorumComponents []service.Component
@@ -87,22 +97,27 @@ type usedCluster struct {
 	// dataOwners lists the services that name the cluster in depends_on. Only their objectives for
 	// data, such as the RPO, apply to the cluster.
 	dataOwners []string
+	prediction *prediction
 }
 
 // Analyze runs all rules on a view. It pauses regularly, so that it does not delay lease renewals.
 // It returns an error only if ctx ends first.
 func Analyze(ctx context.Context, v witness.View, sources Sources) (*Analysis, error) {
-	return analyzeAtPace(ctx, v, sources, pace{})
+	return analyzeAtPace(ctx, v, sources, newCache(v), pace{})
 }
 
-func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, p pace) (*Analysis, error) {
+// analyzeAtPace reads and updates a cache, which must be valid for the view.
+func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, k *cache, p pace) (*Analysis, error) {
 	cfg := v.State.Config
 	a := &analyzer{
 		Analysis: &Analysis{
 			StartedAt:         time.Now(),
 			config:            cfg,
-			risks:             make([]finding, 0, 2*len(cfg.Clusters)),
-			unknowns:          make([]finding, 0, 2*len(cfg.Clusters)),
+			risks:             k.riskBuffer[:0],
+			unknowns:          k.unknownBuffer[:0],
+			importance:        k.importance,
+			rankedServices:    k.rankedServices,
+			undecided:         k.undecidedBuffer[:0],
 			undecidedIDs:      map[string]bool{},
 			undecidedClusters: map[string]bool{},
 		},
@@ -110,11 +125,11 @@ func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, p pace)
 		graph:   cfg.ServiceGraph(),
 		sources: sources,
 		whatif:  whatif.NewAnalyzer(v, whatif.Options{StandbyLags: sources.StandbyLags}),
+		cache:   k,
 		pacer:   newPacer(ctx, p),
 
 		scenarios: map[service.Component]*whatif.Scenario{},
 	}
-	a.importance, a.rankedServices = rankServices(cfg)
 	a.quorumComponents = a.whatif.QuorumComponents()
 	a.roundTrips = a.measureSiteRoundTrips()
 	if sources.Backups != nil {
@@ -133,10 +148,10 @@ func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, p pace)
 	if !a.pacer.mayContinue() {
 		return nil, a.pacer.err
 	}
-	a.fullReport = a.buildReport(Filter{})
+	a.completeAnalysis()
 	a.Duration = time.Since(a.StartedAt)
 	a.currentAt = a.StartedAt
-	if p.timePerCluster == 0 { // Requests that arrive during a short run share its result.
+	if p.preempt == nil { // Requests that arrive during a requested run share its result.
 		a.currentAt = time.Now()
 	}
 	return a.Analysis, nil
@@ -146,12 +161,13 @@ func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, p pace)
 func (a *analyzer) assessCluster(name string) {
 	c := &usedCluster{Cluster: a.view.State.Cluster(name), component: service.KindCluster.Named(name)}
 	stopped, uncertain := a.findServicesNeeding(c.component)
-	c.services = slices.Concat(stopped, uncertain)
+	c.services = append(stopped, uncertain...)
 	if len(c.services) == 0 {
 		a.unusedClusters = append(a.unusedClusters, name)
 		return
 	}
-	c.dataOwners = service.NamesOf(service.KindService, a.graph.DirectDependents(c.component))
+	c.dataOwners = a.dependentsOf(c.component).direct
+	c.prediction = a.predictionFor(c.Cluster)
 	a.assessFailures(c)
 	a.assessHostPlacement(c)
 	a.assessSynchronousLinks(c)
@@ -163,12 +179,13 @@ func (a *analyzer) assessCluster(name string) {
 }
 
 // findServicesNeeding returns the services that stop without a cluster, a service or a third party.
-// For the services in uncertain, that depends on which host is serving.
+// For the services in uncertain, that depends on which host is serving. The caller must not modify
+// the elements of the lists.
 func (a *analyzer) findServicesNeeding(c service.Component) (stopped, uncertain []string) {
-	dependents := a.graph.Dependents(c)
-	services := service.NamesOf(service.KindService, dependents)
+	dependents := a.dependentsOf(c)
+	services := dependents.all
 	// Only a path through a host leaves it open whether the dependent stops.
-	if !slices.ContainsFunc(dependents, func(d service.Component) bool { return d.Kind() == service.KindHost }) {
+	if !dependents.includeHost {
 		return services, nil
 	}
 	scenario := a.whatif.Lose(c)
@@ -202,7 +219,7 @@ func (a *analyzer) addUnknown(f finding) {
 // markUndecided records that risks of the given kinds could be neither confirmed nor ruled out.
 func (a *analyzer) markUndecided(cause service.Component, kinds ...string) {
 	for _, kind := range kinds {
-		a.undecidedIDs[riskID(kind, cause)] = true
+		a.undecided = append(a.undecided, riskKey{kind, string(cause)})
 	}
 }
 

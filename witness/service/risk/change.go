@@ -5,8 +5,9 @@ import "slices"
 // Compare returns the risks that were added and removed between two analyses. A risk does not count
 // as removed if it is only hidden by another risk, or if it can no longer be assessed.
 func Compare(before, after *Analysis) Change {
+	isUndecided := after.newUndecidedFilter()
 	removed := slices.DeleteFunc(subtractFindings(before.risks, after.risks), func(f finding) bool {
-		return after.isUndecided(f.id(), f.cluster)
+		return isUndecided(f.id(), f.cluster)
 	})
 	return Change{
 		Added:   after.groupFindings(subtractFindings(after.risks, before.risks)),

@@ -18,6 +18,15 @@ const (
 	backgroundTimePerCluster = 20 * time.Millisecond
 	// maxBackgroundTime limits the spreading, so that the results are still recent.
 	maxBackgroundTime = 20 * time.Second
+
+	// A requested analysis is spread out too, unless no other was requested for requestPause. It
+	// takes requestTimePerCluster for each cluster beyond unpacedClusters. Continuous requests for
+	// 1,000 steady clusters then use about 4% of one CPU core.
+	requestPause          = 30 * time.Second
+	requestTimePerCluster = 2 * time.Millisecond
+	unpacedClusters       = 150
+	// maxRequestTime limits the spreading, because a request must be answered within 2 s.
+	maxRequestTime = 1700 * time.Millisecond
 )
 
 // errPreempted ends a periodic analysis when a user is waiting for one.
@@ -26,13 +35,23 @@ var errPreempted = errors.New("a requested analysis has preempted the periodic a
 // pace determines how fast an analysis runs. The zero value is as fast as possible.
 type pace struct {
 	timePerCluster time.Duration
-	// preempt ends the analysis when it delivers a value. It may be nil.
+	// preempt ends the analysis when it delivers a value. It is nil for a requested analysis.
 	preempt <-chan struct{}
 }
 
 // backgroundPace returns the pace of a periodic analysis of the given number of clusters.
 func backgroundPace(clusters int, preempt <-chan struct{}) pace {
 	return pace{min(backgroundTimePerCluster, maxBackgroundTime/time.Duration(max(clusters, 1))), preempt}
+}
+
+// requestPace returns the pace of a requested analysis of the given number of clusters, if the
+// previous one has ended the given time ago.
+func requestPace(clusters int, sincePrevious time.Duration) pace {
+	if clusters <= unpacedClusters || sincePrevious >= requestPause {
+		return pace{}
+	}
+	total := min(time.Duration(clusters-unpacedClusters)*requestTimePerCluster, maxRequestTime)
+	return pace{timePerCluster: total / time.Duration(clusters)}
 }
 
 // pacer interrupts a long computation, so that other work does not have to wait for the CPU.

@@ -4,12 +4,14 @@
 // The package has no failover rules of its own. For each cluster, it asks package whatif about the
 // loss of each component that the cluster depends on. It adds what other features have observed,
 // such as the age of backups. The rules produce findings about single clusters, which a [Report]
-// groups by their root cause.
+// groups by their root cause. A [Runner] keeps the predictions for a cluster while their inputs are
+// unchanged, so that repeated requests are cheap.
 //
 // Start reading at [Analyze] and [Runner]. The user guide is docs/guides/risk-analysis.md.
 package risk
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/service"
@@ -111,11 +113,28 @@ type finding struct {
 	needsFullAccess bool
 }
 
-func (f *finding) id() string {
-	if f.subject == "" {
-		return riskID(f.kind, f.component)
+// This literal does not compile once a field is added, which [finding.equals] must then compare.
+var _ = finding{"", "", "", nil, "", "", "", "", "", nil, false, false}
+
+func (f finding) equals(g finding) bool {
+	hasSameCause := f.kind == g.kind && f.subject == g.subject && f.component == g.component
+	hasSameText := [...]string{f.text, f.detail, f.remedy, f.command} ==
+		[...]string{g.text, g.detail, g.remedy, g.command}
+	hasSameFlags := f.isImplied == g.isImplied && f.needsFullAccess == g.needsFullAccess
+	if !hasSameCause || !hasSameText || !hasSameFlags {
+		return false
 	}
-	return f.kind + "/" + f.subject
+	return f.cluster == g.cluster && slices.Equal(f.services, g.services) && slices.Equal(f.related, g.related)
 }
 
-func riskID(kind string, cause service.Component) string { return kind + "/" + string(cause) }
+func (f *finding) id() string {
+	if f.subject == "" {
+		return riskKey{f.kind, string(f.component)}.id()
+	}
+	return riskKey{f.kind, f.subject}.id()
+}
+
+// riskKey holds the two parts of the ID of a risk.
+type riskKey struct{ kind, subject string }
+
+func (k riskKey) id() string { return k.kind + "/" + k.subject }

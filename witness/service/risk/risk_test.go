@@ -72,15 +72,15 @@ func newFixture(t testing.TB, changes string) *fixture {
 	if changes != "" {
 		cfg = mergeConfig(t, cfg, changes)
 	}
-	return startClusters(t, cfg)
+	return startClusters(t, memlog.New("w1", "w2", "w3"), cfg)
 }
 
 // startClusters runs all clusters with their first member as the primary, and the second as its
 // synchronous standby.
-func startClusters(t testing.TB, cfg *witness.Config) *fixture {
+func startClusters(t testing.TB, node *memlog.Node, cfg *witness.Config) *fixture {
 	f := &fixture{
 		t:         t,
-		node:      memlog.New("w1", "w2", "w3"),
+		node:      node,
 		roundTrip: time.Millisecond,
 		backups:   api.ClusterBackups{NewestAt: time.Now(), RestoreTestedAt: time.Now(), Retention: api.RetentionMet},
 		drift:     api.DriftNone,
@@ -520,6 +520,29 @@ func TestRequestPreemptsPeriodicAnalysis(t *testing.T) {
 	})
 }
 
+func TestSuccessiveRequestsArePaced(t *testing.T) {
+	for clusters, isPaced := range map[int]bool{20: false, 300: true} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := fakepatroni.ServicesConfig(clusters, 5432)
+			f := startClusters(t, memlog.New("w1", "w2", "w3"), &cfg)
+			sources := f.sources()
+			sources.LogicalSlots = func(*witness.State, *cluster.Cluster) api.LogicalSlots {
+				time.Sleep(50 * time.Microsecond) // This is the work for one cluster.
+				return api.LogicalSlots{}
+			}
+			runner := risk.NewRunner(sources)
+			request := func() time.Duration {
+				return must.Get(runner.Analyze(t.Context(), f.node.View(), 0))(t).Duration
+			}
+			first, second := request(), request()
+			must.Equal(t, second > 5*first, isPaced, first, second)
+			must.Equal(t, second == first, !isPaced, first, second)
+			time.Sleep(time.Minute)
+			must.Equal(t, request(), first, "a request after a pause must be fast")
+		})
+	}
+}
+
 func TestConcurrentRequestsShareOneRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, "")
@@ -545,14 +568,4 @@ func TestConcurrentRequestsShareOneRun(t *testing.T) {
 		must.Get(runner.Analyze(t.Context(), f.node.View(), time.Minute))(t)
 		must.Equal(t, runs, 2)
 	})
-}
-
-// BenchmarkAnalyze measures the analysis of 1,000 running clusters, including its pauses.
-func BenchmarkAnalyze(b *testing.B) {
-	cfg := fakepatroni.ServicesConfig(1000, 5432)
-	f := startClusters(b, &cfg)
-	b.ReportAllocs()
-	for b.Loop() {
-		must.Equal(b, len(f.analyze().Report(risk.Filter{}).Risks), 1100)
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/service/whatif"
@@ -32,8 +33,9 @@ type failure struct {
 	forecast.Effect
 }
 
-// assessFailures predicts the loss of each component that can affect a cluster alone.
-func (a *analyzer) assessFailures(c *usedCluster) {
+// predictFailures predicts the loss of each component that can affect a cluster alone. It returns
+// the failures that cause or may cause an outage, ordered by breadth.
+func (a *analyzer) predictFailures(c *cluster.Cluster) []failure {
 	components := a.whatif.HostComponents(c.Spec)
 	for _, lost := range a.quorumComponents {
 		if !slices.Contains(components, lost) {
@@ -42,20 +44,31 @@ func (a *analyzer) assessFailures(c *usedCluster) {
 	}
 	slices.SortStableFunc(components, func(x, y service.Component) int { return breadth[x.Kind()] - breadth[y.Kind()] })
 
-	stops, recoveries := a.stops[:0], a.recoveries[:0]
+	out := make([]failure, 0, len(components))
 	for _, lost := range components {
 		scenario := a.scenarios[lost]
 		if scenario == nil {
 			scenario = a.whatif.Lose(lost)
 			a.scenarios[lost] = scenario
 		}
-		switch f := (failure{lost, scenario.ClusterEffect(c.Cluster)}); {
+		if effect := scenario.ClusterEffect(c); effect.Outcome.Rank() > forecast.OutcomeDegraded.Rank() {
+			out = append(out, failure{lost, effect})
+		}
+	}
+	return out
+}
+
+// assessFailures runs the rules about the failures that can affect a cluster.
+func (a *analyzer) assessFailures(c *usedCluster) {
+	stops, recoveries := a.stops[:0], a.recoveries[:0]
+	for i := range c.prediction.failures {
+		switch f := &c.prediction.failures[i]; {
 		case f.Outcome == forecast.OutcomeStops:
-			stops = append(stops, f)
+			stops = append(stops, *f)
 		case f.Outcome.RecoversAutomatically():
-			recoveries = append(recoveries, f)
+			recoveries = append(recoveries, *f)
 		case f.Outcome == forecast.OutcomeUnknown || f.Outcome == forecast.OutcomeAlreadyDown:
-			a.addUnknownFailure(c, &f)
+			a.addUnknownFailure(c, f)
 		}
 	}
 	a.stops, a.recoveries = stops, recoveries
@@ -246,8 +259,10 @@ func (a *analyzer) assessEvidence(c *usedCluster, recoveries []failure) {
 	}
 }
 
-// assessDataLoss compares the data loss of each failure with the RPOs.
+// assessDataLoss compares the data loss of each failure with the RPOs. It modifies the list.
 func (a *analyzer) assessDataLoss(c *usedCluster, failures []failure) {
+	// Most failures of a cluster lose the same data, and the first of them represents the others.
+	failures = slices.CompactFunc(failures, func(x, y failure) bool { return x.DataLoss == y.DataLoss })
 	for i, name := range c.dataOwners {
 		rpo := a.graph.Objectives(name).RPO
 		findVerdict := func(verdict string) int {

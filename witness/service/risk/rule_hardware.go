@@ -22,9 +22,11 @@ func (a *analyzer) assessHardware(c *usedCluster) {
 
 // assessHardwareArea assesses either the power supplies or the storage of a host.
 func (a *analyzer) assessHardwareArea(c *usedCluster, hostName, kind string, area *api.HardwareArea) {
-	problem, parts := "a power supply problem", "power supplies"
+	problem := "a power supply problem"
+	unknown := "The health of the power supplies is unknown for some hosts of {clusters}."
 	if kind == KindStorage {
-		problem, parts = "degraded storage", "disks"
+		problem = "degraded storage"
+		unknown = "The health of the disks is unknown for some hosts of {clusters}."
 	}
 	f := finding{kind: kind, component: service.KindHost.Named(hostName), cluster: c.Name, services: c.services}
 	switch area.Health {
@@ -38,7 +40,7 @@ func (a *analyzer) assessHardwareArea(c *usedCluster, hostName, kind string, are
 	default:
 		a.markUndecided(f.component, kind)
 		f.subject = "not-read"
-		f.text = "The health of the " + parts + " is unknown for some hosts of {clusters}."
+		f.text = unknown
 		f.remedy = "Let the witnesses read the BMCs through Redfish, as described in docs/guides/hardware.md."
 		f.command = "witnessctl hardware health"
 		a.addUnknown(f)

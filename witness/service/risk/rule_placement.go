@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/membership"
@@ -39,7 +38,7 @@ func (a *analyzer) assessHostPlacement(c *usedCluster) {
 // that runs a member together with another member or a witness. It omits a hypervisor whose loss
 // stops the cluster, because that failure is reported as a risk already.
 func (a *analyzer) assessSharedLocations(c *usedCluster, stops []failure) {
-	for _, shared := range a.view.Clusters().SharedLocations(c.Cluster) {
+	for _, shared := range c.prediction.sharedLocations {
 		f := finding{
 			kind:     KindSharedLocation,
 			detail:   shared.Describe(),
@@ -80,7 +79,7 @@ func (a *analyzer) assessWitnessPlacement() {
 			text:            "It is unknown whether the witnesses share a single point of failure.",
 			detail:          "witness " + name + " has no " + missing + " configured",
 			remedy:          "Set the missing `power_feed`, `uplink` or `site` of each entry in `witnesses`.",
-			services:        textutil.SortedKeys(a.importance),
+			services:        a.rankedServices,
 			needsFullAccess: true,
 		})
 	}
@@ -162,7 +161,7 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			}
 		}
 		f := finding{kind: KindSlowLink, cluster: c.Name, services: c.dataOwners[i : i+1]}
-		if standby := a.findAwaitedStandby(c, slow); standby != "" {
+		if standby := a.awaitedStandby(c, slow); standby != "" {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
 			f.text = fmt.Sprintf(
@@ -172,7 +171,7 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 				c.Name, standby, limit)
 			f.remedy = "Move the synchronous standby to a nearer site, or raise `max_commit_delay` of the tier."
 			a.addRisk(f)
-		} else if len(unmeasured) > 0 && a.findAwaitedStandby(c, append(slow, unmeasured...)) != "" {
+		} else if len(unmeasured) > 0 && a.awaitedStandby(c, append(slow, unmeasured...)) != "" {
 			for _, host := range unmeasured {
 				link := linkTo(host)
 				a.undecidedIDs[KindSlowLink+"/"+link[0]+"+"+link[1]] = true
@@ -189,7 +188,7 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 // complete without those hosts. With quorum commit, other standbys may acknowledge a commit first.
 func (a *analyzer) findAwaitedStandby(c *usedCluster, hosts []string) string {
 	model, ok := c.Kind().(cluster.FailureModel)
-	if !ok || len(hosts) == 0 {
+	if !ok {
 		return ""
 	}
 	standbys := model.SynchronousStandbys(&a.view.State.Registry, c.Cluster)

@@ -65,7 +65,7 @@ func (a *analyzer) assessServices() {
 			})
 		}
 		if objectives.DrillInterval > 0 {
-			a.addOverdueDrills(name, evaluator.AssessDrills(name, objectives.DrillInterval).Overdue)
+			a.assessDrills(name, evaluator, objectives.DrillInterval)
 		}
 	}
 }
@@ -94,9 +94,13 @@ func (a *analyzer) assessServiceRTO(name string, rto time.Duration) {
 	})
 }
 
-// addOverdueDrills reports the clusters of a service that have had no drill within its interval.
-func (a *analyzer) addOverdueDrills(serviceName string, clusters []string) {
-	for _, name := range clusters {
+// assessDrills reports the clusters of a service that have had no drill within its interval.
+func (a *analyzer) assessDrills(serviceName string, evaluator *status.Evaluator, interval time.Duration) {
+	services := []string{serviceName}
+	for _, name := range a.clustersOf(serviceName) {
+		if !evaluator.IsDrillOverdue(name, interval) {
+			continue
+		}
 		a.addRisk(finding{
 			kind:      KindOverdueDrill,
 			component: service.KindCluster.Named(name),
@@ -104,7 +108,7 @@ func (a *analyzer) addOverdueDrills(serviceName string, clusters []string) {
 			remedy:    "Run a switchover drill for the cluster, and schedule it as described in docs/guides/drills.md.",
 			command:   "witnessctl drill list",
 			cluster:   name,
-			services:  []string{serviceName},
+			services:  services,
 			// A cluster without a replica is a single point of failure, and cannot be drilled.
 			isImplied: len(a.config.Cluster(name).Members) == 1,
 		})

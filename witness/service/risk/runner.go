@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/service/risklog"
 )
@@ -23,6 +24,10 @@ type Runner struct {
 	preempt chan struct{}
 	latest  atomic.Pointer[Analysis]
 	tracker risklog.Tracker // Only [Runner.Reconcile] uses the tracker.
+
+	// Only the analysis that is running uses these fields.
+	cache          *cache
+	requestEndedAt time.Time
 }
 
 // NewRunner returns a runner that reads the given sources.
@@ -34,7 +39,8 @@ func NewRunner(sources Sources) *Runner {
 func (r *Runner) Latest() *Analysis { return r.latest.Load() }
 
 // Analyze returns an analysis of the view's configuration that is at most maxAge old. Concurrent
-// calls share one run. It returns an error only if ctx ends first.
+// calls share one run. A run that closely follows another is slowed down, which limits the CPU time
+// that a client can use. It returns an error only if ctx ends first.
 func (r *Runner) Analyze(ctx context.Context, v witness.View, maxAge time.Duration) (*Analysis, error) {
 	since := time.Now().Add(-maxAge)
 	if latest := r.findRecent(v, since); latest != nil {
@@ -47,7 +53,12 @@ func (r *Runner) Analyze(ctx context.Context, v witness.View, maxAge time.Durati
 	if latest := r.findRecent(v, since); latest != nil {
 		return latest, nil
 	}
-	analysis, err := Analyze(ctx, v, r.sources)
+	if r.cache == nil || !r.cache.inputs.Equal(forecast.ReadSharedInputs(v)) {
+		r.cache = newCache(v)
+	}
+	p := requestPace(len(v.State.Config.Clusters), time.Since(r.requestEndedAt))
+	analysis, err := analyzeAtPace(ctx, v, r.sources, r.cache, p)
+	r.requestEndedAt = time.Now()
 	if err == nil {
 		r.latest.Store(analysis)
 	}
@@ -82,11 +93,14 @@ func (r *Runner) analyzeInBackground(ctx context.Context, v witness.View) (*Anal
 	return analysis, err
 }
 
-// runBackgroundTurn runs a slow analysis, and ends the turn that the caller has taken.
+// runBackgroundTurn runs a slow analysis, and ends the turn that the caller has taken. The
+// analysis reuses nothing, and replaces the cache once it is complete.
 func (r *Runner) runBackgroundTurn(ctx context.Context, v witness.View) (*Analysis, error) {
 	defer r.endTurn()
-	analysis, err := analyzeAtPace(ctx, v, r.sources, backgroundPace(len(v.State.Config.Clusters), r.preempt))
+	k := newCache(v)
+	analysis, err := analyzeAtPace(ctx, v, r.sources, k, backgroundPace(len(v.State.Config.Clusters), r.preempt))
 	if err == nil {
+		r.cache = k
 		r.latest.Store(analysis)
 	}
 	return analysis, err
@@ -151,10 +165,11 @@ func (a *Analysis) toLogInput(v witness.View) risklog.Analysis {
 			implied[a.risks[i].id()] = true
 		}
 	}
+	isUndecided := a.newUndecidedFilter()
 	input := risklog.Analysis{
 		Term:      v.State.Term,
 		Now:       v.Now,
-		IsUnknown: func(r *risklog.Record) bool { return implied[r.ID] || a.isUndecided(r.ID, r.Clusters...) },
+		IsUnknown: func(r *risklog.Record) bool { return implied[r.ID] || isUndecided(r.ID, r.Clusters...) },
 	}
 	for _, item := range a.fullReport.Risks {
 		input.Risks = append(input.Risks, risklog.Risk{

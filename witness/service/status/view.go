@@ -92,7 +92,7 @@ func (e *Evaluator) AssessDrills(name string, interval time.Duration) Drill {
 		if i == 0 || last.Before(out.Last) {
 			out.Last = last
 		}
-		if interval > 0 && last.Add(interval).Before(e.wall) {
+		if e.IsDrillOverdue(cluster, interval) {
 			out.Overdue = append(out.Overdue, cluster)
 		}
 	}
@@ -103,6 +103,12 @@ func (e *Evaluator) AssessDrills(name string, interval time.Duration) Drill {
 		out.Status = DrillCurrent
 	}
 	return out
+}
+
+// IsDrillOverdue reports whether a cluster has had no drill within an interval. An interval of 0
+// requires no drills.
+func (e *Evaluator) IsDrillOverdue(cluster string, interval time.Duration) bool {
+	return interval > 0 && e.lastDrillOf(cluster).Add(interval).Before(e.wall)
 }
 
 // lastDrillOf returns the start of the cluster's last counted drill in which all steps succeeded,

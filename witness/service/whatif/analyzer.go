@@ -68,14 +68,18 @@ func NewAnalyzer(v witness.View, options Options) *Analyzer {
 func (a *Analyzer) Predictor(c *cluster.Cluster) *forecast.Predictor {
 	p := a.predictors[c.Name]
 	if p == nil {
-		var lags []recovery.StandbyLag
-		if a.options.StandbyLags != nil {
-			lags = a.options.StandbyLags(c.Name)
-		}
-		p = forecast.NewPredictor(a.view, c, lags, a.options.Trials)
+		p = forecast.NewPredictor(a.view, c, a.StandbyLags(c.Name), a.options.Trials)
 		a.predictors[c.Name] = p
 	}
 	return p
+}
+
+// StandbyLags returns the replication lag that was measured in a cluster's database, or nil.
+func (a *Analyzer) StandbyLags(cluster string) []recovery.StandbyLag {
+	if a.options.StandbyLags == nil {
+		return nil
+	}
+	return a.options.StandbyLags(cluster)
 }
 
 // HostComponents returns the hosts of a cluster, and each site, hypervisor, power feed and uplink
