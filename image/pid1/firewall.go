@@ -36,6 +36,7 @@ type listenConfig struct {
 		Listen string        `yaml:"listen"`
 		TLS    listenSection `yaml:"tls"`
 	} `yaml:"dns"`
+	Sentinel listenSection `yaml:"sentinel"`
 }
 
 type listenSection struct {
@@ -59,6 +60,7 @@ func configuredPorts(config []byte) ([]firewallPort, error) {
 		{c.Etcd.Listen, []byte{tcp}},
 		{c.HTTP.Listen, []byte{tcp}},
 		{c.Qnetd.Listen, []byte{tcp}},
+		{c.Sentinel.Listen, []byte{tcp}},
 		{c.DNS.Listen, []byte{tcp, udp}},
 		{c.DNS.TLS.Listen, []byte{tcp}},
 	} {

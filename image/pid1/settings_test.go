@@ -120,9 +120,10 @@ name: w1
 peer: {listen: "10.0.2.15:7400", advertise: "10.0.2.15:9999", gossip: "10.0.2.15:7401"}
 http: {listen: "10.0.2.15:8080"}
 dns: {listen: "10.0.2.15:53"}
+sentinel: {listen: "10.0.2.15:26379"}
 `))
 	const tcp, udp = unix.IPPROTO_TCP, unix.IPPROTO_UDP
-	want := []firewallPort{{tcp, 7400}, {tcp, 7401}, {udp, 7401}, {tcp, 8080}, {tcp, 53}, {udp, 53}}
+	want := []firewallPort{{tcp, 7400}, {tcp, 7401}, {udp, 7401}, {tcp, 8080}, {tcp, 26379}, {tcp, 53}, {udp, 53}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("ports = %v, %v; want %v", got, err, want)
 	}

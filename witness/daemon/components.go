@@ -105,7 +105,7 @@ func (p *components) open() error {
 	p.supervisor.RecordStart()
 	for _, step := range []func() error{
 		p.openSecurity, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openAlerts, p.openEtcd, p.openQnetd,
-		p.openDNS, p.openAnnouncer, p.openRisks, p.openHTTP,
+		p.openSentinel, p.openDNS, p.openAnnouncer, p.openRisks, p.openHTTP,
 	} {
 		if err := step(); err != nil {
 			if p.etcd != nil {

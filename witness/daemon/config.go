@@ -53,13 +53,14 @@ type Config struct {
 	Backup  BackupConfig      `yaml:"backup"`
 	Proxy   httpclient.Proxy  `yaml:"proxy"`
 
+	Sentinel SentinelConfig   `yaml:"sentinel"`
 	Hardware supervise.Config `yaml:"hardware"`
 
 	// TLS names the PEM files of this witness's certificate. The default is the directory
 	// "identity" next to the configuration file, which `witnessctl init` and `witnessctl join`
 	// write.
 	TLS            pki.Files `yaml:"tls"`
-	PlaintextPorts []string  `yaml:"plaintext_ports"` // The ports that do not use TLS: peer, http or etcd.
+	PlaintextPorts []string  `yaml:"plaintext_ports"` // The ports that do not use TLS.
 
 	file      string        // The path of the configuration file.
 	identity  *pki.Identity // The certificate and key of this witness, or nil.
@@ -163,7 +164,7 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 	// The witnesses have their own CA unless `tls` names other files. A backup contains that CA.
 	hasWitnessCA := (cfg.identity != nil || cfg.restoring) && cfg.TLS == (pki.Files{})
 	qnetdErr := cfg.Qnetd.loadTLSFiles(dir, hasWitnessCA)
-	errs := errors.Join(decodeErr, zeroErr, identityErr, validationErr, etcdErr, qnetdErr)
+	errs := errors.Join(decodeErr, zeroErr, identityErr, validationErr, etcdErr, qnetdErr, cfg.Sentinel.loadFiles())
 	if errs != nil {
 		return nil, fmt.Errorf("%s:\n%w", path, errs)
 	}
@@ -175,13 +176,15 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 func (c *Config) pathSettings() []*string {
 	out := []*string{
 		&c.Backup.Dir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &c.DataDir, &c.DNS.TLS.Cert, &c.DNS.TLS.Key, &c.Qnetd.Cert,
-		&c.Qnetd.Key, &c.Qnetd.ClientCA,
+		&c.Qnetd.Key, &c.Qnetd.ClientCA, &c.Sentinel.PasswordFile,
 	}
 	for i := range c.DNS.Keys {
 		out = append(out, &c.DNS.Keys[i].File)
 	}
-	if t := c.Etcd.TLS; t != nil {
-		out = append(out, &t.Cert, &t.Key, &t.ClientCA)
+	for _, t := range []*TLSConfig{c.Etcd.TLS, c.Sentinel.TLS} {
+		if t != nil {
+			out = append(out, &t.Cert, &t.Key, &t.ClientCA)
+		}
 	}
 	return out
 }
@@ -198,6 +201,7 @@ func (c *Config) SetDefaults() {
 		c.HTTP.Advertise = c.urlScheme(portHTTP) + c.HTTP.Listen
 	}
 	c.Peer.Advertise = cmp.Or(c.Peer.Advertise, c.Peers[c.Name])
+	c.Sentinel.Advertise = cmp.Or(c.Sentinel.Advertise, c.defaultSentinelAddress())
 	c.Qnetd.TLS = cmp.Or(c.Qnetd.TLS, qnetd.TLSRequired)
 	c.Qnetd.ClientCert = cmp.Or(c.Qnetd.ClientCert, "required")
 	c.Log.Level = cmp.Or(c.Log.Level, "info")

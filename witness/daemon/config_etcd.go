@@ -20,10 +20,10 @@ type TLSConfig struct {
 }
 
 // loadTLSConfig reads the files and returns the server configuration. The error lists all problems
-// at once.
-func (t *TLSConfig) loadTLSConfig() (*tls.Config, error) {
+// at once. port is the name of the enclosing section.
+func (t *TLSConfig) loadTLSConfig(port string) (*tls.Config, error) {
 	var errs []error
-	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  etcd.tls."+format, args...)) }
+	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  "+port+".tls."+format, args...)) }
 	out, err := pki.ServerConfigFromFiles(t.Cert, t.Key)
 	if t.Cert == "" || t.Key == "" {
 		add("cert, key: both files are required for TLS")
@@ -39,7 +39,7 @@ func (t *TLSConfig) loadTLSConfig() (*tls.Config, error) {
 	case "":
 	case "required", "optional":
 		if t.ClientCA == "" {
-			add("client_cert: client certificates cannot be verified without a CA. Set `etcd.tls.client_ca`")
+			add("client_cert: client certificates cannot be verified without a CA. Set `%s.tls.client_ca`", port)
 		}
 		if t.ClientCert == "optional" {
 			out.ClientAuth = tls.VerifyClientCertIfGiven
@@ -64,7 +64,7 @@ type EtcdConfig struct {
 // loadTLSFiles reads the files that the `etcd.tls` section names, if there is such a section.
 func (e *EtcdConfig) loadTLSFiles() (err error) {
 	if e.TLS != nil {
-		e.tls, err = e.TLS.loadTLSConfig()
+		e.tls, err = e.TLS.loadTLSConfig(portEtcd)
 	}
 	return err
 }

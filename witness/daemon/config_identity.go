@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/drift"
 )
 
 // identityDir is the default directory of the witness's certificate and key, relative to the
@@ -22,6 +23,8 @@ const (
 	portPeer = "peer" // This name also covers gossip.
 	portHTTP = "http"
 	portEtcd = "etcd"
+
+	portSentinel = drift.PortSentinel
 )
 
 // loadIdentity loads the certificate and key of this witness into c.identity. It uses the files
@@ -63,13 +66,10 @@ func (c *Config) checkPortEncryption() []error {
 	var errs []error
 	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  "+format, args...)) }
 	for _, name := range c.PlaintextPorts {
-		if !slices.Contains([]string{portPeer, portHTTP, portEtcd}, name) {
-			add("plaintext_ports: %q must be `%s`, `%s` or `%s`", name, portPeer, portHTTP, portEtcd)
+		if !slices.Contains([]string{portPeer, portHTTP, portEtcd, portSentinel}, name) {
+			add("plaintext_ports: %q must be `%s`, `%s`, `%s` or `%s`",
+				name, portPeer, portHTTP, portEtcd, portSentinel)
 		}
-	}
-	if c.Etcd.TLS != nil && c.isPlaintext(portEtcd) {
-		add("plaintext_ports: the %s port cannot be unencrypted while `etcd.tls` is set. "+
-			"Remove one of the two settings", portEtcd)
 	}
 	hasOrWillGetIdentity := c.identity != nil || c.restoring
 	for _, p := range []struct {
@@ -79,7 +79,12 @@ func (c *Config) checkPortEncryption() []error {
 		{portPeer, c.Peer.Listen, false},
 		{portHTTP, c.HTTP.Listen, false},
 		{portEtcd, c.Etcd.Listen, c.Etcd.TLS != nil},
+		{portSentinel, c.Sentinel.Listen, c.Sentinel.TLS != nil},
 	} {
+		if p.hasOwnCert && c.isPlaintext(p.name) {
+			add("plaintext_ports: the %s port cannot be unencrypted while `%[1]s.tls` is set. "+
+				"Remove one of the two settings", p.name)
+		}
 		needsTLS := p.listen != "" && !c.isPlaintext(p.name)
 		if needsTLS && !p.hasOwnCert && !hasOrWillGetIdentity {
 			add("%s.listen: this port requires TLS, but the witness has no certificate. "+

@@ -31,6 +31,13 @@ func (c *Config) localCredentials() []drift.LocalCredential {
 	for _, n := range c.DNS.Transfer.Allow {
 		add(n.String(), "network", "transfer of all zones")
 	}
+	const sentinelGrants = "addresses of all clusters that have a sentinel_name"
+	if c.Sentinel.Anonymous {
+		add("anonymous", "Sentinel client", sentinelGrants)
+	}
+	if c.Sentinel.PasswordFile != "" {
+		add(cmp.Or(c.Sentinel.User, "default"), "Sentinel password", sentinelGrants)
+	}
 	if o := c.Access.OIDC; o != nil {
 		for _, group := range slices.Sorted(maps.Keys(o.Roles)) {
 			add(group, "group at "+o.Issuer, strings.Join(o.Roles[group], "; "))
@@ -43,7 +50,7 @@ func (c *Config) localCredentials() []drift.LocalCredential {
 // configuration file if it has an inline secret. Some of the files may not exist. Their permissions
 // are checked at startup and by `witnessd doctor`.
 func (c *Config) secretFiles() []string {
-	files := []string{c.DNS.TLS.Key, c.Qnetd.Key}
+	files := []string{c.DNS.TLS.Key, c.Qnetd.Key, c.Sentinel.PasswordFile}
 	dirs := []string{c.DataDir}
 	hasClientSecret := c.Access.OIDC != nil && c.Access.OIDC.ClientSecret != ""
 	if len(c.DNS.Update.Keys)+len(c.DNS.Transfer.Keys) > 0 || hasClientSecret || c.Proxy.HasPassword() {
@@ -51,6 +58,9 @@ func (c *Config) secretFiles() []string {
 	}
 	if c.Etcd.TLS != nil {
 		files = append(files, c.Etcd.TLS.Key)
+	}
+	if c.Sentinel.TLS != nil {
+		files = append(files, c.Sentinel.TLS.Key)
 	}
 	for _, k := range c.DNS.Keys {
 		files = append(files, k.File)
@@ -96,6 +106,12 @@ func (c *Config) sharedSettings() map[string]string {
 		"qnetd":                  onOff(c.Qnetd.Listen != ""),
 		"probe":                  fmt.Sprintf("%s/%s/%d", c.Probe.Interval, c.Probe.Timeout, c.Probe.Fall),
 		"fencing.check_interval": c.Fencing.CheckInterval.String(),
+		"sentinel":               onOff(c.Sentinel.Listen != ""),
+		"sentinel.tls":           onOff(c.Sentinel.TLS != nil),
+		"sentinel.anonymous":     onOff(c.Sentinel.Anonymous),
+		"sentinel.user":          c.Sentinel.User,
+		// A fingerprint would let any viewer guess the password, which often also protects the data.
+		"sentinel.password_file": onOff(c.Sentinel.PasswordFile != ""),
 	}
 }
 
@@ -124,6 +140,9 @@ func (c *Config) certificateExpiries() []drift.CertificateExpiry {
 	if c.Etcd.TLS != nil {
 		files["etcd.tls.cert"] = c.Etcd.TLS.Cert
 	}
+	if c.Sentinel.TLS != nil {
+		files["sentinel.tls.cert"] = c.Sentinel.TLS.Cert
+	}
 	return drift.CertificateExpiries(files)
 }
 
@@ -139,6 +158,7 @@ func (c *Config) listenPorts() []doctor.Port {
 		tcp("http.listen", c.HTTP.Listen),
 		tcp("etcd.listen", c.Etcd.Listen),
 		tcp("qnetd.listen", c.Qnetd.Listen),
+		tcp("sentinel.listen", c.Sentinel.Listen),
 		tcp("dns.listen", c.DNS.Listen),
 		{Setting: "dns.listen", Network: "udp", Addr: c.DNS.Listen},
 		tcp("dns.tls.listen", c.DNS.TLS.Listen),

@@ -253,6 +253,9 @@ func (p *components) quotaUsage() (out []connlimit.Usage) {
 	if p.qnetd != nil {
 		add(drift.PortQnetd, p.qnetd.ConnUsage())
 	}
+	if limiter := p.connLimiters[portSentinel]; limiter != nil {
+		add(portSentinel, limiter.Usage())
+	}
 	return out
 }
 

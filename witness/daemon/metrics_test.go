@@ -24,6 +24,8 @@ func documentMetrics(t *testing.T) map[string]string {
 	cfg.DNS.Listen = ports.Addr(t)
 	cfg.Qnetd.Listen = ports.Addr(t)
 	cfg.Qnetd.TLS = "off"
+	cfg.Sentinel.Listen = ports.Addr(t)
+	cfg.PlaintextPorts = append(cfg.PlaintextPorts, portSentinel)
 	p, _ := startWitness(t, cfg, discardLog)
 	descs := make(chan *prometheus.Desc, 1000)
 	p.registry.Describe(descs)

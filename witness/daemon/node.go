@@ -82,6 +82,9 @@ func openNode(
 		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, consensus.MetaVersion: cfg.version,
 		metaAppliance: strconv.FormatBool(supervise.OnAppliance()), consensus.MetaGossip: cfg.Peer.Gossip,
 	}
+	if cfg.Sentinel.Listen != "" {
+		opts.Meta[portSentinel] = cfg.Sentinel.Advertise
+	}
 	return consensus.Open(opts)
 }
 

@@ -10,7 +10,7 @@ import (
 // RejectedClient is a client that a witness has rejected recently and that keeps trying. Without
 // this record, an operator would have to find the reason in the log of the right witness.
 type RejectedClient struct {
-	Port    string `json:"port"`           // One of qnetd, dns, etcd, http and peer.
+	Port    string `json:"port"`           // One of qnetd, dns, sentinel, etcd, http and peer.
 	Client  string `json:"who,omitempty"`  // The cluster, key or certificate name that the client gave.
 	Address string `json:"from,omitempty"` // The address of the client.
 	Reason  string `json:"reason"`
@@ -19,8 +19,9 @@ type RejectedClient struct {
 
 // Rejections at these ports have their own advice, which tells the operator how to fix the client.
 const (
-	PortQnetd = "qnetd"
-	PortDNS   = "dns"
+	PortQnetd    = "qnetd"
+	PortDNS      = "dns"
+	PortSentinel = "sentinel"
 )
 
 // reportRejectedClients adds a difference for each client that a witness has rejected, with advice
@@ -48,6 +49,16 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 					Text: "correct the configuration of the client that sends these DNS updates. " +
 						"To see the source of a DNS name's records, run:",
 					Command: "witnessctl dns trace NAME",
+				},
+			}
+		case PortSentinel:
+			diff.Text = fmt.Sprintf("%s rejects a Sentinel client that connects from %s: %s",
+				report.Node, r.Address, r.Reason)
+			diff.NextSteps = []api.Remedy{
+				{
+					Text: "correct the client's Sentinel settings, or the `sentinel` section of witnessd.yaml. " +
+						"If the client uses a token, check its roles:",
+					Command: "witnessctl access list",
 				},
 			}
 		default:

@@ -113,6 +113,7 @@ func TestInvalidConfigurations(t *testing.T) {
 		{"hunter2", `""`, 19, "is empty"},
 		{"password:", "key:", 19, "The only setting is `password`"},
 		{"sentinel_name: cache", "sentinel_name: mymaster", 32, `as cluster "shop"`},
+		{"host: h2, port: 6379", "host: h2", 32, "Set `port` for every member"},
 		{"sentinel_name: cache", "sentinel_name: my master", 32, "is invalid"},
 		{`fencing: "off"`, "fencing: \"off\"\n  sentinel_name: files", 38, "does not apply"},
 	} {

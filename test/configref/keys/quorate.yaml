@@ -813,7 +813,7 @@
   text: For lease clusters, the service name in SRV records. It requires `zone`, and a `port` for every member.
   example: mysql
 - key: clusters[].sentinel_name
-  text: For lease clusters, the master name under which Sentinel clients find the cluster. Each cluster needs its own name. Without this key, the Sentinel port does not publish the cluster.
+  text: For lease clusters, the master name under which Sentinel clients find the cluster. Each cluster needs its own name, and a `port` for every member. Without this key, the Sentinel port does not publish the cluster.
   example: mymaster
 - key: clusters[].service_addresses
   text: Up to 8 IP addresses at which clients reach the primary. An address must not have another use in the configuration.

@@ -24,7 +24,7 @@
   example: {w1: "10.0.1.11:7400", w2: "10.0.2.11:7400", w3: "10.0.3.11:7400"}
 - key: plaintext_ports
   text: The ports that run without TLS. Anyone on the network can read and forge their traffic, so use this only in a test environment or on an isolated network.
-  values: [peer, http, etcd]
+  values: [peer, http, etcd, sentinel]
   example: [etcd]
 
 - key: peer
@@ -121,6 +121,51 @@
   values: [required, "off"]
   default: required
   example: "off"
+
+- key: sentinel
+  text: The read-only [Sentinel port](sentinel.md), on which Redis and Valkey clients find the primary of each cluster that has a `sentinel_name`.
+- key: sentinel.listen
+  text: The listen address, as `HOST:PORT`.
+  typical: true
+  default_text: "off"
+  example: "10.0.1.11:26379"
+- key: sentinel.advertise
+  text: The address, as `HOST:PORT`, that the other witnesses give to clients in `SENTINEL SENTINELS`.
+  default_text: "`listen`, with the host of `http.advertise` or `peer.advertise` in place of a wildcard address"
+  example: w1.example.org:26379
+- key: sentinel.anonymous
+  text: Lets clients without credentials see all clusters that have a `sentinel_name`, even if principals exist.
+  example: true
+- key: sentinel.password_file
+  text: A file with a shared password, such as the `requirepass` value of your former Sentinels. A client with this password sees all clusters that have a `sentinel_name`. The file is read when the witness starts.
+  example: /etc/quorate/sentinel.password
+- key: sentinel.user
+  text: The user name that belongs to `password_file`.
+  default_text: "`default`"
+  example: app
+- key: sentinel.max_connections
+  text: The maximum number of connections of clients that have access.
+  default_text: derived from the open file limit and the memory, at most 10,000
+  example: 5000
+- key: sentinel.tls
+  text: A separate certificate for the Sentinel port.
+  default_text: the certificate of the witness
+- key: sentinel.tls.cert
+  text: A PEM file with the server certificate and its intermediate certificates.
+  required: true
+  example: /etc/quorate/sentinel.pem
+- key: sentinel.tls.key
+  text: A PEM file with the private key.
+  required: true
+  example: /etc/quorate/sentinel.key
+- key: sentinel.tls.client_ca
+  text: A PEM file with the CA that verifies client certificates (mTLS). A certificate does not replace the password or the token.
+  example: /etc/quorate/sentinel-ca.pem
+- key: sentinel.tls.client_cert
+  text: Whether clients must present a certificate.
+  values: [required, optional]
+  default_text: "`required` if `client_ca` is set"
+  example: optional
 
 - key: dns
   text: The authoritative DNS server.

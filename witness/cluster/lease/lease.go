@@ -208,6 +208,10 @@ func validateSentinelName(v *host.Validator, path string, spec *cluster.ClusterS
 		return
 	}
 	v.CheckName(map[string]bool{}, path, spec.SentinelName, "Sentinel master")
+	if slices.ContainsFunc(spec.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 }) {
+		v.Add(path, "Sentinel clients need the port of each member of cluster %q. Set `port` for every member",
+			spec.Name)
+	}
 	owners := v.Owners("sentinel name")
 	if other, isUsed := owners[spec.SentinelName]; isUsed {
 		v.Add(path, "cluster %q has the same `sentinel_name` as cluster %q. "+
