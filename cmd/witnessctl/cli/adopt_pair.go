@@ -150,6 +150,7 @@ type pairAdoption struct {
 	hosts            [2]*pairHost // hosts is in the order of the command line.
 	primary, replica *pairHost
 	report           pairReport
+	sentinelNames    []string // sentinelNames has the master names under which Sentinels monitor the pair.
 
 	found  *adopt.Cluster
 	before witness.Config // before is the configuration of the witnesses before the adoption.
@@ -273,6 +274,7 @@ func (p *pairAdoption) planAdoption(ctx context.Context) error {
 	}
 	p.found = adopt.PairCluster(p.options.pair.name, servers)
 	p.found.Config.Clusters[0].Fencing = p.options.fencing
+	p.keepSentinelName()
 	// Hosts that are already configured keep their fence devices, unless --bmc names a new one.
 	keepFenceDevices(p.found, p.before.Hosts, p.options.bmcs)
 	for _, s := range servers {
@@ -281,6 +283,30 @@ func (p *pairAdoption) planAdoption(ctx context.Context) error {
 		}
 	}
 	return applySites(p.found, p.options.sites)
+}
+
+// keepSentinelName publishes the new cluster under the master name that its clients already use.
+func (p *pairAdoption) keepSentinelName() {
+	if len(p.sentinelNames) == 0 {
+		return
+	}
+	name, spec := p.sentinelNames[0], &p.found.Config.Clusters[0]
+	for _, other := range p.before.Clusters {
+		if other.SentinelName == name && other.Name != spec.Name {
+			p.report.Warnf("Sentinel clients will not find this pair on the witnesses. "+
+				"The cluster %s already has the master name %s, so clients that use this name would reach the wrong "+
+				"servers. Give the clients of this pair another master name, and set it as `sentinel_name` of %s.",
+				other.Name, name, spec.Name)
+			return
+		}
+	}
+	spec.SentinelName = name
+	p.report.Changes = append(p.report.Changes,
+		fmt.Sprintf("Publish the pair as %s on the Sentinel ports of the witnesses.", name))
+	for _, other := range p.sentinelNames[1:] {
+		p.report.Warnf("Clients that use the master name %s must change to %s. A cluster has only one master name.",
+			other, name)
+	}
 }
 
 // checkWitnesses records a problem unless the cluster name is unused and has never had a primary.
@@ -339,6 +365,7 @@ func (p *pairAdoption) planHosts(ctx context.Context) error {
 		h.report.Add(response.Findings)
 		h.report.Address = response.Address
 		h.server.Address = response.Address
+		p.sentinelNames = append(p.sentinelNames, response.SentinelNames...)
 	}
 	p.updatePeerDescriptions()
 	return nil
@@ -432,6 +459,10 @@ func (p *pairAdoption) writeSuccess(w io.Writer) {
 		fmt.Fprintln(w,
 			"Next, test fencing in a maintenance window. The cluster is not protected until this test passes:")
 		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
+	}
+	if name := p.found.Config.Clusters[0].SentinelName; name != "" {
+		fmt.Fprintf(w, "Sentinel clients keep the master name %s. Replace their Sentinel addresses with the "+
+			"`sentinel.listen` addresses of the witnesses (docs/guides/client-routing.md).\n", name)
 	}
 	for _, note := range p.found.Notes {
 		fmt.Fprintf(w, "Note: %s.\n", note)

@@ -47,6 +47,8 @@ type plan struct {
 	touched []string
 	// driver is the driver's section in agent.yaml.
 	driver map[string]any
+	// sentinelNames has the master names under which Sentinels monitor the pair.
+	sentinelNames []string
 }
 
 // addChange adds a change to the plan, with a description for the operator. The action may be nil
@@ -99,6 +101,7 @@ func (h *host) run(ctx context.Context, step pairproto.Step) error {
 		return h.withEngine(ctx, func(e engine, u *unit) error {
 			p, err := h.buildPlan(ctx, e, u)
 			h.response.Findings = p.Findings
+			h.response.SentinelNames = p.sentinelNames
 			return err
 		})
 	}

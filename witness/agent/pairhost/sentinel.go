@@ -186,11 +186,12 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 		return nil
 	}
 	slices.Sort(names)
-	name := strings.Join(slices.Compact(names), " and ")
+	p.sentinelNames = slices.Compact(names)
+	name := strings.Join(p.sentinelNames, " and ")
 	p.addChange(nil, "Remove %s from the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients that ask Sentinel for the address of %s will no longer find the primary. "+
-		"First give those clients "+
-		"another route, such as DNS, a load balancer or a virtual IP (docs/guides/client-routing.md).", name)
+	p.Warnf("Clients that ask Sentinel for the address of %s will no longer get it from these Sentinels. "+
+		"First set `sentinel.listen` on the witnesses, and add the witnesses to the Sentinel addresses of those "+
+		"clients (docs/guides/client-routing.md).", name)
 	return nil
 }
 

@@ -87,7 +87,10 @@ type Response struct {
 	Unfinished *Unfinished `json:"unfinished,omitempty"`
 	// Address is set by [StepPlan]. It is the address from which the host reaches its peer.
 	Address string `json:"address,omitempty"`
-	Error   string `json:"error,omitempty"`
+	// SentinelNames is set by [StepPlan] on the primary. It has the sorted master names under which
+	// Sentinels monitor the pair.
+	SentinelNames []string `json:"sentinel_names,omitempty"`
+	Error         string   `json:"error,omitempty"`
 }
 
 // Unfinished describes how far an interrupted adoption got on one host.
