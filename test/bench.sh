@@ -13,7 +13,7 @@
 #                                test/patroni    power-loss, silent-loss, switchover,
 #                                                switchover-quorum, switchover-before-stop
 #                                test/pairs      sentinel
-#                                test/routing    bgp
+#                                test/routing    sentinel-port, bgp
 #                                test/disasters  the scenarios in docs/dev/testing.md, such as
 #                                                kernel-panic or site-lost-sync
 #   QUORATE_BENCH_PEER=only    Measure Patroni only with the comparable software, without Quorate.
