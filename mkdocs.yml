@@ -105,6 +105,7 @@ nav:
       - reference/api-examples.md
       - reference/permissions.md
       - reference/etcd.md
+      - reference/sentinel.md
       - reference/metrics.md
       - reference/health.md
       - reference/limits.md
