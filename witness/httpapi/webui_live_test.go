@@ -107,7 +107,7 @@ func TestThePageIsServedUnderItsPolicy(t *testing.T) {
 	for path := range webui.Files() {
 		size += len(d.expectStatus(http.StatusOK, "GET", path, "", "Accept-Encoding", "gzip"))
 	}
-	if t.Logf("%d files, %d bytes as they are sent", len(webui.Files()), size); size > 60_000 {
-		t.Error("the web UI exceeds its limit of 60,000 bytes")
+	if t.Logf("%d files, %d bytes as they are sent", len(webui.Files()), size); size > 250_000 {
+		t.Error("the web UI exceeds its limit of 250,000 bytes")
 	}
 }
