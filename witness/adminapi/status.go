@@ -37,6 +37,7 @@ type StatusBody struct {
 	PendingActions []*api.Action     `json:"pending" doc:"the actions that have not finished yet, such as a power-off in progress"`
 
 	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
+	Routing         *api.RoutingSummary `json:"routing,omitempty" doc:"the number of BGP sessions and service addresses by their state; GET /v1/routing has the details"`
 }
 
 // TopologyBody is the map of the sites and hosts that the caller may see. It includes the witnesses

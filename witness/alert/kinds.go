@@ -69,7 +69,9 @@ const (
 
 // Kinds lists all kinds of condition. `go test ./witness/alert/condition -update` generates
 // docs/troubleshooting/runbooks.md from it.
-var Kinds = slices.Concat(witnessKinds, serviceKinds, checkKinds, memberDriftKinds, hardwareKinds, DoctorKinds)
+var Kinds = slices.Concat(
+	witnessKinds, serviceKinds, checkKinds, routingKinds, memberDriftKinds, hardwareKinds, DoctorKinds,
+)
 
 // witnessKinds lists the kinds of condition for sites and witnesses.
 var witnessKinds = []Kind{

@@ -154,7 +154,7 @@ var hosted = []string{
 	"hardware.readings",
 	"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life",
 	"probe.renewal", "qnetd.alive", "report.sign",
-	"availability.observed",
+	"availability.observed", "routing.report",
 }
 
 // RPCMethods returns the names of all internal calls. Every witness may make all of them, and no

@@ -36,6 +36,7 @@ func (p *components) openAlerts() error {
 	p.openChecks()
 	p.openMemberReports()
 	p.openHardwareMonitor()
+	p.openRoutingMonitor()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.evaluator.Conditions}
 	p.notifier = &notify.Notifier{
 		Node:             p.node,
@@ -59,6 +60,7 @@ func (p *components) openChecks() {
 	p.serviceChecker = &check.Checker{
 		Env:             p.plans.Env,
 		DialResolver:    dialHosts,
+		DialHost:        dialHosts,
 		DecryptSettings: p.secrets.DecryptSettings,
 	}
 	p.node.Handle(check.RPCMethod, p.serviceChecker.HandleRPC)

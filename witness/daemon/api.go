@@ -55,6 +55,7 @@ func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 		Metrics:                promhttp.HandlerFor(p.registry, promhttp.HandlerOpts{}),
 
 		Checker:          p.serviceChecker,
+		Routing:          p.routingMonitor,
 		MemberReports:    p.memberReports,
 		Traffic:          p.traffic,
 		Baselines:        p.learner.Report,

@@ -38,6 +38,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery/report"
 	"github.com/quorate/quorate/witness/recovery/runner"
 	"github.com/quorate/quorate/witness/routing/announce"
+	routingmonitor "github.com/quorate/quorate/witness/routing/monitor"
 	"github.com/quorate/quorate/witness/secret/seal"
 	"github.com/quorate/quorate/witness/service/availability/recorder"
 	"github.com/quorate/quorate/witness/service/risk"
@@ -73,6 +74,7 @@ type components struct {
 	plans           *runner.Runner
 	availability    *recorder.Recorder
 	serviceChecker  *check.Checker
+	routingMonitor  *routingmonitor.Monitor
 	memberReports   *memberdrift.Store
 	traffic         *traffic.Meter
 	learner         *learner.Learner

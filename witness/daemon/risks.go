@@ -17,6 +17,7 @@ func (p *components) openRisks() error {
 		LogicalSlots: p.memberReports.LogicalSlots,
 		Drift:        p.currentMemberDrift,
 		Hardware:     p.hardwareMonitor.Host,
+		Routers:      p.routingMonitor.Routers,
 	})
 	p.registry.MustRegister(metrics.NewRiskCollector(p.node.IsLeader, p.risks.Latest))
 	return nil

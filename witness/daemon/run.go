@@ -98,6 +98,7 @@ func (p *components) listWorkers() []worker {
 
 		// These workers check hosts and services.
 		p.serviceChecker.Run,
+		p.routingMonitor.Run,
 		p.learner.Run,
 		func(ctx context.Context) error { return p.traffic.Run(ctx, node) },
 		p.hardwareMonitor.Run,

@@ -36,6 +36,8 @@ func (a *API) clusterOverview(
 		Lease:      a.viewPrimaryLease(s, c),
 		FencePaths: viewFencePaths(v, c, a.newReadFilter(ctx, s)),
 		DNSNames:   a.viewDNSNames(c),
+
+		ServiceAddresses: a.viewServiceAddresses(v, c.Name),
 	}
 	a.forecastMu.Lock()
 	defer a.forecastMu.Unlock()

@@ -34,6 +34,7 @@ document:
     - {name: load balancers, description: "Health checks whose result is the HTTP status. They also accept HEAD and OPTIONS"}
     - {name: plans, description: "Recovery plans and their executions"}
     - {name: requests, description: "Status, approval and cancellation of fencing and switchover requests"}
+    - {name: routing, description: "Service addresses, BGP sessions, anycast and Sentinel names"}
     - {name: services, description: "Business services, their dependencies and their objectives"}
     - {name: witnesses, description: "Status, membership and maintenance of the witnesses"}
   paths:

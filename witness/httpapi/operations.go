@@ -84,6 +84,7 @@ func (a *API) operationTable() map[string][]operation {
 		"this witness cannot issue certificates or invitations, because it has no certificate itself. "+
 			"See docs/guides/certificates.md")
 	noChecks := errorIf(o.Checker == nil, entry.CodeNotFound, "health checks are not available on this witness")
+	noRouting := errorIf(o.Routing == nil, entry.CodeNotFound, "the routing status is not available on this witness")
 	noMemberReports := errorIf(o.MemberReports == nil, entry.CodeNotFound,
 		"reports about members are not available on this witness")
 	noHostHardware := errorIf(o.HostHardware == nil, entry.CodeNotFound,
@@ -1004,6 +1005,27 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionRead,
 				register:   serveState(reviewAlerts),
 				summary:    "List the unacknowledged alerts of a month",
+			},
+		},
+		"routing": {
+			{
+				id:          "get-routing",
+				route:       "GET /v1/routing",
+				permission:  access.PermissionRead,
+				partial:     true,
+				unwatchable: true,
+				register:    serveState(a.getRouting),
+				unavailable: noRouting,
+				summary:     "Get the service addresses, their routes and the BGP sessions of all witnesses",
+			},
+			{
+				id:          "check-routing",
+				route:       "POST /v1/routing/check",
+				permission:  access.PermissionRead,
+				partial:     true,
+				register:    serveJSON(a.checkRouting),
+				unavailable: noRouting,
+				summary:     "Check from every witness that the primary answers at each service address",
 			},
 		},
 		"checks": {

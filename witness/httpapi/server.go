@@ -129,6 +129,8 @@ type Options struct {
 	Receivers ReceiverTester
 	// Checker runs the synthetic health checks.
 	Checker Checker
+	// Routing observes the BGP sessions and the service addresses.
+	Routing RoutingMonitor
 	// MemberReports compares the members of clusters, and knows their logical replication slots.
 	MemberReports MemberReports
 	// Traffic measures the replication volume between sites.

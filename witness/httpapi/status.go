@@ -66,6 +66,7 @@ func (a *API) getStatus(ctx context.Context, s *witness.State, _ *ReadInput) (ad
 	clusters = sortHighestFirst(clusters, func(h *health.Health) int { return h.Status.Rank() })
 	out.Forecasts = a.forecastScenarios(ctx, v, clusters, maxForecasts)
 	out.Quotas = a.visibleQuotaUsage(ctx, canRead)
+	out.Routing = a.summarizeRouting(v, canRead)
 	// Problems of services and all other problems are limited separately.
 	countByGroup := map[bool]int{}
 	conditions := slices.DeleteFunc(a.visibleConditions(ctx, v, healthByName, canRead), func(c alert.Condition) bool {

@@ -34,6 +34,7 @@ var readOnlyCommands = []string{
 	"change", "change list", "change show",
 	"service", "service list", "service report", "service runbook", "service show",
 	"risk", "risk history",
+	"routing", "routing check", "routing status",
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
 	"whatif",
 }

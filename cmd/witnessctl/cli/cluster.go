@@ -239,6 +239,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, device)
 	}
 	writeClusterDNS(w, body)
+	writeClusterRouting(w, body)
 	if r := c.LastRelease; r != nil {
 		fmt.Fprintf(w, "old primary %s, which was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
 	}

@@ -27,7 +27,8 @@ func commandGroups(a *app) []commandGroup {
 			a.planCommand(), a.executionCommand(), a.drillCommand(), a.reportCommand(),
 		}},
 		{"monitoring", "Monitoring:", []command{
-			a.checkCommand(), a.riskCommand(), a.hardwareCommand(), a.topologyCommand(), a.qnetdCommand(),
+			a.checkCommand(), a.routingCommand(), a.riskCommand(), a.hardwareCommand(), a.topologyCommand(),
+			a.qnetdCommand(),
 		}},
 		{
 			"witnesses",

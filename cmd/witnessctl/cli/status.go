@@ -163,6 +163,7 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 			running-len(s.Forecasts))
 	}
 	fmt.Fprintf(w, "clusters: %s\n", formatStatusCounts(s.StatusCounts))
+	writeRoutingSummary(w, s.Routing)
 	fmt.Fprintf(w, "reported by %s: Raft index %d, term %d, configuration version %d, state hash %s\n",
 		s.Node, s.Index, s.Term, s.ConfigVersion, s.Digest)
 }
@@ -222,6 +223,8 @@ func writeCondition(w io.Writer, condition *api.Condition) {
 	defaultSubject := "witnesses"
 	if condition.Kind == alert.CheckFailing || condition.Kind == alert.TLSExpiring {
 		defaultSubject = "checks"
+	} else if condition.Kind == alert.BGPRouterDown || condition.Kind == alert.BGPSessionDown {
+		defaultSubject = "routers"
 	}
 	subject := cmp.Or(condition.Cluster, condition.Host, condition.Witness, condition.DNS, condition.Site,
 		defaultSubject)

@@ -4,7 +4,8 @@
 //
 // Start reading at [Checker]. probe.go, dns.go and backup.go make the attempts, and peers.go
 // fetches the results of the other witnesses. verdict.go and trend.go use no clock and no network.
-// retention.go compares the reported backups with the tiers. The user guide is docs/guides/monitoring.md.
+// retention.go compares the reported backups with the tiers. address.go verifies that the primary
+// answers at a service address. The user guide is docs/guides/monitoring.md.
 package check
 
 import (
@@ -44,6 +45,8 @@ type Checker struct {
 	synthetic.Env
 	// DialResolver connects to the system's DNS resolvers.
 	DialResolver func(ctx context.Context, network, address string) (net.Conn, error)
+	// DialHost connects to configured hosts and to service addresses, which may be on this machine.
+	DialHost func(ctx context.Context, network, address string) (net.Conn, error)
 	// DecryptSettings returns the settings of a check with their secrets decrypted.
 	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
 
@@ -220,16 +223,21 @@ func (c *Checker) runAttempt(ctx context.Context, spec *alert.Check) (result ale
 		timeoutText := "no response within " + timeout.String()
 		replacer := strings.NewReplacer(context.DeadlineExceeded.Error(), timeoutText, os.ErrDeadlineExceeded.Error(),
 			timeoutText)
-		result.Text = replacer.Replace(err.Error())
-	}
-	// Mask the secrets, because a server may repeat them in its error message.
-	for name, value := range decrypted {
-		if entry.IsSecretSetting(name) && value != "" && !result.OK {
-			result.Text = strings.ReplaceAll(result.Text, value, "********")
-		}
+		result.Text = maskSecrets(replacer.Replace(err.Error()), decrypted)
 	}
 	result.Text = textutil.TruncateDetail(result.Text)
 	return result, !errors.Is(err, errNoVerdict) && ctx.Err() == nil
+}
+
+// maskSecrets hides the values of secret settings in an error message, because a server may repeat
+// them.
+func maskSecrets(text string, settings map[string]string) string {
+	for name, value := range settings {
+		if entry.IsSecretSetting(name) && value != "" {
+			text = strings.ReplaceAll(text, value, "********")
+		}
+	}
+	return text
 }
 
 // RunOnce runs each of the checks once, in parallel, and returns the results by name. The checks

@@ -126,10 +126,10 @@ func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, err
 		return reading, annotateSetupError(err)
 	}
 	if readOnly != "0" && readOnly != "OFF" {
-		return reading, errors.New("the server is not a primary: read_only is on")
+		return reading, fmt.Errorf("%w: read_only is on", synthetic.ErrNotPrimary)
 	}
 	if replicating.String == "ON" {
-		return reading, errors.New("the server is not a primary: it replicates from another server")
+		return reading, fmt.Errorf("%w: it replicates from another server", synthetic.ErrNotPrimary)
 	}
 	reading.Synchronous = semiSync.String == "ON"
 	return reading, nil

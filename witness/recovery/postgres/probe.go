@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strconv"
 
 	"github.com/quorate/quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // probeSQL writes a value to a row of the test table. lock_timeout keeps later writes from queuing
@@ -41,6 +43,26 @@ func (d *Driver) WriteAndRead(ctx context.Context, row string) (target string, e
 			"Check whether a proxy sends reads to a replica")
 	}
 	return target, err
+}
+
+// Identify logs in over raw, and identifies the server by its start time, which has microseconds.
+// It accepts a certificate for the named host, and closes raw.
+func (d *Driver) Identify(ctx context.Context, raw net.Conn, host string) (synthetic.Identity, error) {
+	login := d.login
+	login.HostNames = func(string) []string { return []string{host} }
+	conn, err := pgclient.Open(ctx, raw, login)
+	if err != nil {
+		return synthetic.Identity{}, err
+	}
+	defer conn.Close()
+	result, err := conn.Query(ctx, "SELECT pg_postmaster_start_time(), pg_is_in_recovery()")
+	if err != nil {
+		return synthetic.Identity{}, err
+	}
+	if len(result.Rows) != 1 || len(result.Rows[0]) != 2 {
+		return synthetic.Identity{}, errors.New("the server did not return its start time")
+	}
+	return synthetic.Identity{Server: result.Rows[0][0], IsPrimary: result.Rows[0][1] == "f"}, nil
 }
 
 // IsSetupError reports whether the server has rejected the role or its password, or has reported a

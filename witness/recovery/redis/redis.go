@@ -145,7 +145,7 @@ func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, err
 	}
 	// A replica with replica-read-only off would accept the write.
 	if role := infoField(info, "role"); role != "master" {
-		return synthetic.Reading{}, fmt.Errorf("the server is not a primary: its role is %q", role)
+		return synthetic.Reading{}, fmt.Errorf("%w: its role is %q", synthetic.ErrNotPrimary, role)
 	}
 	value, err := redis.Int64(s.runCommand(ctx, "GET", keyPrefix+name))
 	if err != nil && !errors.Is(err, redis.ErrNil) {

@@ -32,6 +32,8 @@ type Sources struct {
 	Drift func(cluster string) api.ClusterDrift
 	// Hardware returns the health of a host's power supplies and storage.
 	Hardware func(s *witness.State, host string) api.HostHardware
+	// Routers returns the configured routers with the state of their BGP sessions.
+	Routers func(*witness.State) []api.RouterStatus
 }
 
 // Analysis is the result of one run. It is immutable.
@@ -176,6 +178,7 @@ func (a *analyzer) assessCluster(name string) {
 	a.assessDrift(c)
 	a.assessResidency(c)
 	a.assessHardware(c)
+	a.assessRouting(c)
 }
 
 // findServicesNeeding returns the services that stop without a cluster, a service or a third party.

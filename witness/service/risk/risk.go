@@ -40,6 +40,7 @@ const (
 	KindPowerSupply    = "power-supply"
 	KindStorage        = "storage"
 	KindContract       = "expired-contract"
+	KindRouting        = "single-route"
 )
 
 // Kinds lists all kinds of risks.
@@ -47,7 +48,7 @@ var Kinds = []string{
 	KindSinglePoint, KindWitnessQuorum, KindNoFailover, KindNoFencing, KindNoStandby, KindSplitBrain,
 	KindSlowRecovery, KindSlowDependency, KindDataLoss, KindSlowLink, KindOldBackup, KindUntestedBackup,
 	KindShortRetention, KindLogicalSlot, KindOverdueDrill, KindDrift, KindResidency, KindPowerSupply, KindStorage,
-	KindContract, KindSharedLocation,
+	KindContract, KindSharedLocation, KindRouting,
 }
 
 // Item is one root cause with everything that it affects. It is either a risk, or something that

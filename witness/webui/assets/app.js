@@ -11,6 +11,7 @@ import { html, joined, link, Mark, moment, span, Title } from './parts.js'
 import { Drills } from './plan.js'
 import { Access, Audit, DNS } from './records.js'
 import { Risks, WhatIf } from './risk.js'
+import { Routing } from './routing.js'
 import { Service, Services } from './service.js'
 import { SignIn } from './signin.js'
 import { Execution, Run, Timelines } from './timeline.js'
@@ -27,6 +28,7 @@ const screens = [
   { path: /^\/timeline$/, show: Timelines, name: 'Timeline', to: '/timeline' },
   { path: /^\/topology$/, show: Drawing, name: 'Topology', to: '/topology' },
   { path: /^\/hardware$/, show: Hardware, name: 'Hardware', to: '/hardware', under: '/topology' },
+  { path: /^\/routing$/, show: Routing, name: 'Routing', to: '/routing', under: '/topology' },
   { path: /^\/dns$/, show: DNS, name: 'DNS', to: '/dns', all: true },
   { path: /^\/drills$/, show: Drills, name: 'Drills', to: '/drills' },
   { path: /^\/audit$/, show: Audit, name: 'Audit log', to: '/audit' },

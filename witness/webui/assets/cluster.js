@@ -22,6 +22,7 @@ import {
 } from './parts.js'
 import { ClusterData, Traffic } from './data.js'
 import { startPlan } from './plan.js'
+import { ClusterRouting } from './routing.js'
 import { runs } from './timeline.js'
 import { can, got, query, url, useLive, usePolled } from './witness.js'
 
@@ -127,6 +128,7 @@ export function Cluster({ names: [name] }) {
             TTL: n => span(n.ttl),
           }} />`}<//>
       </div>
+      ${got(overview).service_addresses && html`<${ClusterRouting} name=${name} />`}
       <${ClusterData} name=${name} kind=${cluster.kind} />`
     }
     <${Section} title="Failovers and switchovers" of=${history} command=${shell('cluster', 'history', name)}>${({

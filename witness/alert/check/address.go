@@ -1,0 +1,183 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/pool/healthcheck"
+)
+
+// addressStepTimeout limits each connection or query of [Checker.CheckAddress].
+const addressStepTimeout = 2 * time.Second
+
+// addressProbe is one attempt to verify that the primary answers at a service address.
+type addressProbe struct {
+	*Checker
+	state   *witness.State
+	cluster *cluster.Cluster
+	primary *cluster.MemberSpec
+	address netip.Addr
+	port    string // port is the port of the primary's service.
+}
+
+// CheckAddress verifies that a member, which must be the primary of the cluster, answers at a
+// service address. It writes nothing to the database.
+//
+// Each question goes first to the primary's own address, and then to the service address. The check
+// fails only if the answers differ. A failed primary, or a witness that cannot reach the primary at
+// all, therefore gives the result "unknown".
+func (c *Checker) CheckAddress(
+	ctx context.Context, s *witness.State, clusterName, member string, address netip.Addr,
+) api.AddressCheck {
+	p := &addressProbe{Checker: c, state: s, cluster: s.Cluster(clusterName), address: address}
+	p.primary = p.cluster.Spec.Member(member)
+	if p.primary == nil {
+		return newAddressResult(api.AddressUnknown, nil, "the primary is not a configured member")
+	}
+	login := p.findLogin()
+	if p.port = p.findPort(login); p.port == "0" {
+		return newAddressResult(api.AddressUnknown, nil,
+			"the port of the service is not known. Set `port` for each member of the cluster")
+	}
+	switch source, err := p.findSourceAddress(ctx); {
+	case err != nil:
+		return newAddressResult(api.AddressUnknown, err, "the witness has no route to %s", address)
+	case source == address:
+		return newAddressResult(api.AddressUnknown, nil,
+			"the witness's own host has the address %s, so a connection would not test the network", address)
+	}
+	ownAddress, err := p.findOwnAddress(ctx)
+	if err != nil {
+		return newAddressResult(api.AddressUnknown, err,
+			"the witness cannot connect to the primary %s at its own address", member)
+	}
+	if err := p.tryConnect(ctx, address.String()); err != nil {
+		return p.describeConnectFailure(err)
+	}
+	return p.compareIdentities(ctx, ownAddress, p.listIdentifiers(login))
+}
+
+// newAddressResult returns a result with a formatted text. err may be nil.
+func newAddressResult(result string, err error, format string, args ...any) api.AddressCheck {
+	out := api.AddressCheck{Result: result, Text: fmt.Sprintf(format, args...)}
+	if err != nil {
+		out.Error = textutil.TruncateDetail(err.Error())
+	}
+	return out
+}
+
+// findPort returns the port of the primary's service, or "0" if it is unknown. login may be nil.
+func (p *addressProbe) findPort(login *databaseLogin) string {
+	port := p.primary.Port
+	if reported := p.cluster.MemberNamed(p.primary.Name); reported != nil && port == 0 {
+		if u, err := url.Parse(reported.ConnURL); err == nil {
+			port = parsePort(u.Port())
+		}
+	}
+	if login != nil {
+		port = cmp.Or(port, parsePort(login.settings["port"]), defaultPorts[login.driver])
+	}
+	return strconv.Itoa(int(cmp.Or(port, p.cluster.Traits().DefaultPort)))
+}
+
+// parsePort returns 0 if text is not a port number.
+func parsePort(text string) uint16 {
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil {
+		return 0
+	}
+	return uint16(port)
+}
+
+// findSourceAddress returns the local address from which this host would connect to the service
+// address, or an error if the host has no route. Connecting a UDP socket sends no packet. The error
+// of a TCP connection would be ambiguous, because a router without a route causes the same error.
+func (p *addressProbe) findSourceAddress(ctx context.Context) (netip.Addr, error) {
+	conn, err := p.DialHost(ctx, "udp", net.JoinHostPort(p.address.String(), p.port))
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	defer conn.Close()
+	local, err := netip.ParseAddrPort(conn.LocalAddr().String())
+	return local.Addr().Unmap(), err
+}
+
+// findOwnAddress returns the first address of the primary's host at which the service accepts a
+// connection.
+func (p *addressProbe) findOwnAddress(ctx context.Context) (string, error) {
+	err := errors.New("the host has no address")
+	for _, address := range p.state.HostAddresses(p.primary.Host) {
+		if err = p.tryConnect(ctx, address); err == nil {
+			return address, nil
+		}
+	}
+	return "", err
+}
+
+func (p *addressProbe) tryConnect(ctx context.Context, ip string) error {
+	ctx, cancel := context.WithTimeout(ctx, addressStepTimeout)
+	defer cancel()
+	return healthcheck.ProbeTCP(ctx, p.DialHost, net.JoinHostPort(ip, p.port))
+}
+
+func (p *addressProbe) describeConnectFailure(err error) api.AddressCheck {
+	failure, problem := api.FailureNoResponse, "does not respond"
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		failure, problem = api.FailureRefused, "refuses connections"
+	}
+	result := newAddressResult(api.AddressFailed, err, "port %s %s, although the primary %s answers at its own address",
+		p.port, problem, p.primary.Name)
+	result.Failure = failure
+	return result
+}
+
+// compareIdentities returns the result of the first identifier that gets an answer at both
+// addresses.
+func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string, all []identifier) api.AddressCheck {
+	var lastErr error
+	for _, method := range all {
+		expected, err := method.identifyAt(ctx, ownAddress)
+		if err != nil {
+			lastErr = err
+			continue
+		}
+		if !expected.IsPrimary && !p.state.IsStandbyCluster(p.cluster) {
+			return newAddressResult(api.AddressUnknown, nil, "%s is not running as the primary", p.primary.Name)
+		}
+		found, err := method.identifyAt(ctx, p.address.String())
+		if err != nil {
+			lastErr = err
+			continue
+		}
+		if found == expected {
+			return newAddressResult(api.AddressPassed, nil, "the primary %s answers at port %s, as verified by %s",
+				p.primary.Name, p.port, method.name)
+		}
+		server := "a replica"
+		if found.IsPrimary {
+			server = "another server that acts as a primary"
+		}
+		result := newAddressResult(api.AddressFailed, nil, "%s answers instead of the primary %s, according to %s",
+			server, p.primary.Name, method.name)
+		result.Failure = api.FailureWrongServer
+		return result
+	}
+	fix := "Add an endpoint or a check with the database's credentials"
+	if p.cluster.Traits().PatroniAPI {
+		fix = "Let Patroni's REST API listen on the address, or add a postgres endpoint or check"
+	}
+	return newAddressResult(api.AddressNotVerified, lastErr,
+		"port %s accepts connections, but the server could not be identified. %s", p.port, fix)
+}

@@ -1,0 +1,125 @@
+package alert
+
+import "time"
+
+// These are the IDs of the alert kinds for BGP and the service addresses.
+const (
+	BGPSpeakerDown              = "bgp-speaker-down"
+	BGPSessionDown              = "bgp-session-down"
+	BGPRouterDown               = "bgp-router-down"
+	AnycastStandby              = "anycast-standby"
+	ServiceAddressFailing       = "service-address-failing"
+	ServiceAddressPartlyFailing = "service-address-partly-failing"
+)
+
+// routingNotifyAfter starts when a routing problem becomes a condition, which takes 10 seconds. It
+// lets all witnesses finish a check, so that the first notification has the right severity.
+const routingNotifyAfter = 5 * time.Second
+
+const (
+	bgpSessionCauses = "The router is down or unreachable, a firewall blocks TCP port 179, or the router has no " +
+		"neighbor entry for the witness. The AS number or the password may also differ between the two sides. " +
+		"A wrong password looks like an unreachable router, because the router ignores the packets."
+	bgpSessionSteps = "Run `witnessctl routing status` to see the last error of each session.\n" +
+		"On the router, run `vtysh -c 'show bgp summary'` (FRR) or `birdc show protocols all` (BIRD).\n" +
+		"Compare the addresses, the AS numbers and the password on the router with `routers` and `bgp` in " +
+		"Quorate's configuration."
+	serviceAddressCauses = "With BGP, a router cannot resolve the next hop, a router has no import policy that " +
+		"accepts the address, or the primary's host lacks the address on `lo`. With a virtual IP, witness-agent " +
+		"has not added the address, or another host still has it. The database may also not listen on the address."
+	serviceAddressSteps = "Run `witnessctl routing check` to see the result from each witness, and the likely " +
+		"causes.\n" +
+		"On the primary's host, run `ip address` and `ss -ltn`. The host must have the address, and the database " +
+		"must listen on it.\n" +
+		"With BGP, run `ip route get ADDRESS` on each router. If the route does not lead to the primary, check the " +
+		"import policy. If the primary is behind another router, also set `ebgp-multihop` (FRR) or `multihop` (BIRD)."
+)
+
+// routingKinds lists the kinds of condition for the routing of clients.
+var routingKinds = []Kind{
+	{
+		ID:          ServiceAddressFailing,
+		Topic:       "service-address",
+		Severity:    Critical,
+		NotifyAfter: routingNotifyAfter,
+		Title:       "the primary has not answered at a service address for 10 seconds",
+		IfIgnored:   "clients of the address cannot reach the primary. This problem does not trigger a failover",
+		Impact: "Clients that use the service address reach no server, or the wrong one. The primary itself is " +
+			"running, and answers at its own address.",
+		LikelyCauses: serviceAddressCauses,
+		Clears:       "when the check of the address no longer fails on any witness",
+		Steps:        serviceAddressSteps,
+	},
+	{
+		ID:          ServiceAddressPartlyFailing,
+		Topic:       "service-address",
+		Severity:    Warning,
+		NotifyAfter: routingNotifyAfter,
+		Escalates:   true,
+		Title:       "some witnesses have not reached the primary at a service address for 10 seconds",
+		IfIgnored:   "clients in the same networks as the affected witnesses may be unable to reach the primary",
+		Impact: "The service address works from some witnesses and fails from others. Clients that use the same " +
+			"routers as the affected witnesses probably cannot reach the primary.",
+		LikelyCauses: "One router cannot resolve the next hop, or has no import policy that accepts the address. " +
+			"A firewall may also block the connections of the affected witnesses.",
+		Clears: "when the check of the address no longer fails on any witness",
+		Steps:  serviceAddressSteps,
+	},
+	{
+		ID:          BGPRouterDown,
+		Topic:       "bgp-router",
+		Severity:    Critical,
+		NotifyAfter: routingNotifyAfter,
+		Title:       "a router has had no BGP session with any witness for 10 seconds",
+		IfIgnored:   "clients of the router lose the service addresses, or stay with the old primary after a failover",
+		Impact: "The router receives no routes from the witnesses. With graceful restart, it may keep the last " +
+			"routes for `bgp.restart_time`. After that, its clients cannot reach the service addresses or the " +
+			"anycast addresses. Failovers are not affected.",
+		LikelyCauses: bgpSessionCauses,
+		Clears:       "when all sessions of the router are established",
+		Steps:        bgpSessionSteps,
+	},
+	{
+		ID:          BGPSessionDown,
+		Topic:       "bgp-router",
+		Severity:    Warning,
+		NotifyAfter: routingNotifyAfter,
+		Escalates:   true,
+		Title:       "a BGP session has been down for 10 seconds",
+		IfIgnored:   "the router loses the service addresses if its remaining sessions fail too",
+		Impact: "The router still receives the routes from another witness, so clients are not affected. The " +
+			"routing tolerates fewer failures.",
+		LikelyCauses: bgpSessionCauses,
+		Clears:       "when the session is established",
+		Steps:        bgpSessionSteps,
+	},
+	{
+		ID:          BGPSpeakerDown,
+		Severity:    Warning,
+		NotifyAfter: routingNotifyAfter,
+		Escalates:   true,
+		Title:       "the BGP speaker of a witness has had a problem for 10 seconds",
+		IfIgnored:   "the service addresses become unreachable if no witness announces them",
+		Impact: "The affected witnesses announce no routes, or only some of them. They still vote, so failovers " +
+			"are not affected.",
+		LikelyCauses: "The program `witness-bgp` is not installed, exits repeatedly, or cannot use its " +
+			"configuration. The witness may also be unable to add an anycast address to its host.",
+		Clears: "when the speaker runs on all witnesses",
+		Steps: "Run `witnessctl routing status` to see the error of each witness.\n" +
+			"Check that `witness-bgp` is installed in the same directory as `witnessd`, and read the log of " +
+			"`witnessd`. The witness restarts the speaker automatically.",
+	},
+	{
+		ID:          AnycastStandby,
+		Severity:    Warning,
+		NotifyAfter: routingNotifyAfter,
+		Title:       "a witness has been out of the DNS anycast group for 10 seconds",
+		IfIgnored:   "fewer witnesses answer the DNS queries to the anycast address",
+		Impact: "The routers send the DNS queries for the anycast address to the other witnesses. If all " +
+			"witnesses have left the group, queries may fail or return old addresses.",
+		LikelyCauses: "The witness has no quorum, or its DNS server cannot answer at the anycast address.",
+		Clears:       "when the witness can answer DNS queries again",
+		Steps: "Run `witnessctl doctor` to check whether the witness has a quorum.\n" +
+			"Check `dns.listen` in the witness's witnessd.yaml, and read the log of `witnessd`.",
+	},
+}
