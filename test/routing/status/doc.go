@@ -1,0 +1,3 @@
+// Package status tests what the witnesses report about the routing, against real routers and
+// databases.
+package status
