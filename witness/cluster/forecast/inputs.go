@@ -163,8 +163,7 @@ func isSteady(v witness.View, c *cluster.Cluster) bool {
 		return false
 	}
 	now := min(v.Now, s.Now) // Some rules read the time of the view, and others that of the state.
-	if state.FailsafeAt != 0 &&
-		now.Sub(state.FailsafeAt) <= 2*leaseTTL(s, c, c.PrimaryLease)+cluster.ProbeRefreshInterval {
+	if state.FailsafeAt != 0 && now.Sub(state.FailsafeAt) <= failsafeMemory(s, c) {
 		return false
 	}
 	for i := range c.Members {

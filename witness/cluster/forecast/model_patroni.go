@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
@@ -167,7 +168,7 @@ func (patroniModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
 		return nil, false
 	}
 	profile = fmt.Append(profile, keys.Settings, keys.Sync.Quorum, keys.Sync.Leader == c.Primary, state.QuorumCommit,
-		state.FailsafeAt != 0, p.ageUpTo(state.FailsafeAt, 2*p.leaseTTL(c.PrimaryLease)+cluster.ProbeRefreshInterval))
+		state.FailsafeAt != 0, p.ageUpTo(state.FailsafeAt, failsafeMemory(s, c)))
 	for _, spec := range c.Spec.Members {
 		m := c.MemberNamed(spec.Name)
 		// Whether a member on another timeline can be promoted depends on its position.
@@ -180,9 +181,20 @@ func (patroniModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
 		profile = fmt.Appendln(profile, m.Version, m.NoFailover, isNamed(keys.Sync.Standbys, m.Name),
 			keys.Failsafe[m.Name], own.WatchdogMargin, own.APIAnswered, m.Lease == c.PrimaryLease,
 			p.leaseTTL(m.Lease), p.ageUpTo(own.LeaseSince, p.leaseTTL(m.Lease)),
-			hasLease && s.AccessChecker.LostKeyAccess(l.Owner, c.Name), lag.isBehindRequired, lag.isBehindLatest)
+			hasLease && s.AccessChecker.LostKeyAccess(l.Owner, c.Name),
+			hasLease && s.OtherClusterOfLease(l, c.Name) != "", lag.isBehindRequired, lag.isBehindLatest)
 	}
 	return profile, true
+}
+
+// failsafeMemory returns for how long a failsafe call can delay a failover. The rules use the TTL of
+// the primary's lease and that of the successor's lease, which can differ.
+func failsafeMemory(s *witness.State, c *cluster.Cluster) time.Duration {
+	ttl := leaseTTL(s, c, c.PrimaryLease)
+	for i := range c.Members {
+		ttl = max(ttl, leaseTTL(s, c, c.Members[i].Lease))
+	}
+	return 2*ttl + cluster.ProbeRefreshInterval
 }
 
 // isNamed reports whether names contains member. It ignores case, as PostgreSQL does for the names

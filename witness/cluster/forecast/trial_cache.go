@@ -188,11 +188,15 @@ func (p *Predictor) appendMemberProfile(profile []byte, name string) []byte {
 }
 
 // appendHostProfile appends the signals about a host and the rules for its power-off. It reports
-// false if the host is fenced, unreachable or rejected.
+// false if the host is fenced, unreachable or rejected, or has reached its fence limit.
 func (p *Predictor) appendHostProfile(profile []byte, name string) ([]byte, bool) {
 	s, c := p.view.State, p.cluster
 	state := s.Host(name)
 	if state.Fenced || s.PendingPowerOff(name) != nil {
+		return nil, false
+	}
+	// The limit may or may not end during a trial, depending on the times of the earlier power-offs.
+	if isWithinRate, _ := cluster.CheckFenceRate(&s.Registry, p.view.Now, name, false); !isWithinRate {
 		return nil, false
 	}
 	sinceReturn := signalMemory
@@ -217,8 +221,7 @@ func (p *Predictor) appendHostProfile(profile []byte, name string) ([]byte, bool
 	}
 	hasDevice, _ := s.CheckHasDevice(name)
 	isRightHost, _ := s.CheckPrimaryAddress(name)
-	isWithinRate, _ := cluster.CheckFenceRate(&s.Registry, p.view.Now, name, false)
-	profile = fmt.Appendln(profile, sinceReturn, hasSession, hasDevice, isRightHost, isWithinRate,
+	profile = fmt.Appendln(profile, sinceReturn, hasSession, hasDevice, isRightHost,
 		s.IsFencingTested(name), len(p.view.Clusters().Hosts().AvailableFencers(name)) > 0)
 	if spec := s.HostSpec(name); spec != nil {
 		for _, level := range spec.FenceLevels() {
