@@ -37,7 +37,7 @@ The output also shows whether this host has each virtual IP, and any problem tha
 Virtual IPs affect the exit code only if the agent has no leases.
 
 Exit codes:
-  0  this host holds the lease (without --lease: all of its leases, or else all of its virtual IPs)
+  0  this host holds the lease (without --lease: all its leases, or all its virtual IPs if it has no leases)
   1  unknown: the usage is invalid, or the state files cannot be read
   2  this host does not hold the lease, or the lease may have expired`,
 		Example: "  witness-agent status\n" +

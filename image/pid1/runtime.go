@@ -86,7 +86,7 @@ func (r *witnessRuntime) applySettings(next *settings.Settings, address netip.Ad
 	} else {
 		s.preferredInterface = old.preferredInterface
 	}
-	logIfError("this witness may not answer on its anycast addresses, because they cannot be assigned",
+	logIfError("anycast DNS may fail on this witness, because its anycast addresses cannot be assigned",
 		setAnycastAddresses(s.Anycast))
 	markNetworkUp := r.markNetworkUp
 	networkUp := r.networkUp

@@ -147,7 +147,7 @@ func TestAnycastAddressesAreValidated(t *testing.T) {
 		"10.100.0.53/32":                "without a prefix length",
 		"127.0.0.2":                     "not a valid anycast address",
 		"::ffff:10.100.0.53":            "not a valid anycast address",
-		"10.0.2.1":                      "in the subnet of `address`",
+		"10.0.2.1":                      "in the appliance's own subnet",
 	} {
 		_, err := ParseMap(map[string]string{"address": "10.0.2.11/24", "anycast": address})
 		got := AsValidationErrors(err).ForSetting("anycast")

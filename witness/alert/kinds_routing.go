@@ -26,7 +26,8 @@ const (
 		"Quorate's configuration."
 	serviceAddressCauses = "With BGP, a router cannot resolve the next hop, a router has no import policy that " +
 		"accepts the address, or the primary's host lacks the address on `lo`. With a virtual IP, witness-agent " +
-		"has not added the address, or another host still has it. The database may also not listen on the address."
+		"has not added the address, or another host still has it. With either method, the database " +
+		"might not be listening on the address."
 	serviceAddressSteps = "Run `witnessctl routing check` to see the result from each witness, and the likely " +
 		"causes.\n" +
 		"On the primary's host, run `ip address` and `ss -ltn`. The host must have the address, and the database " +
@@ -71,7 +72,7 @@ var routingKinds = []Kind{
 		Severity:    Critical,
 		NotifyAfter: routingNotifyAfter,
 		Title:       "a router has had no BGP session with any witness for 10 seconds",
-		IfIgnored:   "clients of the router lose the service addresses, or stay with the old primary after a failover",
+		IfIgnored:   "the router's clients cannot reach the service addresses, or do not follow a failover",
 		Impact: "The router receives no routes from the witnesses. With graceful restart, it may keep the last " +
 			"routes for `bgp.restart_time`. After that, its clients cannot reach the service addresses or the " +
 			"anycast addresses. Failovers are not affected.",
@@ -86,9 +87,9 @@ var routingKinds = []Kind{
 		NotifyAfter: routingNotifyAfter,
 		Escalates:   true,
 		Title:       "a BGP session has been down for 10 seconds",
-		IfIgnored:   "the router loses the service addresses if its remaining sessions fail too",
+		IfIgnored:   "the router loses its routes to the primaries if its remaining sessions fail too",
 		Impact: "The router still receives the routes from another witness, so clients are not affected. The " +
-			"routing tolerates fewer failures.",
+			"router has fewer sessions to fall back on.",
 		LikelyCauses: bgpSessionCauses,
 		Clears:       "when the session is established",
 		Steps:        bgpSessionSteps,
@@ -113,10 +114,10 @@ var routingKinds = []Kind{
 		ID:          AnycastStandby,
 		Severity:    Warning,
 		NotifyAfter: routingNotifyAfter,
-		Title:       "a witness has been out of the DNS anycast group for 10 seconds",
+		Title:       "a witness has not served the DNS anycast address for 10 seconds",
 		IfIgnored:   "fewer witnesses answer the DNS queries to the anycast address",
 		Impact: "The routers send the DNS queries for the anycast address to the other witnesses. If all " +
-			"witnesses have left the group, queries may fail or return old addresses.",
+			"witnesses are affected, queries may fail or return old addresses.",
 		LikelyCauses: "The witness has no quorum, or its DNS server cannot answer at the anycast address.",
 		Clears:       "when the witness can answer DNS queries again",
 		Steps: "Run `witnessctl doctor` to check whether the witness has a quorum.\n" +

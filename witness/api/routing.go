@@ -5,7 +5,7 @@ import "time"
 // SpeakerStatus describes the BGP speaker of one witness.
 type SpeakerStatus struct {
 	Witness  string           `json:"witness" doc:"the name of the witness"`
-	Error    string           `json:"error,omitempty" doc:"why the speaker is not running, or cannot use its configuration"`
+	Error    string           `json:"error,omitempty" doc:"why the BGP speaker (witness-bgp) is not running, or cannot use its configuration"`
 	Sessions []BGPSession     `json:"sessions" doc:"the configured sessions of this witness"`
 	Routes   []AnnouncedRoute `json:"routes" doc:"the routes that this witness announces"`
 }
@@ -25,7 +25,7 @@ type BGPSession struct {
 type AnnouncedRoute struct {
 	Address string `json:"address" doc:"the service address or the anycast address"`
 	Cluster string `json:"cluster,omitempty" doc:"the cluster of a service address, or empty for an anycast address"`
-	NextHop string `json:"next_hop,omitempty" doc:"the next hop, or empty if the witness announces itself"`
+	NextHop string `json:"next_hop,omitempty" doc:"the next hop of the route; empty if the next hop is the witness itself"`
 	MED     uint32 `json:"med" doc:"the MED attribute. Routers prefer the route with the lowest value"`
-	Standby bool   `json:"standby,omitempty" doc:"whether the witness has left the anycast group because it cannot answer DNS queries"`
+	Standby bool   `json:"standby,omitempty" doc:"whether the witness has stopped serving this anycast address, because it cannot answer DNS queries"`
 }

@@ -50,7 +50,7 @@ type RoutingCheckRequest struct {
 type Routing struct {
 	Addresses     []ServiceAddressStatus `json:"addresses" doc:"the service addresses of the clusters that the caller may read"`
 	SentinelNames []SentinelName         `json:"sentinel_names" doc:"the clusters that Sentinel clients can look up"`
-	Speakers      []WitnessSpeaker       `json:"speakers" doc:"the BGP speaker of each witness that has a router; requires permission to read all clusters"`
+	Speakers      []WitnessSpeaker       `json:"speakers" doc:"the state of the BGP speaker on each witness that is configured to connect to a router; requires permission to read all clusters"`
 	Routers       []RouterStatus         `json:"routers" doc:"the routers with their BGP sessions; requires permission to read all clusters"`
 	Anycast       []AnycastStatus        `json:"anycast" doc:"the anycast addresses of the DNS server; requires permission to read all clusters"`
 }
@@ -62,8 +62,8 @@ type ServiceAddressSummary struct {
 	Method  string `json:"method" enum:"bgp,vip" doc:"how the address moves to a new primary"`
 	Member  string `json:"member,omitempty" doc:"the member to which the address should lead; absent if there is no primary"`
 	NextHop string `json:"next_hop,omitempty" doc:"the next hop that the witnesses should announce by BGP"`
-	Result  string `json:"result" enum:"passed,not-verified,failed,partly-failed,unknown" doc:"the combined result of the check. 'passed': the primary was identified at the address. 'not-verified': a server accepts connections, but could not be identified"`
-	Text    string `json:"text" doc:"what was verified, or why the check failed or has no result"`
+	Result  string `json:"result" enum:"passed,not-verified,failed,partly-failed,unknown" doc:"the result of checking the address, combined from all witnesses. 'passed': the primary was identified at the address. 'not-verified': a server accepts connections, but could not be identified"`
+	Text    string `json:"text" doc:"an explanation of the check's result"`
 }
 
 // ServiceAddressStatus adds the observations of each witness to a [ServiceAddressSummary].
@@ -77,8 +77,8 @@ type ServiceAddressStatus struct {
 // Announcement is what one witness announces for an address.
 type Announcement struct {
 	Witness string `json:"witness"`
-	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"'stale': the route is older than the expected one. 'newer': the responding witness is behind. 'standby': the witness has left the anycast group. 'missing': no router receives the route from this witness"`
-	NextHop string `json:"next_hop,omitempty" doc:"the next hop; absent if the witness announces itself"`
+	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"the state of the route that this witness announces. 'current': the route is up to date. 'stale': the route is outdated. 'newer': the witness that answered this request does not know the route yet. 'standby': the witness has stopped serving the anycast address. 'missing': no router receives the route from this witness"`
+	NextHop string `json:"next_hop,omitempty" doc:"the next hop of the route; absent if the next hop is the witness itself"`
 	MED     uint32 `json:"med,omitempty" doc:"the MED attribute. Routers prefer the route with the lowest value"`
 }
 
@@ -87,8 +87,8 @@ type AddressCheck struct {
 	Witness string  `json:"witness"`
 	Result  string  `json:"result" enum:"passed,not-verified,failed,unknown"`
 	Failure string  `json:"failure,omitempty" enum:"no-response,refused,wrong-server" doc:"how the check failed"`
-	Text    string  `json:"text" doc:"what was verified, or why the check failed or has no result"`
-	Error   string  `json:"error,omitempty" doc:"the error of the connection or of the login"`
+	Text    string  `json:"text" doc:"an explanation of the check's result"`
+	Error   string  `json:"error,omitempty" doc:"the error that occurred when the witness connected or logged in to the server"`
 	Age     float64 `json:"age,omitempty" doc:"seconds since the check started"`
 }
 
@@ -102,22 +102,22 @@ type SentinelName struct {
 // WitnessSpeaker tells whether the BGP speaker of a witness works.
 type WitnessSpeaker struct {
 	Witness string `json:"witness"`
-	State   string `json:"state" enum:"up,down,unknown" doc:"'unknown' means that the witness does not respond"`
-	Error   string `json:"error,omitempty" doc:"why the speaker is not running, or cannot use its configuration"`
+	State   string `json:"state" enum:"up,down,unknown" doc:"the state of the witness's BGP speaker; 'unknown' if the witness does not respond"`
+	Error   string `json:"error,omitempty" doc:"why the BGP speaker (witness-bgp) is not running, or cannot use its configuration"`
 }
 
 // RouterStatus is a configured router with its sessions.
 type RouterStatus struct {
 	Name     string          `json:"name"`
 	Site     string          `json:"site,omitempty"`
-	Sessions []RouterSession `json:"sessions" doc:"one session for each address of the router and each witness that connects to it"`
+	Sessions []RouterSession `json:"sessions" doc:"the router's BGP sessions. Each witness that connects to the router has one session per router address"`
 }
 
 // RouterSession is the BGP session between one witness and one address of a router.
 type RouterSession struct {
 	Witness   string `json:"witness"`
 	Address   string `json:"address" doc:"the IP address of the router"`
-	State     string `json:"state" enum:"up,down,unknown" doc:"'up' means that the session is established, and 'unknown' that the witness has not reported it"`
+	State     string `json:"state" enum:"up,down,unknown" doc:"the state of the BGP session: 'up' if it is established, 'down' if it is not, and 'unknown' if the witness has not reported its state"`
 	BGPState  string `json:"bgp_state,omitempty" doc:"the state of the session as named in RFC 4271, in lowercase"`
 	LastError string `json:"last_error,omitempty" doc:"why the session last failed"`
 	Announced int    `json:"announced" doc:"the number of routes that the witness has sent to the router"`
@@ -128,13 +128,13 @@ type RouterSession struct {
 // AnycastStatus is an anycast address of the DNS server, with the witnesses that announce it.
 type AnycastStatus struct {
 	Address       string         `json:"address"`
-	Announcements []Announcement `json:"announcements" doc:"the state 'current' means that the witness is in the anycast group"`
+	Announcements []Announcement `json:"announcements" doc:"the route that each witness announces for this address. A witness serves the address if its state is 'current'"`
 }
 
 // RoutingSummary counts the BGP sessions and the service addresses that the caller may read.
 type RoutingSummary struct {
 	Sessions  map[string]int `json:"sessions" doc:"the number of BGP sessions in each state"`
-	Addresses map[string]int `json:"addresses" doc:"the number of service addresses with each result of the check"`
+	Addresses map[string]int `json:"addresses" doc:"the number of service addresses, grouped by the result of their check"`
 }
 
 // Summarize counts the sessions and the addresses. It returns nil if there are none.

@@ -12,11 +12,11 @@ var routingMetrics = map[string]metric{
 		"router", "address"),
 	"bgp_session_announced_routes": newGauge("Number of routes that this witness has sent to the router.",
 		"router", "address"),
-	"bgp_route_current": newGauge("1 if this witness announces the service address to a router, with the latest "+
-		"route that the witness knows.", "address", "cluster"),
-	"dns_anycast_member": newGauge("1 if this witness is in the anycast group of the DNS address.", "address"),
+	"bgp_route_current": newGauge("1 if this witness announces its latest known route for the service address "+
+		"to at least one router.", "address", "cluster"),
+	"dns_anycast_member": newGauge("1 if this witness serves DNS queries at the anycast address.", "address"),
 	"service_address_check": newGauge("Result of this witness's last check of the service address. "+
-		"The series with the value 1 has the result in its label: passed, not-verified, failed or unknown.",
+		"The series is 1 for the current result: passed, not-verified, failed or unknown.",
 		"address", "cluster", "method", "result"),
 }
 

@@ -85,7 +85,7 @@ func (v validator) checkSessionSettings() {
 		v.checkAS("bgp.local_as", bgp.LocalAS)
 	} else if len(v.config.Routers) > 0 {
 		v.AddMissing("setting", "bgp.local_as", "bgp.local_as",
-			"the witnesses cannot connect to a router without their own AS number. "+
+			"the witnesses have no AS number, so they cannot connect to the routers. "+
 				"Set `bgp.local_as`, for example to a private AS number from 64512 to 65534")
 	}
 	v.checkSeconds("hold_time", bgp.HoldTime, minHoldTime, maxHoldTime)

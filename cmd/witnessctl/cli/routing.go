@@ -36,9 +36,9 @@ func (a *app) routingCommand() command {
 				run:      a.showRouting,
 				short:    "Show the service addresses, their routes and the BGP sessions of all witnesses",
 				long: `Show each service address with its primary, the route that each witness announces, and the
-latest result of its check. Without a cluster, also show the BGP sessions and the anycast
-groups. The state of a witness that does not respond is "unknown". The command also works
-without a quorum.`,
+latest result of its check. A service address is an IP address that follows the primary. If you
+omit CLUSTER, the output also shows the BGP sessions and the DNS anycast addresses. The state
+of a witness that does not respond is "unknown". The command also works without a quorum.`,
 				example: "  witnessctl routing status\n  witnessctl routing status demo -o json",
 			},
 			{
@@ -54,7 +54,7 @@ Exit codes:
   0   the primary was identified at every address
   1   error, such as no reachable witness or no service address
   20  the check of an address has failed on at least one witness
-  21  no check has failed, but an address is not verified or its result is unknown`,
+  21  no check has failed, but the server at an address was not identified or not checked`,
 				example: "  witnessctl routing check\n  witnessctl routing check demo",
 			},
 		},

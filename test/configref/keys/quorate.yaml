@@ -816,13 +816,13 @@
   text: For lease clusters, the master name under which Sentinel clients find the cluster. Each cluster needs its own name, and a `port` for every member. Without this key, the Sentinel port does not publish the cluster.
   example: mymaster
 - key: clusters[].service_addresses
-  text: Up to 8 IP addresses at which clients reach the primary. An address must not have another use in the configuration.
+  text: Up to 8 IP addresses at which clients reach the primary. An address must not appear elsewhere in the configuration, for example as a host's address.
 - key: clusters[].service_addresses[].address
   text: An IPv4 or IPv6 address without a prefix length.
   required: true
   example: 192.0.2.10
 - key: clusters[].service_addresses[].method
-  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The next hop is the first address of the same family that the primary's host has in `hosts`, except for link-local addresses. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` holds the address, which must also be configured in `agent.yaml`.
+  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The next hop is the first address of the primary's host in `hosts` that has the same IP version and is not link-local. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` holds the address, which must also be configured in `agent.yaml`.
   required: true
   values: [bgp, vip]
   example: bgp
@@ -1288,7 +1288,7 @@
   default_text: "`2m`"
   example: 5m
 - key: bgp.without_quorum
-  text: Whether a witness without a quorum keeps or withdraws its routes to the service addresses. Routers prefer the route of a current witness in both cases. With `withdraw`, the service addresses are unreachable while no witness has a quorum.
+  text: Whether a witness without a quorum keeps or withdraws its routes to the service addresses. In both cases, routers prefer the newest route. With `withdraw`, the service addresses are unreachable while no witness has a quorum.
   values: [keep, withdraw]
   default_text: "`keep`"
   example: withdraw
@@ -1314,7 +1314,7 @@
   required: true
   example: 65000
 - key: routers[].witnesses
-  text: The witnesses that connect to the router. Each must be in the top-level list `witnesses`. A router that is connected only to stale witnesses misses a failover.
+  text: The witnesses that connect to the router. Each must be in the top-level list `witnesses`. If all of them are cut off from the quorum during a failover, the router does not learn the new route.
   default_text: all witnesses
   example: [w1, w2]
 - key: routers[].settings

@@ -134,7 +134,7 @@
   default_text: "`listen`, with the host of `http.advertise` or `peer.advertise` in place of a wildcard address"
   example: w1.example.org:26379
 - key: sentinel.anonymous
-  text: Lets clients without credentials see all clusters that have a `sentinel_name`, even if principals exist.
+  text: Lets clients without credentials see all clusters that have a `sentinel_name`, even if users or service accounts are configured.
   example: true
 - key: sentinel.password_file
   text: A file with a shared password, such as the `requirepass` value of your former Sentinels. A client with this password sees all clusters that have a `sentinel_name`. The file is read when the witness starts.
@@ -144,7 +144,7 @@
   default_text: "`default`"
   example: app
 - key: sentinel.max_connections
-  text: The maximum number of connections of clients that have access.
+  text: The maximum number of connections from authenticated or permitted anonymous clients.
   default_text: derived from the open file limit and the memory, at most 10,000
   example: 5000
 - key: sentinel.tls

@@ -43,7 +43,7 @@ func TestChangeOfOneRouter(t *testing.T) {
 	changed, unchanged := f.network.Routers[0], f.network.Routers[1]
 	f.witnesses.Apply(t, strings.Replace(correct, "as: 65000", "as: 65001", 1)+clusters)
 	changed.WaitNextHops(t, routerlab.ServiceIPv4)
-	waitLog(t, w[0], "The router has another AS number than configured")
+	waitLog(t, w[0], "The router's AS number differs from the configured one")
 	f.witnesses.Apply(t, correct+clusters)
 	f.waitNextHops(t, serviceAddresses, w...)
 	must.Equal(t, strings.Count(w[0].Output(), "BGP session lost"), 2, "the sessions of the changed router")

@@ -120,7 +120,7 @@ func TestPatroniIsSilent(t *testing.T) {
 	running := startAgent(t, w, a, "token_file: "+token+"\n"+section+wrongEntry)
 	waitAddresses(t, a, true)
 	problems := []string{
-		"Patroni's REST API cannot be queried", "connection refused", "another program has added it",
+		"cannot query Patroni's REST API", "connection refused", "another program has added it",
 		"no interface is in its subnet", "Add a `patroni` section",
 	}
 	status := lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {

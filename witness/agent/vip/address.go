@@ -47,7 +47,7 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 		if err := setAddress(a.ip, link, step.Lifetime); err != nil {
 			a.placement.Reset()
 			return now + retryDelay,
-				newProblem("clients cannot reach the primary, because the kernel refuses the virtual IP", err)
+				newProblem("clients cannot reach the primary, because the virtual IP cannot be assigned", err)
 		}
 	case step.Remove:
 		if err := removeAddress(a.ip, found.link); err != nil {

@@ -70,7 +70,7 @@ func (c *Config) checkSettings(leaseMembers map[string]string) (problems []strin
 		problems = append(problems,
 			"member: the setting is missing. Set it to this host's member name from the Quorate configuration")
 	} else if isLease && c.Member != leaseMember {
-		problems = append(problems, fmt.Sprintf("member: must be %q, as in the lease %s", leaseMember, c.Cluster))
+		problems = append(problems, fmt.Sprintf("member: must be %q, as for %s in `leases`", leaseMember, c.Cluster))
 	}
 	if len(c.Interface) > maxInterfaceName || strings.ContainsAny(c.Interface, "/: \t") {
 		problems = append(problems,

@@ -108,8 +108,8 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 	isLeader, err := s.queryPatroni(ctx)
 	s.update(func() {
 		if err != nil {
-			s.patroniProblem = newProblem("the virtual IP would not survive a loss of the witnesses. "+
-				"Patroni's REST API cannot be queried. Check that Patroni is running, and check `patroni` in "+
+			s.patroniProblem = newProblem("the virtual IP would be removed if the witnesses became unreachable. "+
+				"The agent cannot query Patroni's REST API. Check that Patroni is running, and check `patroni` in "+
 				"agent.yaml", err)
 			return
 		}
@@ -138,7 +138,7 @@ func (s *patroniSource) queryPatroni(ctx context.Context) (isLeader bool, err er
 	err = json.NewDecoder(io.LimitReader(response.Body, maxPatroniBytes)).Decode(&body)
 	isHealthCheck := response.StatusCode == http.StatusOK || response.StatusCode == http.StatusServiceUnavailable
 	if err != nil || !isHealthCheck || body.State == "" {
-		return false, fmt.Errorf("%s returned status %d without the state of a member", url, response.StatusCode)
+		return false, fmt.Errorf("%s returned status %d without a Patroni member state", url, response.StatusCode)
 	}
 	if name := body.Patroni.Name; name != "" && name != s.config.Member {
 		return false, fmt.Errorf("%s belongs to the member %q, not to %s", url, name, s.config.Member)

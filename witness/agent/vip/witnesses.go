@@ -105,7 +105,7 @@ func (b *clusterBody) lowestVotingMember() string {
 
 func newWitnessProblem(err error) Problem {
 	return newProblem("the virtual IP may not follow a failover, because the witnesses cannot be queried. "+
-		"Check the network, the cluster's name, and that the agent's credential has the role viewer", err)
+		"Check the network and the cluster's name in agent.yaml. The agent's credential needs the role `viewer`", err)
 }
 
 // startPolling calls poll in a new goroutine until ctx is done, with a pause after each call.

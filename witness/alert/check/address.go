@@ -61,7 +61,7 @@ func (c *Checker) CheckAddress(
 	ownAddress, err := p.findOwnAddress(ctx)
 	if err != nil {
 		return newAddressResult(api.AddressUnknown, err,
-			"the witness cannot connect to the primary %s at its own address", member)
+			"the check was skipped, because the witness cannot reach the primary %s even at its host's address", member)
 	}
 	if err := p.tryConnect(ctx, address.String()); err != nil {
 		return p.describeConnectFailure(err)
@@ -174,9 +174,10 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 		result.Failure = api.FailureWrongServer
 		return result
 	}
-	fix := "Add an endpoint or a check with the database's credentials"
+	fix := "To identify it, configure an endpoint or a health check with the database's credentials"
 	if p.cluster.Traits().PatroniAPI {
-		fix = "Let Patroni's REST API listen on the address, or add a postgres endpoint or check"
+		fix = "To identify it, make Patroni's REST API listen on this address, " +
+			"or configure a PostgreSQL endpoint or health check"
 	}
 	return newAddressResult(api.AddressNotVerified, lastErr,
 		"port %s accepts connections, but the server could not be identified. %s", p.port, fix)

@@ -120,7 +120,7 @@ func (c *child) exchangeMessages(path string, input io.WriteCloser, output io.Re
 		return nil
 	} else if err != nil || greeting.Protocol != bgpproto.Version {
 		return newChildError("has an incompatible version (%.40q). "+
-			"Replace %s with the version that belongs to witnessd. If you have just upgraded, restart witnessd",
+			"Replace %s with the same version as witnessd. If you have just upgraded, restart witnessd",
 			greeting.Release, path)
 	}
 	panics.Go(func() { c.writeRequests(input) })

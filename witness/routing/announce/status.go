@@ -11,7 +11,7 @@ import (
 
 const (
 	messageNotCurrent = "This witness announces no routes yet. " +
-		"It waits until the Raft leader has confirmed its state. If this lasts, run `witnessctl status`."
+		"It is waiting for the Raft leader to confirm that it is up to date. If this persists, run `witnessctl status`."
 	messageOutOfService = "This witness has withdrawn its routes to the service addresses. " +
 		"It is out of service, or was removed from the witness cluster. Run `witnessctl status` for the cause."
 	messageNoQuorum = "This witness has withdrawn its routes to the service addresses. " +

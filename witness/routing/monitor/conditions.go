@@ -239,7 +239,7 @@ func (e *evaluation) evaluateAnycast() {
 		return
 	}
 	c := alert.NewCondition(alert.AnycastStandby, "",
-		"the DNS anycast group lacks %s. A witness leaves the group if it cannot answer DNS queries",
+		"the DNS anycast address is no longer served by %s. A witness stops serving it if it cannot answer DNS queries",
 		strings.Join(witnesses, ", "))
 	c.Witness = witnesses[0]
 	c.Causes = append(e.listSpeakerCauses(witnesses), alert.Subject(alert.WitnessDown, ""))

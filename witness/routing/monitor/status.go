@@ -254,7 +254,7 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 		steps = append(steps, api.Remedy{Text: fmt.Sprintf(format, args...)})
 	}
 	if failure == api.FailureRefused {
-		add("The database may not listen on %s. Make it listen on all addresses of its host.", a.Address)
+		add("The database might not be listening on %s. Make it listen on all addresses of its host.", a.Address)
 	}
 	isAnnounced := slices.ContainsFunc(a.Announcements, func(r api.Announcement) bool {
 		return r.State == api.RouteCurrent
@@ -267,7 +267,7 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 		add("Another host may have %s. Run `ip address` on each host of the cluster, "+
 			"and stop any other program that manages the address.", a.Address)
 	case !isAnnounced:
-		add("No witness is known to announce the current route. Restore the BGP sessions.")
+		add("No witness reports that it announces the route to the current primary. Restore the BGP sessions.")
 	default:
 		add("A router may be unable to resolve the next hop %s, and then ignores the route. If the primary is "+
 			"behind another router, set `ebgp-multihop` (FRR) or `multihop` (BIRD), and add a route to the next hop.",

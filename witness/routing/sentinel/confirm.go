@@ -13,7 +13,7 @@ import (
 // one witness therefore cause at most 200 reads per second on the Raft leader.
 const roundInterval = 5 * time.Millisecond
 
-var errUnconfirmed = errors.New("the Raft leader has not confirmed the state of this witness")
+var errUnconfirmed = errors.New("the Raft leader has not confirmed that this witness is up to date")
 
 // confirmer shares read barriers among all clients. At most one barrier runs at a time.
 type confirmer struct {

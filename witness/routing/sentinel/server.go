@@ -138,7 +138,7 @@ func (s *Server) followState(ctx context.Context) error {
 		if s.closePort != nil && time.Since(confirmedAt) > s.QuorumTimeout {
 			s.stopServing()
 			s.Log.Warn("this witness has closed its Sentinel port, because it cannot reach a quorum. " +
-				"Clients use the other witnesses until it can. Check the network between the witnesses")
+				"Clients use the other witnesses in the meantime. Check the network between the witnesses")
 		}
 		retry.Sleep(ctx, retryInterval)
 	}

@@ -48,7 +48,7 @@ func (h logHandler) Handle(_ context.Context, record slog.Record) error {
 	return nil
 }
 
-const checkNeighbor = "Check that the router has a neighbor with the address and the AS number of this witness"
+const checkNeighbor = "Check that the router has a neighbor entry with this witness's address and AS number"
 
 // explainLogRecord returns the session error that a log record of GoBGP describes, or "".
 func explainLogRecord(record slog.Record) string {
@@ -107,9 +107,9 @@ func explainNotification(isSent bool, code, subcode uint8) string {
 	raw := "\n" + bgp.NewNotificationErrorCode(code, subcode).String()
 	switch {
 	case code == bgp.BGP_ERROR_HOLD_TIMER_EXPIRED:
-		return "The hold timer expired. Check the network between the witness and the router."
+		return "The session timed out (hold timer expired). Check the network between the witness and the router."
 	case isBadAS && isSent:
-		return "The router has another AS number than configured. Correct `as` in the entry of this router."
+		return "The router's AS number differs from the configured one. Correct its `as` in `routers`."
 	case isBadAS:
 		return "The router rejected the AS number of the witness. " +
 			"Set the neighbor's AS number on the router to the value of `bgp.local_as`."
@@ -120,5 +120,5 @@ func explainNotification(isSent bool, code, subcode uint8) string {
 	case code == bgp.BGP_ERROR_FSM_ERROR:
 		return "The router rejected the session. " + checkNeighbor + "."
 	}
-	return "The witness rejected a message of the router. Check the neighbor's settings on the router." + raw
+	return "The witness rejected a BGP message from the router. Check the router's neighbor entry." + raw
 }

@@ -83,7 +83,7 @@ func (a *analyzer) assessSiteRouting(c *usedCluster, routers []api.RouterStatus,
 		f.remedy = "Remove `witnesses` from the site's routers, so that every witness connects to them."
 	case !possible.isRedundant():
 		f.text = fmt.Sprintf("%s have no redundant route to {services}, because BGP sessions are down.", clients)
-		f.detail = fmt.Sprintf("the established sessions for %s connect %s and %s", address,
+		f.detail = fmt.Sprintf("the working BGP sessions for %s involve only %s and %s", address,
 			textutil.FormatCount(len(established.routers), "router"),
 			textutil.FormatCount(len(established.witnesses), "witness"))
 		f.remedy = "Restore the BGP sessions that are down."
