@@ -216,7 +216,7 @@
   default_text: the interface that has another address in the same subnet
   example: bond0
 - key: virtual_ips[].patroni
-  text: The REST API of the Patroni on this host. A Patroni cluster requires this section, and Patroni's `retry_timeout` must be at least 5 seconds.
+  text: The REST API of the Patroni on this host. A Patroni cluster requires this section, and Patroni's `ttl` must exceed the sum of `loop_wait` and `retry_timeout` by at least 5 seconds.
 - key: virtual_ips[].patroni.url
   text: The URL of the REST API, without a path.
   required: true

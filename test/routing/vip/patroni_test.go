@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -96,6 +97,77 @@ func TestAddressesFollowPatroni(t *testing.T) {
 	waitAddresses(t, first.Host, true)
 	t.Logf("the isolated primary gave up the addresses %s before its successor took them", time.Since(gone))
 	client.WaitWrite(t, time.Now(), first.Host.Name())
+}
+
+// TestPatroniWithTLS runs a Patroni whose REST API requires a client certificate, and a password for
+// changes. The addresses must survive a crash of Patroni, and a loss of the witnesses.
+func TestPatroniWithTLS(t *testing.T) {
+	startLongTest(t)
+	l := lab.Open(t)
+	w := patroni.NewWitnesses(t, l, nil).WitnessCluster
+	cluster := patroni.NewCluster(t, l, w.Client, patroni.Settings{
+		Endpoints: w.Addrs(lab.EtcdPort), Failsafe: true, Size: 2, LoopWait: 2, TTL: 20, SmallWAL: true,
+	})
+	primary, other := cluster.Members[0], cluster.Members[1].Host
+	h := primary.Host
+	applyPatroniCluster(t, w, h, other)
+	routerlab.Attach(t, h)
+	// One self-signed certificate serves as the CA, and identifies both the server and the client.
+	cert, key := primary.Dir()+"/rest.pem", primary.Dir()+"/rest.key"
+	h.Run(t, "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=patroni",
+		"-addext", "subjectAltName=IP:"+h.IP(), "-out", cert, "-keyout", key)
+	h.Run(t, "chown", "postgres", key)
+	restAPI := fmt.Sprintf("restapi:\n  cafile: %s\n  certfile: %[1]s\n  keyfile: %s\n  verify_client: required\n"+
+		"  authentication: {username: admin, password: secret}\n", cert, key)
+	config := lab.ReadFile(t, primary.ConfigFile())
+	must.WriteFile(t, primary.ConfigFile(), strings.Replace(config, "restapi:\n", restAPI, 1))
+	section := strings.NewReplacer("http:", "https:", "}", fmt.Sprintf(", ca: %s, cert: %[1]s, key: %s}", cert, key)).
+		Replace(readExampleSection(t, "agent-patroni.yaml", "demo", primary.Name, h))
+	running := startAgent(t, w, h, section)
+	cluster.Start(t, primary)
+	m := startMonitor(t, h, other)
+	m.expectToStay(t, h, "Patroni crashes", 8*time.Second, func() {
+		lab.Sleep(t, 5*time.Second) // Patroni writes the list of members for failsafe mode.
+		primary.Signal(syscall.SIGKILL)
+		cluster.Start(t, primary)
+	})
+	m.expectToStay(t, h, "all witnesses are down", 15*time.Second, w.Kill)
+	must.Equal(t, strings.Contains(running.Output(), lostLogLine), false, running.Output())
+}
+
+// TestInterfaceChanges restarts an agent with another interface, and then takes that interface down
+// and up.
+func TestInterfaceChanges(t *testing.T) {
+	startLongTest(t)
+	l := lab.Open(t)
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig})
+	a, b := l.AddHost(t, "db1", 21), l.AddHost(t, "db2", 22)
+	routerlab.Attach(t, a)
+	applyPatroniCluster(t, w, a, b)
+	etcd := etcdclient.New(t, a, w.Addrs(lab.EtcdPort)...)
+	lease := must.Get(etcd.Grant(t.Context(), 600))(t)
+	must.Get(etcd.Put(t.Context(), leaderKey, "pg1", clientv3.WithLease(lease.ID)))(t)
+	a.Run(t, "ip", "link", "add", "name", "vip0", "up", "type", "veth", "peer", "name", "vip1")
+	a.Run(t, "ip", "link", "set", "vip1", "up")
+	waitAddressesOn := func(device string) {
+		t.Helper()
+		lab.WaitText(t, 20*time.Second, func(ctx context.Context) (string, error) {
+			return a.TryRun(ctx, "ip", "address", "show", "dev", device)
+		}, addresses...)
+		waitAddresses(t, a, true)
+	}
+	section := readExampleSection(t, "agent-patroni.yaml", "demo", "pg1", a)
+	first := startAgent(t, w, a, section)
+	waitAddressesOn("eth0")
+	first.Kill()
+	startAgent(t, w, a, section+"    interface: vip0\n")
+	waitAddressesOn("vip0")
+	must.Equal(t, strings.Contains(a.Run(t, "ip", "address", "show", "dev", "eth0"), ipv4), false)
+
+	a.Run(t, "ip", "link", "set", "vip0", "down")
+	lab.Sleep(t, 3*time.Second)
+	a.Run(t, "ip", "link", "set", "vip0", "up")
+	waitAddressesOn("vip0")
 }
 
 // TestPatroniIsSilent runs an agent with a read-only credential on a primary whose Patroni is gone.

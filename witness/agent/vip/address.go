@@ -22,6 +22,7 @@ type address struct {
 	log           *slog.Logger
 
 	placement       core.Placement
+	link            int // The interface to which this agent has last added the address, or 0.
 	wasPresent      bool
 	announceProblem Problem // The result of the last announcement.
 }
@@ -38,7 +39,9 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 	// The clock is read last, because the lifetime counts from the system call that sets it.
 	now := selffence.Now()
 	claim := claimAt(now)
-	if problem != (Problem{}) {
+	// The previous agent may have had another interface in its configuration.
+	isMisplaced := found.presence != core.Absent && link != found.link
+	if problem != (Problem{}) || isMisplaced {
 		claim = core.Claim{}
 	}
 	step := a.placement.Next(now, claim, found.presence)
@@ -49,12 +52,16 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 			return now + retryDelay,
 				newProblem("clients cannot reach the primary, because the virtual IP cannot be assigned", err)
 		}
+		a.link = link
 	case step.Remove:
 		if err := removeAddress(a.ip, found.link); err != nil {
 			return now + retryDelay,
 				newProblem("the virtual IP cannot be removed, so it stays for a few seconds until it expires", err)
 		}
 		a.logChange(false)
+		if isMisplaced {
+			step.WakeAt = now
+		}
 	case step.Announce:
 		a.announceProblem = Problem{}
 		if err := announceAddress(a.ip, link); err != nil {
@@ -85,7 +92,7 @@ func (a *address) chooseLink(found location) (link int, _ Problem) {
 	case found.isForeign:
 		return 0, Problem{Message: "the virtual IP cannot move, because another program has added it to this host. " +
 			"Stop that program and remove the address, or choose an unused address"}
-	case found.presence != core.Absent:
+	case found.presence != core.Absent && (a.interfaceName == "" || found.link == a.link):
 		return found.link, Problem{}
 	case lacksCapabilities():
 		return 0, Problem{Message: "this host cannot take the virtual IP, because the agent lacks privileges. " +

@@ -26,6 +26,8 @@ const (
 	// lease.
 	maxAnswerAge    = 3 * pollInterval / 2
 	maxPatroniBytes = 1 << 20
+	// timeoutsInterval is the pause between two checks of Patroni's timeouts.
+	timeoutsInterval = time.Minute
 )
 
 // patroniSource polls the local Patroni, and watches the cluster on every witness. A witness that
@@ -38,12 +40,16 @@ type patroniSource struct {
 
 	mu             sync.Mutex
 	state          *core.Patroni
-	answeredAt     time.Duration  // When the last request that Patroni has answered was sent.
+	answeredAt     time.Duration  // When the last request that Patroni has answered was sent, or 0.
 	raftLeader     *client.Client // The witness that has last reported the remaining lease.
 	leaseReadAt    time.Duration  // When that request was sent.
 	mismatch       Problem
 	patroniProblem Problem
 	watchErrs      []error // The result of the last long poll of each witness.
+
+	seesLeaderKey   bool // Patroni's last response showed that it has read a leader key.
+	checkTimeoutsAt time.Duration
+	timeoutsProblem Problem
 }
 
 func newPatroniSource(config Config, witnesses leaseclient.Config, changed signal) (*patroniSource, error) {
@@ -70,6 +76,7 @@ func newPatroniSource(config Config, witnesses leaseclient.Config, changed signa
 
 func (s *patroniSource) start(ctx context.Context) {
 	startPolling(ctx, s.pollPatroni)
+	startPolling(ctx, s.pollTimeouts)
 	for i, witness := range s.witnesses {
 		startPolling(ctx, func(ctx context.Context) { s.watchWitness(ctx, i) })
 		startPolling(ctx, func(ctx context.Context) { s.pollLease(ctx, witness) })
@@ -96,56 +103,127 @@ func (s *patroniSource) claim(now time.Duration) core.Claim {
 func (s *patroniSource) problem() Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var witnessProblem Problem
+	var rivalProblem, witnessProblem Problem
+	if rival := s.state.Rival(); rival != "" {
+		rivalProblem.Message = "this host does not take the virtual IP, although its Patroni reports that it is the " +
+			"leader. The witnesses name " + rival + " as the primary, not " + s.config.Member +
+			". If this persists, check `member` in agent.yaml"
+	}
 	if !slices.Contains(s.watchErrs, nil) {
 		witnessProblem = newWitnessProblem(s.watchErrs[0])
 	}
-	return cmp.Or(s.mismatch, s.patroniProblem, witnessProblem)
+	return cmp.Or(s.mismatch, s.patroniProblem, rivalProblem, witnessProblem, s.timeoutsProblem)
 }
 
 func (s *patroniSource) pollPatroni(ctx context.Context) {
 	sent := selffence.Now()
-	isLeader, err := s.queryPatroni(ctx)
+	answer, seesLeaderKey, err := s.queryPatroni(ctx)
 	s.update(func() {
+		s.seesLeaderKey = seesLeaderKey
 		if err != nil {
+			s.answeredAt = 0 // The lease must be known before a restarted Patroni responds again.
 			s.patroniProblem = newProblem("the virtual IP would be removed if the witnesses became unreachable. "+
 				"The agent cannot query Patroni's REST API. Check that Patroni is running, and check `patroni` in "+
 				"agent.yaml", err)
 			return
 		}
 		s.patroniProblem = Problem{}
-		s.answeredAt = sent
-		s.state.HandleAnswer(sent, isLeader)
+		if answer != core.Unconfirmed {
+			s.answeredAt = sent
+		}
+		s.state.HandleAnswer(sent, answer)
 	})
 }
 
-// queryPatroni reports whether the local Patroni is the leader and is not stepping down.
-func (s *patroniSource) queryPatroni(ctx context.Context) (isLeader bool, err error) {
-	url := strings.TrimSuffix(s.config.Patroni.URL, "/") + "/leader"
+// getFromPatroni decodes a response of the REST API into body, and returns its status code.
+func (s *patroniSource) getFromPatroni(ctx context.Context, path string, body any) (status int, err error) {
+	url := strings.TrimSuffix(s.config.Patroni.URL, "/") + path
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 	response, err := s.patroni.Do(request)
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 	defer response.Body.Close()
-	var body struct {
-		State   string
-		Patroni struct{ Name string } // Patroni 3.0 does not report the name.
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxPatroniBytes)).Decode(body); err != nil {
+		return 0, fmt.Errorf("%s returned status %d with an unexpected body: %w", url, response.StatusCode, err)
 	}
-	err = json.NewDecoder(io.LimitReader(response.Body, maxPatroniBytes)).Decode(&body)
-	isHealthCheck := response.StatusCode == http.StatusOK || response.StatusCode == http.StatusServiceUnavailable
-	if err != nil || !isHealthCheck || body.State == "" {
-		return false, fmt.Errorf("%s returned status %d without a Patroni member state", url, response.StatusCode)
+	return response.StatusCode, nil
+}
+
+// queryPatroni returns the role of the local Patroni, and whether it has read a leader key recently.
+func (s *patroniSource) queryPatroni(ctx context.Context) (_ core.Answer, seesLeaderKey bool, _ error) {
+	var body struct {
+		State, Role string
+		Patroni     struct{ Name string } // Patroni 3.0 does not report the name.
+		IsFailsafe  bool                  `json:"failsafe_mode_is_active"`
+		IsUnlocked  bool                  `json:"cluster_unlocked"`
+	}
+	status, err := s.getFromPatroni(ctx, "/leader", &body)
+	if err != nil {
+		return core.NotLeader, false, err
+	}
+	url := s.config.Patroni.URL
+	isHealthCheck := status == http.StatusOK || status == http.StatusServiceUnavailable
+	if !isHealthCheck || body.State == "" {
+		return core.NotLeader, false, fmt.Errorf("%s returned status %d without a Patroni member state", url, status)
 	}
 	if name := body.Patroni.Name; name != "" && name != s.config.Member {
-		return false, fmt.Errorf("%s belongs to the member %q, not to %s", url, name, s.config.Member)
+		return core.NotLeader, false, fmt.Errorf("%s belongs to the member %q, not to %s", url, name, s.config.Member)
 	}
-	// A leader that steps down returns status 200 until PostgreSQL has stopped, which can take
-	// long.
-	return response.StatusCode == http.StatusOK && !strings.HasPrefix(body.State, "stop"), nil
+	answer := core.NotLeader
+	switch {
+	case strings.HasPrefix(body.State, "stop"):
+		// A leader that steps down returns status 200 until PostgreSQL has stopped, which can take
+		// long.
+	case status == http.StatusOK && body.IsFailsafe:
+		answer = core.FailsafeLeader
+	case status == http.StatusOK:
+		answer = core.Leader
+	case body.Role == "master" || body.Role == "primary":
+		answer = core.Unconfirmed
+	}
+	return answer, !body.IsUnlocked, nil
+}
+
+// pollTimeouts checks that Patroni's lease is long enough. It waits until Patroni has read the leader
+// key, because Patroni would otherwise query the witnesses to answer the request.
+func (s *patroniSource) pollTimeouts(ctx context.Context) {
+	s.mu.Lock()
+	isDue := s.seesLeaderKey && selffence.Now() >= s.checkTimeoutsAt
+	if isDue {
+		s.checkTimeoutsAt = selffence.Now() + timeoutsInterval
+	}
+	s.mu.Unlock()
+	if !isDue {
+		return
+	}
+	timeouts := patroniTimeouts{TTL: "30", LoopWait: "10", RetryTimeout: "10"} // These are Patroni's defaults.
+	if status, err := s.getFromPatroni(ctx, "/config", &timeouts); err == nil && status == http.StatusOK {
+		s.update(func() { s.timeoutsProblem = timeouts.findProblem() })
+	}
+}
+
+// patroniTimeouts are settings of Patroni in seconds. Patroni also accepts them as strings.
+type patroniTimeouts struct {
+	TTL          json.Number `json:"ttl"`
+	LoopWait     json.Number `json:"loop_wait"`
+	RetryTimeout json.Number `json:"retry_timeout"`
+}
+
+func (t patroniTimeouts) findProblem() Problem {
+	// The decoder has accepted only numbers.
+	ttl, _ := t.TTL.Float64()
+	loopWait, _ := t.LoopWait.Float64()
+	retryTimeout, _ := t.RetryTimeout.Float64()
+	least := loopWait + retryTimeout + core.EvidenceTTL.Seconds()
+	if ttl >= least {
+		return Problem{}
+	}
+	return Problem{Message: fmt.Sprintf("two hosts can have the virtual IP if the primary's host hangs. "+
+		"Patroni's lease is too short. Raise Patroni's `ttl` from %g to at least %g", ttl, least)}
 }
 
 // watchWitness follows the cluster on one witness with long polls, until a request fails.
@@ -168,7 +246,7 @@ func (s *patroniSource) watchWitness(ctx context.Context, i int) {
 }
 
 // pollLease asks a witness how long the primary's lease has left, which only the Raft leader knows.
-// It does so only while this member is the primary and its Patroni does not respond.
+// It does so only while this member is the primary and its Patroni does not confirm that.
 func (s *patroniSource) pollLease(ctx context.Context, witness *client.Client) {
 	sent := selffence.Now()
 	s.mu.Lock()

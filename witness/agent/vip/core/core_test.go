@@ -101,30 +101,30 @@ func TestPatroni(t *testing.T) {
 		must.Equal(t, claim.Undecided, false, why)
 		must.Equal(t, max(claim.Until-now, 0), left, why)
 	}
-	p.HandleAnswer(now, true)
+	p.HandleAnswer(now, core.Leader)
 	must.Equal(t, p.Claim(now).Undecided, true, "the witnesses may still object")
 	now += time.Second
 	expect(core.EvidenceTTL-time.Second, "Patroni suffices without witnesses")
 
 	p.HandleWatch(now, now, core.View{Epoch: 1, Primary: "a", LeaseEnded: true})
-	p.HandleAnswer(now, true)
+	p.HandleAnswer(now, core.Leader)
 	expect(core.EvidenceTTL, "failsafe mode outlasts the lease")
 
 	p.HandleWatch(now, now, core.View{Epoch: 1})
 	p.HandleWatch(now, now, core.View{Epoch: 1, Primary: "a"})
 	p.HandleLease(now, core.View{Epoch: 1, Primary: "a"}, time.Minute)
-	p.HandleAnswer(now, true)
+	p.HandleAnswer(now, core.Leader)
 	expect(0, "neither Patroni nor an older view overrides a release")
 
-	p.HandleAnswer(now, false)
+	p.HandleAnswer(now, core.NotLeader)
 	promoted := core.View{Epoch: 2, Primary: "a"}
 	p.HandleWatch(now, now-time.Second, promoted)
 	p.HandleWatch(now, now, promoted)
 	expect(core.EvidenceTTL-time.Second, "only the first response counts, from its request")
-	p.HandleAnswer(now, false)
+	p.HandleAnswer(now, core.NotLeader)
 	expect(core.EvidenceTTL-time.Second, "Patroni has not noticed its promotion yet")
 	now += time.Second
-	p.HandleAnswer(now, false)
+	p.HandleAnswer(now, core.NotLeader)
 	expect(0, "Patroni has stepped down")
 
 	p.HandleLease(now, promoted, 3*time.Second)
@@ -133,9 +133,37 @@ func TestPatroni(t *testing.T) {
 	expect(0, "the lease has ended")
 
 	p.HandleWatch(now, now, core.View{Epoch: 3, Primary: "b"})
-	p.HandleAnswer(now, false)
-	p.HandleAnswer(now, true)
+	p.HandleAnswer(now, core.NotLeader)
+	p.HandleAnswer(now, core.Leader)
 	expect(core.EvidenceTTL, "Patroni was promoted while the agent reaches no witness")
+}
+
+func TestPatroniFailsafeModeOutlastsLeaderKey(t *testing.T) {
+	p := core.NewPatroni(start, "a")
+	p.HandleWatch(start, start, core.View{Epoch: 1, Primary: "a"})
+	p.HandleAnswer(start, core.FailsafeLeader)
+	restored := core.View{Epoch: 900}
+	p.HandleWatch(start, start, restored)
+	must.Equal(t, p.Claim(start).Until, start+core.EvidenceTTL, "no member has the key after a restore")
+
+	p = core.NewPatroni(start, "a")
+	p.HandleWatch(start, start, restored)
+	p.HandleAnswer(start, core.FailsafeLeader)
+	must.Equal(t, p.Claim(start).Until, start+core.EvidenceTTL, "a new agent hears the witnesses first")
+	must.Equal(t, p.Rival(), "")
+
+	p.HandleWatch(start, start, core.View{Epoch: 901, Primary: "b"})
+	p.HandleAnswer(start, core.FailsafeLeader)
+	must.Equal(t, p.Claim(start), core.Claim{}, "another member was promoted")
+	must.Equal(t, p.Rival(), "b")
+}
+
+func TestPatroniRestartKeepsClaim(t *testing.T) {
+	p, view := core.NewPatroni(start, "a"), core.View{Epoch: 1, Primary: "a"}
+	p.HandleAnswer(start, core.Leader)
+	p.HandleLease(start, view, 3*time.Second)
+	p.HandleAnswer(start, core.Unconfirmed)
+	must.Equal(t, p.Claim(start), core.Claim{Until: start + 3*time.Second})
 }
 
 // TestCorosyncClaimsNeverOverlap changes the choices of the witnesses and of corosync

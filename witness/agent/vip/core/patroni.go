@@ -16,6 +16,19 @@ type View struct {
 	LeaseEnded bool   // LeaseEnded means that the primary's lease has expired or was revoked.
 }
 
+// Answer is what the member's own Patroni has reported.
+type Answer int
+
+// These are the answers of Patroni.
+const (
+	NotLeader Answer = iota
+	// Unconfirmed means that PostgreSQL runs as a primary, but Patroni does not report a leader. That
+	// is the case after a restart of Patroni, until it has read the leader key.
+	Unconfirmed
+	Leader
+	FailsafeLeader // Patroni remains the leader because it reaches all other members.
+)
+
 // isAfter reports whether v shows a promotion or a release that other does not show.
 func (v View) isAfter(other View) bool {
 	if v.Epoch != other.Epoch {
@@ -27,9 +40,9 @@ func (v View) isAfter(other View) bool {
 // Patroni derives the claim of one member of a Patroni cluster.
 //
 // The main evidence is the member's own Patroni, which remains the leader in failsafe mode. A
-// leader that can neither renew its lease nor reach all members steps down about retry_timeout
-// before the lease expires. The addresses are therefore gone in time if retry_timeout is at least
-// EvidenceTTL.
+// leader that can neither renew its lease nor reach all members steps down about loop_wait +
+// retry_timeout after its last renewal. The addresses are therefore gone in time if the lease lasts
+// at least EvidenceTTL longer.
 //
 // The witnesses add what Patroni cannot report: a promotion at the moment of its commit, the
 // release of a primary that has not noticed it yet, and the remaining lease while Patroni does not
@@ -44,7 +57,8 @@ type Patroni struct {
 	// not agreed yet. Patroni's reports that it is the leader are outdated meanwhile.
 	deposed    bool
 	promotedAt time.Duration
-	hasAnswer  bool // Patroni has responded at least once.
+	answer     Answer // The latest answer.
+	hasAnswer  bool   // Patroni has reported at least once whether it is the leader.
 
 	byPatroni, byWitnesses time.Duration // Until when each kind of evidence allows the addresses.
 }
@@ -76,11 +90,21 @@ func (p *Patroni) updateView(view View) (isNew bool) {
 		return false
 	}
 	p.view, p.hasView = view, true
-	p.deposed = view.Primary != p.member
+	if view.Primary != p.member {
+		p.byWitnesses = 0
+	}
+	p.deposed = view.Primary != p.member && !p.isFailsafeWithoutKey()
 	if p.deposed {
-		p.byPatroni, p.byWitnesses = 0, 0
+		p.byPatroni = 0
 	}
 	return true
+}
+
+// isFailsafeWithoutKey reports whether failsafe mode keeps this member running although no member
+// has the leader key. That happens after a restore of the witnesses, or if the lease has expired in
+// a cluster without fencing. The replicas do not take over meanwhile.
+func (p *Patroni) isFailsafeWithoutKey() bool {
+	return p.answer == FailsafeLeader && p.view.Primary == ""
 }
 
 // HandleLease processes a linearizable read, with the time that the primary's lease had left.
@@ -93,19 +117,33 @@ func (p *Patroni) HandleLease(sent time.Duration, view View, left time.Duration)
 }
 
 // HandleAnswer processes Patroni's response to a request that was sent at the given time.
-func (p *Patroni) HandleAnswer(sent time.Duration, isLeader bool) {
-	p.hasAnswer = true
-	if isLeader {
+func (p *Patroni) HandleAnswer(sent time.Duration, answer Answer) {
+	p.answer = answer
+	switch answer {
+	case Leader, FailsafeLeader:
+		p.hasAnswer = true
+		p.deposed = p.deposed && !p.isFailsafeWithoutKey()
 		if !p.deposed {
 			p.byPatroni = sent + EvidenceTTL
 		}
-		return
+	case Unconfirmed:
+		p.byPatroni = 0 // Only the remaining lease can still allow the addresses.
+	case NotLeader:
+		p.hasAnswer, p.deposed = true, false
+		p.byPatroni = 0
+		if sent >= p.promotedAt+promotionGrace {
+			p.byWitnesses = 0
+		}
 	}
-	p.deposed = false
-	p.byPatroni = 0
-	if sent >= p.promotedAt+promotionGrace {
-		p.byWitnesses = 0
+}
+
+// Rival returns the member that the witnesses name as the primary, if that keeps the addresses from
+// a Patroni that reports itself as the leader. Otherwise it returns "".
+func (p *Patroni) Rival() string {
+	if p.deposed && p.answer >= Leader {
+		return p.view.Primary
 	}
+	return ""
 }
 
 // MayBePrimary reports whether the latest view of the witnesses names this member.
