@@ -86,7 +86,7 @@ func TestWitnessIsNoTransit(t *testing.T) {
 }
 
 // TestClientOnPrimarySubnet checks that clients follow a switchover although their router forwards the
-// packets back into the same subnet. It then shows that the guide's send_redirects setting is needed.
+// packets back into the same subnet. With the guide's settings, the routers must send no ICMP redirects.
 func TestClientOnPrimarySubnet(t *testing.T) {
 	startLongTest(t)
 	f := newFixture(t, options{ttl: 10 * time.Second, noClients: true})
@@ -94,7 +94,6 @@ func TestClientOnPrimarySubnet(t *testing.T) {
 	for i, r := range f.routers {
 		h := f.Lab.AddHost(t, "near-"+r.String(), 51+i)
 		routerlab.Attach(t, h)
-		h.Run(t, "sysctl", "net.ipv4.conf.eth0.accept_redirects=1")
 		for _, address := range serviceAddresses {
 			h.Run(t, "ip", "route", "add", address, "via", routerlab.AddressFor(r.Host, address))
 		}
@@ -103,12 +102,19 @@ func TestClientOnPrimarySubnet(t *testing.T) {
 	}
 	old := f.Heal(t)
 	f.waitFollowed(t, old)
-	lab.Sleep(t, 2*time.Second) // A router that sends redirects would do so in this time.
 	f.switchTo(t, old.Peer)
 	f.waitFollowed(t, old.Peer)
+	for _, h := range neighbors {
+		must.Equal(t, hasReceivedRedirects(t, h), false, h.Name())
+	}
 
 	f.routers[0].Host.Run(t, "sysctl", "net.ipv4.conf.eth0.send_redirects=1")
-	lab.WaitText(t, lab.DefaultTimeout/2, func(ctx context.Context) (string, error) {
-		return neighbors[0].TryRun(ctx, "ip", "route", "get", routerlab.ServiceIPv4)
-	}, "via "+old.Peer.Host.IP())
+	lab.WaitFor(t, lab.DefaultTimeout/2, "a redirect from a router with the kernel's default setting", func() bool {
+		return hasReceivedRedirects(t, neighbors[0])
+	})
+}
+
+func hasReceivedRedirects(t *testing.T, h *lab.Host) bool {
+	// nstat omits the counters that are zero.
+	return strings.Contains(h.Run(t, "nstat", "--ignore", "--noupdate"), "InRedirects")
 }

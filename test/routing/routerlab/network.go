@@ -101,7 +101,7 @@ func (n *Network) YAML(t testing.TB, bgpKeys string) string {
 func (n *Network) addClient(t testing.TB, router *lab.Host, ip string) *lab.Host {
 	t.Helper()
 	client := must.Get(n.lab.NewHost(t.Context(), router.Name()+"-c", ip))(t)
-	gateway := ip[:strings.LastIndexByte(ip, '.')] + ".1"
+	gateway := gatewayOf(ip)
 	configure := func(device, ip string) string {
 		return fmt.Sprintf("address add %s/24 dev %s\naddress add %s/64 dev %[2]s nodad\nlink set %[2]s up",
 			ip, device, deriveIPv6(ip))
@@ -112,6 +112,9 @@ func (n *Network) addClient(t testing.TB, router *lab.Host, ip string) *lab.Host
 		"route add ::/0 via "+deriveIPv6(gateway))
 	return client
 }
+
+// gatewayOf returns the first address of the /24 that contains ip.
+func gatewayOf(ip string) string { return ip[:strings.LastIndexByte(ip, '.')] + ".1" }
 
 // formatRoutes returns the commands that add a route to an IPv4 subnet and to its IPv6 counterpart.
 func formatRoutes(subnet, gateway string) string {

@@ -60,7 +60,7 @@ func (n *Network) AddRouter(t testing.TB, o Options) *Router {
 		r.Client = n.addClient(t, r.Host, fmt.Sprintf("10.79.%d.2", number))
 		runIP(t, front.Host, formatRoutes(fmt.Sprintf("10.79.%d.0", number), r.Host.IP()))
 		// FRR does not resolve a next hop through the default route.
-		runIP(t, r.Host, formatRoutes("10.77.0.0", fmt.Sprintf("10.78.%d.1", number)))
+		runIP(t, r.Host, formatRoutes("10.77.0.0", gatewayOf(r.Host.IP())))
 	} else {
 		number := len(n.Routers) + 1
 		r.Host = n.lab.AddHost(t, fmt.Sprint(o.Software, number), number)

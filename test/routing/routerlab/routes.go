@@ -44,19 +44,30 @@ func (r *Router) NextHops(ctx context.Context, address string) ([]string, error)
 }
 
 // WaitNextHops waits until the next hops for an address are exactly the given hosts. Without hosts, it
-// waits until the route is gone.
+// waits until the route is gone. The kernel of a router behind another router has only that router as
+// its next hop, so the choice of the host is not checked there.
 func (r *Router) WaitNextHops(t testing.TB, address string, hosts ...*lab.Host) {
 	t.Helper()
-	r.waitForHops(t, "use", r.NextHops, address, hosts)
+	want := listAddresses(hosts, address)
+	if r.options.Behind != nil && len(hosts) > 0 {
+		want = []string{gatewayOf(r.Host.IP())}
+		if netip.MustParseAddr(address).Is6() {
+			want[0] = deriveIPv6(want[0])
+		}
+	}
+	r.waitForHops(t, "use", r.NextHops, address, want)
 }
 
-// waitForHops waits until read returns the addresses of the hosts. verb is part of the failure message.
+// listAddresses returns the sorted addresses of the hosts in the address family of other.
+func listAddresses(hosts []*lab.Host, other string) []string {
+	return slices.Sorted(slices.Values(lab.Map(hosts, func(h *lab.Host) string { return AddressFor(h, other) })))
+}
+
+// waitForHops waits until read returns the wanted next hops. verb is part of the failure message.
 func (r *Router) waitForHops(
-	t testing.TB, verb string, read func(context.Context, string) ([]string, error), address string, hosts []*lab.Host,
+	t testing.TB, verb string, read func(context.Context, string) ([]string, error), address string, want []string,
 ) {
 	t.Helper()
-	want := lab.Map(hosts, func(h *lab.Host) string { return AddressFor(h, address) })
-	slices.Sort(want)
 	what := fmt.Sprintf("%s to %s the next hops %v for %s", r, verb, want, address)
 	lab.Wait(t, lab.DefaultTimeout/2, what, func(ctx context.Context) error {
 		got, err := read(ctx, address)

@@ -52,7 +52,7 @@ func (r *Router) ReceivedNextHops(ctx context.Context, address string) (hops []s
 // next hop. A host that several witnesses announce must be repeated.
 func (r *Router) WaitReceived(t testing.TB, address string, hosts ...*lab.Host) {
 	t.Helper()
-	r.waitForHops(t, "receive", r.ReceivedNextHops, address, hosts)
+	r.waitForHops(t, "receive", r.ReceivedNextHops, address, listAddresses(hosts, address))
 }
 
 // CountSessions returns the number of established sessions.
