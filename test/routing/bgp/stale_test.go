@@ -55,7 +55,8 @@ func TestRestoreBeatsOldWitnesses(t *testing.T) {
 	config := regexp.MustCompile(`peers: .*`).ReplaceAllString(lab.ReadFile(t, restored.Dir, "witnessd.yaml"),
 		fmt.Sprintf("peers: {%s: %q}", restored.Name, restored.Addr(lab.PeerPort)))
 	path := lab.WriteFile(t, restored.Dir, "witnessd.yaml", config)
-	restored.Host.Run(t, restored.Program, "restore", "--config", path, "--backup", backup, "--key", key, "--by", "anna")
+	restored.Host.Run(t, restored.Program, "restore", "--config", path, "--backup", backup, "--key", key,
+		"--by", "anna")
 	f.Witnesses.Nodes = f.Witnesses.Nodes[:1]
 	f.Witnesses.Start(t, restored)
 
