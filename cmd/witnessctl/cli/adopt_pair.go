@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent/pairproto"
 	"github.com/quorate/quorate/witness/api"
@@ -291,6 +292,13 @@ func (p *pairAdoption) keepSentinelName() {
 		return
 	}
 	name, spec := p.sentinelNames[0], &p.found.Config.Clusters[0]
+	if !textutil.IsValidName(name) {
+		p.report.Warnf("Sentinel clients will not find this pair on the witnesses. "+
+			"The master name %q is not a valid `sentinel_name`, "+
+			"which has at most 63 letters, digits, '-', '_' and '.'. "+
+			"Give the clients of this pair another master name, and set it as `sentinel_name` of %s.", name, spec.Name)
+		return
+	}
 	for _, other := range p.before.Clusters {
 		if other.SentinelName == name && other.Name != spec.Name {
 			p.report.Warnf("Sentinel clients will not find this pair on the witnesses. "+
