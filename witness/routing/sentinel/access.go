@@ -3,12 +3,14 @@ package sentinel
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"strings"
 	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // defaultUser is the user name that Redis assumes if a client gives none.
@@ -91,7 +93,14 @@ func (c *session) logIn(user, password string) bool {
 	}
 	from, _, _ := net.SplitHostPort(c.remote)
 	caller, err := c.server.Access.verifyLogin(c.ctx, user, password, from)
+	refusal, isRefusal := errors.AsType[*entry.Error](err)
 	switch {
+	case isRefusal && refusal.Code == entry.CodeExhausted:
+		// The password was not checked, so it must not be reported as invalid.
+		c.server.OnRejected(c.remote, "too many logins from this address have failed")
+		c.out.addError("WRONGPASS too many logins from this address have failed. " +
+			"Correct the Sentinel password of all clients at this address, and wait for a minute")
+		return false
 	case err != nil:
 		c.server.OnRejected(c.remote, "the password or the token is invalid")
 		c.out.addError("WRONGPASS invalid username-password pair or user is disabled.")

@@ -55,7 +55,11 @@ var commands = map[string]command{
 	"client|id":      {needs: needsAccess, run: func(c *session, _ request) { c.out.addInteger(c.id) }},
 	"client|getname": {needs: needsAccess, run: (*session).runGetName},
 	"client|setname": {minArgs: 1, maxArgs: 1, needs: needsAccess, run: (*session).runSetName},
-	"client|setinfo": {minArgs: 2, maxArgs: 2, needs: needsAccess, run: (*session).runSetInfo},
+	"client|setinfo": {minArgs: 2, maxArgs: 2, needs: needsAccess, run: (*session).runNoop},
+	// rueidis and valkey-go enable tracking on every connection, and give up if that fails.
+	"client|tracking": {minArgs: 1, maxArgs: maxArguments, needs: needsAccess, run: (*session).runNoop},
+	"client|no-evict": {minArgs: 1, maxArgs: 1, needs: needsAccess, run: (*session).runNoop},
+	"client|no-touch": {minArgs: 1, maxArgs: 1, needs: needsAccess, run: (*session).runNoop},
 
 	"sentinel|masters":                 {run: (*session).runMasters},
 	"sentinel|myid":                    {needs: needsAccess, run: (*session).runMyID},
@@ -254,8 +258,8 @@ func (c *session) runSetName(r request) {
 	}
 }
 
-// runSetInfo accepts the name or the version of the client's library, which nothing reports.
-func (c *session) runSetInfo(request) { c.out.addStatus("OK") }
+// runNoop accepts a setting that has no effect, because the port has no keys and no list of clients.
+func (c *session) runNoop(request) { c.out.addStatus("OK") }
 
 // setName reports whether a connection name is valid. Otherwise it adds the error reply.
 func (c *session) setName(name string) bool {

@@ -35,6 +35,8 @@ type master struct {
 	// replicas are healthy and follow the latest primary. downReplicas are the other members.
 	// Neither list has the lease holder or a member on a fenced host.
 	replicas, downReplicas []endpoint
+	// linkedReplicas are those replicas that report that they replicate from the latest primary.
+	linkedReplicas []endpoint
 }
 
 // describeMaster derives what clients are told about a cluster.
@@ -44,20 +46,23 @@ type master struct {
 // can have been promoted.
 func describeMaster(state *witness.State, c *cluster.Cluster) master {
 	m := master{name: c.Spec.SentinelName, cluster: c}
-	isReadable := state.ReplicaFilter(c)
+	isReadable, leaseState := state.ReplicaFilter(c), lease.StateOf(c)
 	for _, member := range c.Spec.Members {
 		addresses := state.HostAddresses(member.Host)
 		if len(addresses) == 0 || state.Host(member.Host).Fenced {
 			continue
 		}
-		at := endpoint{addresses[0], member.Port}
+		at, report := endpoint{addresses[0], member.Port}, leaseState.Replica(member.Name).Report
 		switch {
 		case member.Name == c.Primary:
-			if member.Host == c.PrimaryHost && lease.StateOf(c).Replica(member.Name).Report.Primary {
+			if member.Host == c.PrimaryHost && report.Primary {
 				m.primary = at
 			}
 		case isReadable(member.Name):
 			m.replicas = append(m.replicas, at)
+			if report.Follows == leaseState.Latest.Epoch && report.LinkError == "" {
+				m.linkedReplicas = append(m.linkedReplicas, at)
+			}
 		default:
 			m.downReplicas = append(m.downReplicas, at)
 		}
@@ -102,6 +107,7 @@ type eventSource struct {
 // announcement is what subscribers have been told about a master.
 type announcement struct {
 	primary  endpoint // primary is the latest primary, even if isDown is set.
+	epoch    uint64   // epoch is the epoch of that primary.
 	isDown   bool
 	replicas []endpoint
 }
@@ -120,7 +126,7 @@ func (source *eventSource) advance(masters []master) []event {
 			next[m.name] = before
 			continue
 		}
-		next[m.name] = announcement{primary: m.primary, replicas: m.replicas}
+		next[m.name] = announcement{primary: m.primary, epoch: m.cluster.Epoch, replicas: m.replicas}
 		if isKnown {
 			events = append(events, m.eventsSince(before)...)
 		}
@@ -135,7 +141,9 @@ func (m *master) eventsSince(before announcement) []event {
 	add := func(channel string, words ...string) {
 		events = append(events, event{m.cluster.Name, channel, strings.Join(words, " ")})
 	}
-	hasMoved := before.primary != m.primary
+	// In an epoch that this witness has missed, another witness may have named another primary. The
+	// clients must then be told to return, although the address looks unchanged.
+	hasMoved := before.primary != m.primary || m.cluster.Epoch > before.epoch+1
 	if hasMoved {
 		old := before.primary
 		if !old.isSet() {

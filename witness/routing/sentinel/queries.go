@@ -122,13 +122,13 @@ func (m *master) listFields(group sentinelGroup) []string {
 func (c *session) addReplicas(m master) {
 	c.out.startArray(m.countReplicas())
 	for i, replica := range slices.Concat(m.replicas, m.downReplicas) {
-		flags, link := "slave", "err"
-		if i >= len(m.replicas) {
+		flags, link, isDown := "slave", "err", i >= len(m.replicas)
+		if isDown {
 			flags = "s_down,slave,disconnected"
-		} else if m.primary.isSet() {
+		} else if m.primary.isSet() && slices.Contains(m.linkedReplicas, replica) {
 			link = "ok"
 		}
-		c.out.addFields([]string{
+		fields := []string{
 			"name", replica.String(),
 			"ip", replica.ip,
 			"port", replica.portText(),
@@ -138,7 +138,12 @@ func (c *session) addReplicas(m master) {
 			"master-link-status", link,
 			"master-host", m.primary.ip,
 			"master-port", m.primary.portText(),
-		})
+		}
+		if isDown {
+			// rueidis and valkey-go ignore the flags, and skip a replica only if this field exists.
+			fields = append(fields, "s-down-time", "0")
+		}
+		c.out.addFields(fields)
 	}
 }
 

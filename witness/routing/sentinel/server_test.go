@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -69,6 +71,45 @@ func TestFailedPrimaryIsNamedUntilItIsFenced(t *testing.T) {
 	f.finishPromotion("cache", "b")
 	client.expectReply(queryPrimary, addressOfB)
 	client.expectReply("SENTINEL replicas mycache", "*[]")
+}
+
+func TestMissedEpochIsAnnounced(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Access{})
+	var source eventSource
+	publishesSwitch := func() bool {
+		events := source.advance(f.server.listMasters(f.node.State(), unrestrictedCaller))
+		return slices.ContainsFunc(events, func(e event) bool { return e.channel == "+switch-master" })
+	}
+	must.Equal(t, publishesSwitch(), false)
+	f.switchOver("cache", "a")
+	must.Equal(t, publishesSwitch(), false)
+	f.switchOver("cache", "b")
+	f.switchOver("cache", "a")
+	must.Equal(t, publishesSwitch(), true)
+	must.Equal(t, publishesSwitch(), false)
+}
+
+func TestReplicaListShowsFailures(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Access{})
+	client := f.connectClient()
+	const query = "SENTINEL replicas mycache"
+	primary, replica := newUpdate("cache", "a", true), newUpdate("cache", "b", false)
+	primary.Report.Position = api.Position{"history": 1}
+	replica.Report.Position = primary.Report.Position
+	replica.Report.Follows = f.node.State().Cluster("cache").Epoch
+	f.node.Must(t, primary, replica)
+	client.expectReply(query, "flags slave role-reported slave master-link-status ok")
+
+	replica.Report.LinkError = "the password is wrong"
+	f.node.Must(t, replica)
+	client.expectReply(query, "flags slave role-reported slave master-link-status err")
+
+	replica.Report.Ready = false
+	f.node.Must(t, replica)
+	client.expectReply(query, "flags s_down,slave,disconnected")
+	client.expectReply(query, "s-down-time")
 }
 
 func TestLaggingWitnessCatchesUpBeforeItResponds(t *testing.T) {
@@ -186,7 +227,7 @@ func TestAnonymousAccessAndSharedPassword(t *testing.T) {
 	for i := range 20 {
 		guessed.expectReply(fmt.Sprint("AUTH guess", i), "-WRONGPASS")
 	}
-	guessed.expectReply("AUTH secret", "-WRONGPASS")
+	guessed.expectReply("AUTH secret", "-WRONGPASS too many logins")
 }
 
 func TestRepliesThatDifferFromSentinel(t *testing.T) {
@@ -198,6 +239,8 @@ func TestRepliesThatDifferFromSentinel(t *testing.T) {
 	client.expectReply("SENTINEL sentinels mycache", "flags s_down,sentinel,disconnected]]")
 	client.expectReply(`"a\r\n+OK"`, "-ERR unknown command 'a  +OK'")
 	client.expectReply("SUBSCRIBE "+strings.Repeat("x", maxChannelBytes+1), "-ERR")
+	client.expectReply("CLIENT TRACKING ON OPTIN", "+OK")
+	client.expectReply("CLIENT NO-EVICT ON", "+OK")
 	client.expectReply("QUIT", "+OK")
 	must.Equal(t, client.readReply(), closedReply)
 }
