@@ -9,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -29,6 +31,8 @@ type clientSettings struct {
 	User      string   `json:"user,omitempty"`
 	Password  string   `json:"password,omitempty"`
 	CA        string   `json:"ca,omitempty"` // CA has the trusted certificates in PEM. It enables TLS.
+	// ReadsReplica makes each client read its key from a replica instead of incrementing it.
+	ReadsReplica bool `json:"reads_replica,omitempty"`
 }
 
 // installClients builds the client programs once, and returns their directory.
@@ -221,6 +225,33 @@ func TestClientsFollowThePrimary(t *testing.T) {
 			repair()
 		})
 	}
+}
+
+// TestClientsReadFromTheReplica checks that every library accepts the list of replicas.
+func TestClientsReadFromTheReplica(t *testing.T) {
+	if !lab.IsFullRun() {
+		t.Skip("set QUORATE_FULL=1")
+	}
+	t.Parallel()
+	s := newSite(t, anonymousPlaintext)
+	monitor := must.Get(redis.Dial("unix", s.pair[1].dir+"/socket"))(t)
+	defer func() { _ = monitor.Close() }()
+	must.Get(monitor.Do("MONITOR"))(t)
+	s.settings.ReadsReplica = true
+	s.startClients(s.witnesses.Addrs(sentinelPort))
+	missing := slices.Clone(libraries)
+	lab.Wait(t, waitTimeout, "a read of each library on the replica", func(ctx context.Context) error {
+		for len(missing) > 0 {
+			line, err := redis.String(redis.ReceiveContext(monitor, ctx))
+			if err != nil {
+				return fmt.Errorf("%v have not read: %w", missing, err)
+			}
+			missing = slices.DeleteFunc(missing, func(library string) bool {
+				return strings.HasSuffix(strings.ToLower(line), `"get" "`+library+`"`)
+			})
+		}
+		return nil
+	})
 }
 
 // TestLossOfAllWitnesses checks that running clients keep the primary, and follow it again after the

@@ -134,6 +134,7 @@ var comparedCommands = []string{
 	"PING", "ping hello", "PING a b", "ROLE", "GET key", "INFO nothing",
 	"HELLO", "HELLO 4", "HELLO x", "HELLO 2 OTHER", "AUTH a b c", "AUTH default anything", "AUTH app wrong",
 	"CLIENT GETNAME", `CLIENT SETNAME "a b"`, "CLIENT SETNAME app", "CLIENT GETNAME", "CLIENT OTHER",
+	"CLIENT TRACKING ON OPTIN", "CLIENT NO-EVICT ON",
 	"SENTINEL", "SENTINEL other", "SENTINEL master", "SENTINEL myid", "SENTINEL masters",
 	"sentinel GET-MASTER-ADDR-BY-NAME mymaster", "SENTINEL get-master-addr-by-name other",
 	"SENTINEL master mymaster", "SENTINEL master other", "SENTINEL replicas mymaster", "SENTINEL slaves mymaster",

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
 const [file, library] = process.argv.slice(2);
-const { user: username, password, ca, ...settings } = JSON.parse(readFileSync(file));
+const { user: username, password, ca, reads_replica: readsReplica, ...settings } = JSON.parse(readFileSync(file));
 const sentinels = settings.sentinels.map((address) => {
   const [host, port] = address.split(":");
   return { host, port: Number(port) };
@@ -15,6 +15,7 @@ async function connectIoredis() {
   const { Redis } = await import("ioredis");
   return new Redis({
     name: "mymaster",
+    role: readsReplica ? "slave" : "master",
     sentinels,
     sentinelUsername: username,
     sentinelPassword: password,
@@ -31,6 +32,7 @@ async function connectNodeRedis() {
   const options = { pingInterval: 1000, socket: { connectTimeout: 2000, socketTimeout: 3000, tls: Boolean(ca), ca } };
   return createSentinel({
     name: "mymaster",
+    replicaPoolSize: readsReplica ? 1 : 0,
     sentinelRootNodes: sentinels,
     sentinelClientOptions: { ...options, username, password },
     nodeClientOptions: options,
@@ -39,5 +41,5 @@ async function connectNodeRedis() {
 
 const client = await (library === "ioredis" ? connectIoredis() : connectNodeRedis());
 for (;;) {
-  await Promise.all([client.incr(library).catch(report), sleep(20)]);
+  await Promise.all([client[readsReplica ? "get" : "incr"](library).catch(report), sleep(20)]);
 }

@@ -13,10 +13,11 @@ if "ca" in settings:
     options.update(ssl=True, ssl_ca_data=settings["ca"])
 login = {"username": settings.get("user"), "password": settings.get("password")}
 addresses = [(host, int(port)) for host, port in (address.split(":") for address in settings["sentinels"])]
-client = redis.Sentinel(addresses, sentinel_kwargs=options | login, **options).master_for("mymaster")
+sentinel = redis.Sentinel(addresses, sentinel_kwargs=options | login, **options)
+command = sentinel.slave_for("mymaster").get if settings.get("reads_replica") else sentinel.master_for("mymaster").incr
 while True:
     try:
-        client.incr("redis-py")
+        command("redis-py")
     except redis.RedisError as error:
         print(time.strftime("%X"), repr(error), file=sys.stderr)
     time.sleep(0.02)
