@@ -200,10 +200,11 @@ var changeEffects = map[string]string{
 		"routes",
 	"bgp.dns_anycast": "the witnesses announce these addresses. DNS clients can no longer reach a removed address",
 
-	"+routers":     "the witnesses connect to this router, and announce their routes to it",
-	"-routers":     "the BGP sessions end, and this router no longer receives routes from the witnesses",
-	"routers":      "the BGP sessions with this router may restart, which can interrupt its routes",
-	"routers.site": "this setting is used only to find single points of failure",
+	"+routers": "the witnesses connect to this router, and announce their routes to it",
+	"-routers": "the BGP sessions end, and this router no longer receives routes from the witnesses",
+	"routers":  "the BGP sessions with this router may restart, which can interrupt its routes",
+	"routers.site": "this setting is used to find single points of failure, and to decide which witnesses " +
+		"must be able to reach the service addresses. The BGP sessions do not change",
 
 	"+witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
 	"-witnesses": "the witness stays in the witness cluster. " +

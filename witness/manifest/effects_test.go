@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 )
 
@@ -39,4 +40,8 @@ func TestEveryChangeHasAnEffect(t *testing.T) {
 	if seen < 100 {
 		t.Errorf("only %d values seen", seen)
 	}
+}
+
+func TestEffectOfRouterSiteNamesBothUses(t *testing.T) {
+	must.Contain(t, describeEffect(Changed, "routers.site"), "single points of failure", "service addresses")
 }

@@ -174,6 +174,12 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 		result.Failure = api.FailureWrongServer
 		return result
 	}
+	if errors.Is(lastErr, errNoCredentials) {
+		return newAddressResult(api.AddressNotVerified, nil,
+			"the address responds at port %s, but no credentials are configured to identify the server. "+
+				"Redis requires a password. Add an entry with `driver: redis`, `cluster: %s` and a password "+
+				"to `endpoints` (see docs/guides/measuring.md)", p.port, p.cluster.Name)
+	}
 	fix := "To identify it, configure an endpoint or a health check with the database's credentials"
 	if p.cluster.Traits().PatroniAPI {
 		fix = "To identify it, make Patroni's REST API listen on this address, " +

@@ -22,6 +22,9 @@ import (
 // maxPatroniResponse is in bytes.
 const maxPatroniResponse = 1 << 20
 
+// errNoCredentials means that a server has refused a login for which no credentials are configured.
+var errNoCredentials = errors.New("the server requires credentials, but none are configured")
+
 // defaultPorts has the drivers that can identify a server. Checks and endpoints use the same names.
 var defaultPorts = map[string]uint16{
 	recovery.DriverPostgres: 5432, recovery.DriverMariaDB: 3306, recovery.DriverRedis: 6379,
@@ -159,6 +162,9 @@ func (p *addressProbe) queryDatabase(ctx context.Context, login *databaseLogin, 
 		return synthetic.Identity{}, err
 	}
 	identity, err := identify(ctx, raw)
+	if login.scope == "" && errors.Is(err, synthetic.ErrSetup) {
+		return synthetic.Identity{}, errNoCredentials
+	}
 	if err != nil {
 		err = errors.New(maskSecrets(err.Error(), settings))
 	}

@@ -67,6 +67,9 @@ type report struct {
 
 	receivedAt time.Time
 	routes     map[netip.Addr]api.AnnouncedRoute // routes is an index of Speaker.Routes.
+	// requestState is the state of this witness when it requested the report. settledState is the
+	// requestState of the previous report, so the speaker has had time to announce its routes.
+	requestState, settledState *witness.State
 }
 
 // isConfigured reports whether there is anything to monitor.
@@ -154,6 +157,7 @@ func (m *Monitor) fetchReport(ctx context.Context, name string, req request, tim
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	raw, _ := json.Marshal(req) // A request has only strings, so encoding cannot fail.
+	state := m.Node.State()
 	raw, err := m.Node.Call(ctx, name, RPCMethod, raw)
 	r := &report{receivedAt: time.Now(), routes: map[netip.Addr]api.AnnouncedRoute{}}
 	if err != nil || json.Unmarshal(raw, r) != nil {
@@ -166,6 +170,10 @@ func (m *Monitor) fetchReport(ctx context.Context, name string, req request, tim
 	defer m.mu.Unlock()
 	if m.reports == nil {
 		m.reports = map[string]*report{}
+	}
+	r.requestState, r.settledState = state, state
+	if previous := m.reports[name]; previous != nil {
+		r.settledState = previous.requestState
 	}
 	m.reports[name] = r
 }

@@ -215,3 +215,40 @@ func TestCheckNowReturnsOnlyNewResults(t *testing.T) {
 		must.Equal(t, address.Checks[1].Result, api.AddressUnknown)
 	})
 }
+
+func TestReportFromBeforeRouteChangeIsNotStale(t *testing.T) {
+	for faults, want := range map[string]string{"": api.RouteCurrent, "w2-stale": api.RouteStale} {
+		runFixture(t, "", func(t *testing.T, f *fixture) {
+			describe := func() string {
+				return f.w1.Status(f.node.View(), includeAll).Addresses[0].Announcements[1].State
+			}
+			f.runWith("", 5*time.Second)
+			time.Sleep(time.Second / 4)
+			must.Equal(t, describe(), api.RouteCurrent)
+			f.node.Must(t, witness.Configure{Config: withNewHostAddresses(f.node.State().Config)})
+			must.Equal(t, describe(), api.RouteUnknown)
+			f.runWith("w2-stale", time.Second) // The first new report arrives before w2 has the route.
+			must.Equal(t, describe(), api.RouteUnknown)
+			f.runWith(faults, time.Second)
+			must.Equal(t, describe(), want)
+		})
+	}
+}
+
+// withNewHostAddresses returns a configuration that changes the next hop of every route.
+func withNewHostAddresses(current *witness.Config) witness.Config {
+	cfg := *current
+	cfg.Hosts = slices.Clone(cfg.Hosts)
+	for i := range cfg.Hosts {
+		cfg.Hosts[i].Addresses = []string{fmt.Sprint("10.77.0.", i+1)}
+	}
+	return cfg
+}
+
+func TestMissingAddressIsTheFirstLikelyCause(t *testing.T) {
+	runFixture(t, "address", func(t *testing.T, f *fixture) {
+		f.runWith("address", 5*time.Second)
+		steps := f.w1.Status(f.node.View(), includeAll).Addresses[0].NextSteps
+		must.Contain(t, steps[0].Text, "The host of pg1", "ip address add 10.100.0.10 dev lo", "permanent")
+	})
+}

@@ -149,6 +149,9 @@ func (o *observation) listAnnouncements(
 			out[i].State = api.RouteMissing
 			continue
 		}
+		if expected != nil && route.MED > expected.MED() && r.mayPredateRoute(address, route.MED) {
+			continue
+		}
 		out[i].NextHop = route.NextHop
 		out[i].MED = route.MED
 		switch {
@@ -163,6 +166,13 @@ func (o *observation) listAnnouncements(
 		}
 	}
 	return out
+}
+
+// mayPredateRoute reports whether the report may be older than the replacement of the route with
+// the given MED. Such a report does not show what the speaker announces now.
+func (r *report) mayPredateRoute(address netip.Addr, med uint32) bool {
+	settled, exists := r.settledState.Routing.Route(address)
+	return !exists || med <= settled.MED()
 }
 
 // describeAddress returns the status of a service address.
@@ -269,15 +279,18 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 	case !isAnnounced:
 		add("No witness reports that it announces the route to the current primary. Restore the BGP sessions.")
 	default:
+		// This cause comes first, because it is the likeliest one after a change of the primary.
+		if failure == api.FailureNoResponse {
+			add("The host of %s may lack the address. Run `ip address add %s dev lo` on every host of the cluster. "+
+				"Also add the address to each host's permanent network configuration, or a reboot removes it.",
+				a.Member, a.Address)
+		}
 		add("A router may be unable to resolve the next hop %s, and then ignores the route. If the primary is "+
 			"behind another router, set `ebgp-multihop` (FRR) or `multihop` (BIRD), and add a route to the next hop.",
 			a.NextHop)
 		add("A router may lack an import policy that accepts %s. Add the address to its prefix list or filter.",
 			a.Address)
-		if failure == api.FailureNoResponse {
-			add("The host of %s may lack the address. Run `ip address add %s dev lo` on every host of the cluster.",
-				a.Member, a.Address)
-		} else {
+		if failure != api.FailureNoResponse {
 			add("A router may prefer another route to %s. Remove any static route, and any policy that changes "+
 				"the MED.", a.Address)
 		}
