@@ -11,7 +11,7 @@ routers:
   addresses: [10.0.2.1, "2001:db8:2::1"]
   settings: {password: CHANGE-ME}
 zones:
-- name: db.example.com
+- name: db.example.org
   ns:
   - {name: ns, address: 10.100.0.53}
   - {name: ns, address: "2001:db8:100::53"}

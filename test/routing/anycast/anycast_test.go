@@ -20,7 +20,7 @@ func TestWitnessesLeaveAndReturn(t *testing.T) {
 	all := f.witnesses.Nodes
 	f.waitGroup(t, all...)
 	router := f.network.Routers[0]
-	waitOutput(t, router.Client, "dig +short @"+routerlab.AnycastIPv4+" ns1.db.example.com", "10.0.1.11")
+	waitOutput(t, router.Client, "dig +short @"+routerlab.AnycastIPv4+" ns1.db.example.org", "10.0.1.11")
 
 	sendARP := func(address string) error {
 		_, err := router.Host.TryRun(t.Context(), "arping", "-c1", "-w1", "-Ieth0", address)

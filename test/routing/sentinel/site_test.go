@@ -144,9 +144,10 @@ func (s *site) startPair() {
 			r.host.Name(), []string{"north", "south"}[i], r.host.IP(), name)
 		s.pair[i] = r
 	}
+	// The hosts and devices of the test environment replace those of the example.
+	_, clusters, _ := strings.Cut(lab.ReadExample(t, "client-routing/quorate-sentinel.yaml"), "\nclusters:\n")
 	s.witnesses.Apply(t, "sites: [{name: north}, {name: south}, {name: west}]\n"+hosts+devices+
-		lab.ReadExample(t, "client-routing/quorate-sentinel.yaml")+
-		"  ttl: 6s\n  fence_window: 1s\n  power_on: manual\n")
+		"clusters:\n"+clusters+"  ttl: 6s\n  fence_window: 1s\n  power_on: manual\n")
 	admin := s.witnesses.Admin
 	for _, r := range s.pair {
 		lab.WriteFile(t, r.dir, "agent.yaml", fmt.Sprintf(`witnesses: [%s]
