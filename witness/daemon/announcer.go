@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ func (p *components) openAnnouncer() error {
 	p.announcer = &announce.Announcer{
 		Node:            p.node,
 		WitnessCluster:  p.cfg.Cluster,
+		Witnesses:       p.node.listWitnessAddresses,
 		ContactAge:      p.node.ContactAge,
 		InService:       func() bool { return p.node.InService() && !p.node.wasRemoved() },
 		DecryptSettings: p.secrets.DecryptSettings,
@@ -24,6 +26,15 @@ func (p *components) openAnnouncer() error {
 		p.announcer.DNS = p.dns
 	}
 	return nil
+}
+
+// listWitnessAddresses returns all witnesses with the IP addresses of their peer ports.
+func (b *backend) listWitnessAddresses() (out []announce.Witness) {
+	for _, w := range b.Witnesses() {
+		peer, _ := netip.ParseAddrPort(w.PeerAddr) // A host name results in the zero value.
+		out = append(out, announce.Witness{Name: w.Name, Address: peer.Addr().Unmap()})
+	}
+	return out
 }
 
 // wasRemoved reports whether this witness knows that it was removed from the witness cluster. The

@@ -41,6 +41,7 @@ type Config struct {
 	Routers  []RouterSpec
 	Clusters []cluster.ClusterSpec
 	Hosts    []host.Host
+	Devices  []host.Device
 	// Witnesses has the names in the section `witnesses`.
 	Witnesses []string
 	// NameServers has the addresses of the name servers of all zones.
@@ -69,6 +70,11 @@ func Validate(v *host.Validator, config Config, kinds cluster.Kinds) {
 	}
 	for i := range config.Hosts {
 		check.recordUses(config.Hosts[i].Addresses, fmt.Sprintf("an address of host %q", config.Hosts[i].Name))
+	}
+	// A route to the address of a fence device would block every failover that needs the device.
+	for i := range config.Devices {
+		device := &config.Devices[i]
+		check.recordUses(listDeviceHosts(device), fmt.Sprintf("the address of fence device %q", device.Name))
 	}
 	check.checkAnycast()
 	// An anycast address is meant to be the address of a name server, so only service addresses conflict.

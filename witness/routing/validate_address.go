@@ -3,8 +3,11 @@ package routing
 import (
 	"fmt"
 	"net/netip"
+	"net/url"
+	"strings"
 
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 func (v validator) checkAnycast() {
@@ -70,6 +73,21 @@ func (v validator) checkNextHops(path string, address netip.Addr, spec *cluster.
 				address, h.Name, familyOf(address))
 		}
 	}
+}
+
+// listDeviceHosts returns the host names and IP addresses at which a fence device is reached.
+func listDeviceHosts(device *host.Device) (hosts []string) {
+	endpoints := device.Settings["url"] + " " + device.Settings["address"]
+	for endpoint := range strings.FieldsSeq(strings.ReplaceAll(endpoints, ",", " ")) {
+		hosts = append(hosts, endpoint) // An IPv6 address without a port needs no brackets.
+		if !strings.Contains(endpoint, "//") {
+			endpoint = "//" + endpoint
+		}
+		if parsed, err := url.Parse(endpoint); err == nil {
+			hosts = append(hosts, parsed.Hostname())
+		}
+	}
+	return hosts
 }
 
 // recordUses records the use of addresses that another section validates.

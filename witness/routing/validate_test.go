@@ -163,3 +163,15 @@ func TestRouterPasswordIsASecret(t *testing.T) {
 	cfg.Routers[0].Settings["password"] = "sealed:v1:" + strings.Repeat("x", 150)
 	must.Equal(t, len(cfg.Validate(nil)), 0)
 }
+
+func TestAddressOfAFenceDeviceIsRejected(t *testing.T) {
+	for _, settings := range []string{
+		`url: "https://192.0.2.10"`,
+		`url: "https://10.0.9.1:8006, https://[2001:db8:1::10]:8006/"`,
+		`address: "192.0.2.53:623"`,
+		`address: "2001:db8:1::10"`,
+	} {
+		_, errs := loadEdited("hosts:", "devices: [{name: bmc, driver: redfish, settings: {"+settings+"}}]\nhosts:")
+		must.Contain(t, fmt.Sprint(errs), `already the address of fence device "bmc"`)
+	}
+}

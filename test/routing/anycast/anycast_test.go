@@ -84,9 +84,15 @@ func TestBestWitnessesAnswerWithoutQuorum(t *testing.T) {
 func TestWitnessWithoutCapability(t *testing.T) {
 	startLongTest(t)
 	f := newFixture(t, routerlab.RouterAS, map[string][]string{"w1": {"setpriv", "--bounding-set", "-net_admin"}})
-	f.applyExample(t)
 	w := f.witnesses.Nodes
+	w[2].Host.Run(t, "sh", "-c", "ip address add 10.100.0.53/32 dev lo scope host")
+	f.applyExample(t)
 	f.waitGroup(t, w[1], w[2])
+	// A witness changes the ARP settings only for an address that it has added itself.
+	const readARPSettings = "echo $(sysctl -n net.ipv4.conf.eth0.arp_ignore net.ipv4.conf.eth0.arp_announce)"
+	waitOutput(t, w[1].Host, readARPSettings, "3 2")
+	waitLog(t, w[2], "may answer ARP requests")
+	waitOutput(t, w[2].Host, readARPSettings, "0 0")
 	waitLog(t, w[0], "CAP_NET_ADMIN", "may answer ARP requests")
 	for _, command := range []string{
 		"ip address add 10.100.0.53/32 dev lo scope host",
@@ -101,6 +107,7 @@ func TestWitnessWithoutCapability(t *testing.T) {
 	f.waitNextHops(t, anycastAddresses)
 	waitOutput(t, w[1].Host, "echo count=$(ip address show dev lo | grep -c '53/')", "count=0")
 	waitOutput(t, w[0].Host, "echo count=$(ip address show dev lo | grep -c '53/')", "count=2")
+	waitOutput(t, w[1].Host, readARPSettings, "0 0")
 }
 
 // TestRemovedWitnessLeaves checks that a removed witness, which keeps running, no longer gets queries

@@ -29,12 +29,21 @@ type DNSServer interface {
 	CheckAddress(ctx context.Context, address netip.Addr) error
 }
 
+// Witness is one witness of the witness cluster.
+type Witness struct {
+	Name string
+	// Address is the IP address of its peer port, or the zero value if a host name is configured.
+	Address netip.Addr
+}
+
 // Announcer runs witness-bgp while this witness has routers. Without routers, it only waits for
 // changes of the state.
 type Announcer struct {
 	Node witness.Node
 	// WitnessCluster is the name of the witness cluster.
 	WitnessCluster string
+	// Witnesses returns all witnesses, sorted by name.
+	Witnesses func() []Witness
 	// ContactAge returns how long this witness has had no contact with a quorum.
 	ContactAge func() time.Duration
 	// InService reports whether the state of this witness may be used.

@@ -1,6 +1,7 @@
 package announce
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,8 +17,12 @@ import (
 	"github.com/quorate/quorate/witness/routing/bgpproto"
 )
 
-// stopTimeout is how long the child may take to close its sessions.
-const stopTimeout = 2 * time.Second
+const (
+	// stopTimeout is how long the child may take to close its sessions.
+	stopTimeout = 2 * time.Second
+	// maxMessageBytes keeps a faulty child from using up the memory of the witness.
+	maxMessageBytes = 1 << 20
+)
 
 var errHung = newChildError("stopped responding and was killed. It restarts automatically")
 
@@ -37,6 +42,9 @@ type child struct {
 	// pending is the state that has not been written yet. A newer state replaces it.
 	pending    atomic.Pointer[bgpproto.State]
 	hasRequest chan struct{} // Closing hasRequest closes the input of the process.
+	// openRequests counts the requests without a report. A child that sends more reports is killed,
+	// so that it cannot keep the witness busy.
+	openRequests atomic.Int64
 
 	report atomic.Pointer[bgpproto.Report] // report is the latest report that has not been collected.
 	wake   chan<- struct{}
@@ -114,9 +122,9 @@ func (c *child) runProcess(path string) (err error) {
 // exchangeMessages checks the greeting, starts to write requests, and reads the reports. It returns
 // nil when the output ends, and an error if the output is invalid.
 func (c *child) exchangeMessages(path string, input io.WriteCloser, output io.Reader) error {
-	decoder := json.NewDecoder(output)
+	reader := bufio.NewReaderSize(output, maxMessageBytes)
 	var greeting bgpproto.Greeting
-	if err := decoder.Decode(&greeting); isEndOfOutput(err) {
+	if err := readMessage(reader, &greeting); errors.Is(err, io.EOF) {
 		return nil
 	} else if err != nil || greeting.Protocol != bgpproto.Version {
 		return newChildError("has an incompatible version (%.40q). "+
@@ -126,9 +134,9 @@ func (c *child) exchangeMessages(path string, input io.WriteCloser, output io.Re
 	panics.Go(func() { c.writeRequests(input) })
 	for {
 		report := &bgpproto.Report{}
-		if err := decoder.Decode(report); isEndOfOutput(err) {
+		if err := readMessage(reader, report); errors.Is(err, io.EOF) {
 			return nil
-		} else if err != nil {
+		} else if err != nil || c.openRequests.Add(-1) < 0 {
 			return newChildError("sent an invalid report and was killed. Report this as a bug")
 		}
 		c.report.Store(report)
@@ -136,8 +144,13 @@ func (c *child) exchangeMessages(path string, input io.WriteCloser, output io.Re
 	}
 }
 
-func isEndOfOutput(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+// readMessage decodes the next line, which must fit into the buffer of the reader.
+func readMessage(reader *bufio.Reader, message any) error {
+	line, err := reader.ReadSlice('\n')
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(line, message)
 }
 
 func (c *child) writeRequests(input io.WriteCloser) {
@@ -149,6 +162,7 @@ func (c *child) writeRequests(input io.WriteCloser) {
 			if !isOpen {
 				return
 			}
+			c.openRequests.Add(1)
 			// A write fails only if the process has exited, which runProcess reports.
 			_ = encoder.Encode(bgpproto.Request{State: c.pending.Swap(nil)})
 		case <-c.alive.Done():

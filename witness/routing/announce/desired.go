@@ -2,6 +2,7 @@ package announce
 
 import (
 	"crypto/sha256"
+	"fmt"
 	"iter"
 	"net/netip"
 	"slices"
@@ -12,10 +13,14 @@ import (
 	"github.com/quorate/quorate/witness/routing/bgpproto"
 )
 
+// restartInterval separates the restarts of two witnesses' sessions after a change of the timers.
+const restartInterval = 5 * time.Second
+
 // input is everything that determines the announcements of one witness.
 type input struct {
 	witnessCluster string
 	witness        string
+	witnesses      []Witness
 	bgp            *routing.BGPSpec
 	routers        []routing.RouterSpec
 	routes         iter.Seq[routing.Route]
@@ -41,6 +46,8 @@ type condition struct {
 type announcements struct {
 	state  bgpproto.State
 	routes []api.AnnouncedRoute
+	// problems has a message for each address that must not be announced.
+	problems []string
 }
 
 // desiredAnnouncements returns the sessions and routes of one witness. It is deterministic.
@@ -55,18 +62,20 @@ func desiredAnnouncements(in *input) *announcements {
 			hasFamily[address.BitLen()] = true
 		}
 	}
+	isSelf := func(w Witness) bool { return w.Name == in.witness }
+	out.state.RestartDelay = restartInterval * time.Duration(max(0, slices.IndexFunc(in.witnesses, isSelf)))
 	if in.bgp.WithoutQuorum == routing.WithoutQuorumWithdraw {
 		out.state.WithdrawAfter = in.quorumTimeout
 	}
 	if !in.condition.withdrawsServiceRoutes(in.bgp) {
 		for route := range in.routes {
-			if hasFamily[route.Address.BitLen()] {
+			if out.admitAddress(route.Address, in.witnesses) && hasFamily[route.Address.BitLen()] {
 				out.addServiceRoute(route)
 			}
 		}
 	}
 	for _, address := range anycast {
-		if hasFamily[address.BitLen()] {
+		if out.admitAddress(address, in.witnesses) && hasFamily[address.BitLen()] {
 			out.addAnycastRoute(address, in.condition.anycastRank(in.answering[address]))
 		}
 	}
@@ -113,6 +122,30 @@ func (c condition) anycastRank(isAnswering bool) bgpproto.AnycastRank {
 		return bgpproto.RankNoQuorum
 	}
 	return bgpproto.RankCurrent
+}
+
+// admitAddress reports whether an address may be announced, and records a problem otherwise.
+//
+// A route to the address of a witness would divert its Raft traffic. The witnesses could lose their
+// quorum, without which the configuration cannot be corrected. The validation cannot prevent this,
+// because the addresses of the witnesses are not part of the configuration.
+func (a *announcements) admitAddress(address netip.Addr, witnesses []Witness) bool {
+	i := slices.IndexFunc(witnesses, func(w Witness) bool { return w.Address == address })
+	if i >= 0 {
+		a.problems = append(a.problems, fmt.Sprintf("%s is not announced. It is the address of witness %s, "+
+			"which would become unreachable. Choose an address that has no other use.", address, witnesses[i].Name))
+	}
+	return i < 0
+}
+
+// listAnycastAddresses returns the anycast addresses that are announced.
+func (a *announcements) listAnycastAddresses() (addresses []netip.Addr) {
+	for _, route := range a.state.Routes {
+		if route.Anycast {
+			addresses = append(addresses, route.Address)
+		}
+	}
+	return addresses
 }
 
 func (a *announcements) addServiceRoute(route routing.Route) {

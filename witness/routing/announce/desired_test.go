@@ -72,6 +72,10 @@ func TestDesiredRoutes(t *testing.T) {
 		"withdraw, electing":  {withdrawIn(electing), []string{primary, noPrimary, noQuorum}},
 		"out of service":      {func(in *input) { in.condition.isOutOfService = true }, []string{notAnswering}},
 		"DNS is down":         {func(in *input) { in.answering = nil }, []string{primary, noPrimary, notAnswering}},
+		"addresses of witnesses": {
+			func(in *input) { in.witnesses = []Witness{{"w1", ip("192.0.2.53")}, {"w2", ip("192.0.2.10")}} },
+			[]string{noPrimary},
+		},
 		"only IPv6": {
 			func(in *input) { in.routers[0].Addresses = []string{"2001:db8::1"} }, []string{noPrimary},
 		},
@@ -109,6 +113,15 @@ func TestDesiredSettings(t *testing.T) {
 	state = desiredAnnouncements(in).state
 	must.Equal(t, state.WithdrawAfter, in.quorumTimeout)
 	must.Equal(t, state.Settings.RestartTimeIPv6, 0)
+}
+
+func TestWitnessesRestartSessionsInTurn(t *testing.T) {
+	in := newInput()
+	in.witnesses = []Witness{{Name: "w1"}, {Name: "w2"}, {Name: "w3"}}
+	for i, w := range in.witnesses {
+		in.witness = w.Name
+		must.Equal(t, desiredAnnouncements(in).state.RestartDelay, time.Duration(i)*restartInterval)
+	}
 }
 
 func TestRouterIDsDiffer(t *testing.T) {

@@ -32,6 +32,7 @@ func (s *supervisor) publishStatus() {
 		problems = append(problems, messageNoQuorum)
 	}
 	problems = append(problems, s.passwordProblems...)
+	problems = append(problems, s.desired.problems...)
 	var sessions []bgpproto.SessionReport
 	if s.report != nil {
 		problems = append(problems, s.report.Problems...)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
@@ -39,6 +40,7 @@ type supervisor struct {
 
 	// These are the inputs from which desired was derived.
 	config           *witness.Config
+	witnesses        []Witness
 	routesVersion    uint64
 	condition        condition
 	answering        map[netip.Addr]bool
@@ -120,7 +122,10 @@ func (s *supervisor) updateDesired(ctx context.Context, state *witness.State) {
 		passwords := s.decryptPasswords()
 		isChanged = isChanged || !maps.Equal(passwords, s.passwords)
 		s.passwords = passwords
-		s.anycast.setAddresses(ctx, s.listOwnAnycastAddresses())
+	}
+	if witnesses := s.Witnesses(); !slices.Equal(witnesses, s.witnesses) {
+		s.witnesses = witnesses
+		isChanged = true
 	}
 	age := s.ContactAge()
 	current := condition{
@@ -138,6 +143,7 @@ func (s *supervisor) updateDesired(ctx context.Context, state *witness.State) {
 	s.desired = desiredAnnouncements(&input{
 		witnessCluster: s.WitnessCluster,
 		witness:        s.Node.Name(),
+		witnesses:      s.witnesses,
 		bgp:            &s.config.BGP,
 		routers:        s.config.Routers,
 		routes:         state.Routing.Routes(),
@@ -146,6 +152,7 @@ func (s *supervisor) updateDesired(ctx context.Context, state *witness.State) {
 		condition:      current,
 		answering:      answering,
 	})
+	s.anycast.setAddresses(ctx, s.desired.listAnycastAddresses())
 	s.serial++
 	s.desired.state.Serial = s.serial
 	if s.child != nil {
@@ -178,19 +185,6 @@ func (s *supervisor) decryptPasswords() map[string]string {
 			router.Name, err))
 	}
 	return passwords
-}
-
-// listOwnAnycastAddresses returns the anycast addresses for whose family this witness has a router.
-func (s *supervisor) listOwnAnycastAddresses() (addresses []netip.Addr) {
-	for _, address := range parseAddresses(s.config.BGP.DNSAnycast) {
-		for _, routerAddress := range ownSessions(s.config.Routers, s.Node.Name()) {
-			if routerAddress.Is4() == address.Is4() {
-				addresses = append(addresses, address)
-				break
-			}
-		}
-	}
-	return addresses
 }
 
 // collectReport takes the child's latest report, if there is a new one.

@@ -58,6 +58,7 @@ func newFixture(t *testing.T) *fixture {
 	f.node.SetUpPatroni(t, cluster.FastFailoverOff)
 	f.Announcer = &Announcer{
 		Node:       f.node,
+		Witnesses:  func() []Witness { return nil },
 		ContactAge: func() time.Duration { return 0 },
 		InService:  func() bool { return !f.isOutOfService.Load() },
 		DecryptSettings: func(_ string, settings map[string]string) (map[string]string, error) {
@@ -200,4 +201,28 @@ func TestCrashedOrHungChildIsReplaced(t *testing.T) {
 		must.Equal(t, syscall.Kill(pid, 0), error(syscall.ESRCH))
 	}
 	f.waitNextHop(t, "10.0.0.1")
+}
+
+func TestFloodingChildIsKilled(t *testing.T) {
+	for name, command := range map[string]string{
+		"endless reports": `exec yes '{}'`,
+		"a long report":   `printf '{"problems": ["'; head -c 2000000 /dev/zero | tr '\0' a; exec cat >/dev/null`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.installProgram(t, fmt.Sprintf(`echo '{"protocol": %d}'; %s`, bgpproto.Version, command))
+			f.configureRouter(t, true)
+			memlog.Go(t, f.Run)
+			f.waitError(t, "sent an invalid report")
+		})
+	}
+}
+
+func TestAddressOfAWitnessIsReported(t *testing.T) {
+	f := newFixture(t)
+	f.Witnesses = func() []Witness { return []Witness{{"w2", ip("192.0.2.10")}} }
+	f.installSpeaker(t)
+	f.configureRouter(t, true)
+	memlog.Go(t, f.Run)
+	f.waitError(t, "192.0.2.10 is not announced. It is the address of witness w2")
 }

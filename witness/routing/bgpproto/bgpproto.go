@@ -53,9 +53,12 @@ type State struct {
 	// WithdrawAfter is the time without a request after which the child withdraws the routes to the
 	// service addresses. If it is 0, the child keeps them.
 	WithdrawAfter time.Duration `json:"withdraw_after,omitempty"`
+	// RestartDelay is how long a session without graceful restart keeps its timers after they have
+	// changed. It differs between the witnesses, so that a router always has a route from one of them.
+	RestartDelay time.Duration `json:"restart_delay,omitempty"`
 }
 
-// Settings apply to all sessions. A change restarts the sessions gracefully.
+// Settings apply to all sessions. A change restarts the sessions that it affects.
 type Settings struct {
 	LocalAS  uint32        `json:"local_as"`
 	RouterID netip.Addr    `json:"router_id"`

@@ -22,24 +22,43 @@ const (
 	arpAnnounceOwnAddress = 2
 )
 
+// arpSetting is the value of one sysctl of one interface.
+type arpSetting struct {
+	link  net.Interface
+	name  string
+	id    int
+	value uint32
+}
+
 // restrictARP keeps the machine from using an anycast address in ARP. By default, Linux answers on
 // every interface for all of its addresses, and so attracts the queries of a subnet even after the
 // witness has left the anycast group.
 //
 // restrictARP changes only settings that have their default, and only so far that other services are
-// not affected. hasWiderScope is true if the operator has added an anycast address without host scope.
-func restrictARP(hasWiderScope bool) (problems []string) {
+// not affected. mayChange is false if the operator manages all IPv4 anycast addresses, and with them
+// these settings. hasWiderScope is true if the operator has added an anycast address without host scope.
+func (h *Host) restrictARP(mayChange, hasWiderScope bool) (problems []string) {
 	interfaces, err := net.Interfaces()
+	require := func(setting arpSetting) error {
+		if !mayChange {
+			return fmt.Errorf("%s is 0 for %s", setting.name, setting.link.Name)
+		}
+		if err := setIPv4Setting(setting.link, setting.id, setting.value); err != nil {
+			return err
+		}
+		h.changedARP = append(h.changedARP, setting)
+		return nil
+	}
 	for _, link := range interfaces {
 		if link.Flags&net.FlagBroadcast == 0 {
 			continue
 		}
 		if readARPSetting(link, "arp_announce") == 0 {
-			err = errors.Join(err, setIPv4Setting(link, settingARPAnnounce, arpAnnounceOwnAddress))
+			err = errors.Join(err, require(arpSetting{link, "arp_announce", settingARPAnnounce, arpAnnounceOwnAddress}))
 		}
 		switch ignore := readARPSetting(link, "arp_ignore"); {
 		case ignore == 0 && !hasWiderScope:
-			err = errors.Join(err, setIPv4Setting(link, settingARPIgnore, arpIgnoreHostScope))
+			err = errors.Join(err, require(arpSetting{link, "arp_ignore", settingARPIgnore, arpIgnoreHostScope}))
 		case hasWiderScope && (ignore == 0 || ignore == arpIgnoreHostScope):
 			err = errors.Join(err, fmt.Errorf("arp_ignore is %d for %s", ignore, link.Name))
 		}
@@ -53,6 +72,16 @@ func restrictARP(hasWiderScope bool) (problems []string) {
 	return []string{fmt.Sprintf("This witness may answer ARP requests for the anycast addresses. "+
 		"Set the sysctls `net.ipv4.conf.all.arp_ignore=%d` and `net.ipv4.conf.all.arp_announce=%d` on its machine.\n%v",
 		arpIgnoreOtherInterfaces, arpAnnounceOwnAddress, err)}
+}
+
+// restoreARP undoes the changes of restrictARP, except where the operator has set another value since.
+func (h *Host) restoreARP() {
+	for _, setting := range h.changedARP {
+		if readSysctl("ipv4/conf/"+setting.link.Name+"/"+setting.name) == int(setting.value) {
+			_ = setIPv4Setting(setting.link, setting.id, 0) // The call fails if the interface no longer exists.
+		}
+	}
+	h.changedARP = nil
 }
 
 // readARPSetting returns the value that the kernel uses for an interface.

@@ -31,8 +31,9 @@ var loopback = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopbackIndex
 // Host manages addresses on the loopback interface, and unreachable routes. The zero value is ready
 // to use.
 type Host struct {
-	addresses map[netip.Addr]bool // addresses has the addresses that Sync has added.
-	routes    map[netip.Addr]bool // routes is nil until the routes of earlier processes have been read.
+	addresses  map[netip.Addr]bool // addresses has the addresses that Sync has added.
+	routes     map[netip.Addr]bool // routes is nil until the routes of earlier processes have been read.
+	changedARP []arpSetting        // changedARP has the settings that Sync has changed from 0.
 }
 
 // Sync makes the machine accept packets for the local addresses, and keeps it from forwarding packets
@@ -42,7 +43,7 @@ func (h *Host) Sync(local, rejected []netip.Addr) (problems []string) {
 	return append(h.syncAddresses(local), h.syncRoutes(rejected)...)
 }
 
-// Close removes the addresses and routes that Sync has added.
+// Close removes the addresses and routes that Sync has added, and restores the ARP settings.
 func (h *Host) Close() { h.Sync(nil, nil) }
 
 func (h *Host) syncAddresses(desired []netip.Addr) (problems []string) {
@@ -52,6 +53,9 @@ func (h *Host) syncAddresses(desired []netip.Addr) (problems []string) {
 		}
 	}
 	h.addresses = map[netip.Addr]bool{}
+	if !slices.ContainsFunc(desired, netip.Addr.Is4) {
+		h.restoreARP()
+	}
 	if len(desired) == 0 {
 		return nil
 	}
@@ -61,7 +65,11 @@ func (h *Host) syncAddresses(desired []netip.Addr) (problems []string) {
 			scope, isPermanent := permanent[address]
 			return address.Is4() && isPermanent && scope != unix.RT_SCOPE_HOST
 		})
-		problems = restrictARP(hasWiderScope)
+		addsAddress := slices.ContainsFunc(desired, func(address netip.Addr) bool {
+			_, isPermanent := permanent[address]
+			return address.Is4() && !isPermanent
+		})
+		problems = h.restrictARP(addsAddress, hasWiderScope)
 	}
 	for _, address := range desired {
 		if _, isPermanent := permanent[address]; isPermanent {

@@ -4,28 +4,26 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"strings"
-	"sync"
+	"sync/atomic"
 
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// sessionErrors maps the address of each router, as text, to the last error of its session.
-type sessionErrors struct{ sync.Map }
+// sessionError holds the last error of a session.
+type sessionError struct{ atomic.Value }
 
-func (e *sessionErrors) describe(address netip.Addr) string {
-	value, _ := e.Load(address.String())
-	text, _ := value.(string)
+func (e *sessionError) describe() string {
+	text, _ := e.Load().(string)
 	return text
 }
 
-// logHandler extracts the errors of the sessions from GoBGP's log, and discards everything else.
+// logHandler extracts the errors of a session from GoBGP's log, and discards everything else.
 // GoBGP's API does not report why a connection attempt failed, or why a session ended while graceful
 // restart is on.
 type logHandler struct {
-	errors  *sessionErrors
-	address string // address is the router whose session writes to this handler, or "".
+	lastError *sessionError
+	address   string // address is the router whose session writes to this handler, or "".
 }
 
 func (h logHandler) Enabled(context.Context, slog.Level) bool { return h.address != "" }
@@ -43,7 +41,7 @@ func (h logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (h logHandler) Handle(_ context.Context, record slog.Record) error {
 	if text := explainLogRecord(record); text != "" {
-		h.errors.Store(h.address, text)
+		h.lastError.Store(text)
 	}
 	return nil
 }
@@ -91,9 +89,6 @@ func explainConnectError(raw string) string {
 	case strings.Contains(raw, "protocol not available"):
 		return "This witness cannot use the session password. Its kernel lacks CONFIG_TCP_MD5SIG. " +
 			"Use another kernel, or a session without a password.\n" + raw
-	case strings.Contains(raw, "protocol not available"):
-		return "The witness cannot use a session password. Its kernel lacks CONFIG_TCP_MD5SIG. " +
-			"Use another kernel, or remove the password on both sides.\n" + raw
 	case strings.Contains(raw, "timeout"):
 		// The kernel drops segments with a wrong or missing signature without a response.
 		return "The router did not respond. " +

@@ -91,7 +91,8 @@ func (s *service) handleRequest(request bgpproto.Request) bgpproto.Report {
 	if request.State != nil {
 		s.state = request.State
 	}
-	if request.State != nil || s.isDegraded || s.applyError != nil {
+	isIncomplete := s.isDegraded || s.applyError != nil || s.speaker.hasDelayedRestart()
+	if request.State != nil || isIncomplete {
 		s.isDegraded = false
 		s.applyRoutes(s.state.Routes)
 		// The routers come first, because clients wait for them.
@@ -118,7 +119,7 @@ func (s *service) runPeriodicWork() {
 }
 
 func (s *service) applyRoutes(routes []bgpproto.Route) {
-	if s.applyError = s.speaker.reconcile(s.state.Settings, s.state.Sessions, routes); s.applyError == nil {
+	if s.applyError = s.speaker.reconcile(s.state, routes); s.applyError == nil {
 		s.appliedSerial = s.state.Serial
 	}
 }

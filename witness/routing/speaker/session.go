@@ -2,14 +2,13 @@ package speaker
 
 import (
 	"context"
-	"errors"
-	"fmt"
+	"log/slog"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/osrg/gobgp/v4/api"
+	"github.com/osrg/gobgp/v4/pkg/server"
 
 	"github.com/quorate/quorate/witness/routing/bgpproto"
 )
@@ -17,7 +16,7 @@ import (
 const (
 	// connectRetrySeconds is the least that GoBGP accepts. Its default is 120.
 	connectRetrySeconds = 2
-	// deferralSeconds limits how long a restarted speaker waits for all routers before it sends its
+	// deferralSeconds limits how long a restarted speaker waits for the router before it sends its
 	// routes. GoBGP makes its first connection attempt within 1 s.
 	deferralSeconds = 2
 	// maxIdleTime limits the pause after a failed session, which GoBGP doubles up to 120 s.
@@ -30,71 +29,117 @@ const (
 	overflowPause = 30 * time.Second
 )
 
-// removeSessionsExcept ends the sessions that are not in keep, or that differ there. The router
-// deletes the routes of such a session at once.
-func (s *speaker) removeSessionsExcept(keep []bgpproto.Session) error {
-	for address, session := range s.sessions {
-		if slices.Contains(keep, session) {
-			continue
-		}
-		err := s.server.DeletePeer(context.Background(), &api.DeletePeerRequest{Address: address.String()})
-		if err != nil {
-			return fmt.Errorf("cannot remove the session to %s: %w", address, err)
-		}
-		delete(s.sessions, address)
-		s.lastErrors.Delete(address.String())
-	}
-	return nil
+// sessionConfig has all settings whose change requires a new session.
+type sessionConfig struct {
+	bgpproto.Session
+	localAS     uint32
+	routerID    netip.Addr
+	holdTime    time.Duration
+	restartTime time.Duration // restartTime is 0 if graceful restart is off.
 }
 
-func (s *speaker) addSessions(sessions []bgpproto.Session) error {
-	var errs []error
-	isRestart := len(s.sessions) == 0
-	for _, session := range sessions {
-		if _, exists := s.sessions[session.Address]; exists {
-			continue
-		}
-		request := &api.AddPeerRequest{Peer: convertSession(session, s.settings, isRestart)}
-		if err := s.server.AddPeer(context.Background(), request); err != nil {
-			errs = append(errs, fmt.Errorf("cannot add the session to %s: %w", session.Address, err))
-			continue
-		}
-		s.sessions[session.Address] = session
-	}
-	return errors.Join(errs...)
-}
-
-// convertSession returns a session as GoBGP accepts it. isRestart is true if the router may still
-// have routes from an earlier process.
-func convertSession(session bgpproto.Session, settings bgpproto.Settings, isRestart bool) *api.Peer {
-	family := &api.Family{Afi: api.Family_AFI_IP, Safi: api.Family_SAFI_UNICAST}
-	restartTime := settings.RestartTimeIPv4
+func newSessionConfig(session bgpproto.Session, settings bgpproto.Settings) sessionConfig {
+	config := sessionConfig{session, settings.LocalAS, settings.RouterID, settings.HoldTime, settings.RestartTimeIPv4}
 	if session.Address.Is6() {
-		family.Afi = api.Family_AFI_IP6
-		restartTime = settings.RestartTimeIPv6
+		config.restartTime = settings.RestartTimeIPv6
 	}
-	isGraceful := restartTime > 0
+	return config
+}
+
+// session is the session to one address of a router. Each session has its own GoBGP server, because
+// GoBGP can restart only a whole server gracefully. No route can therefore pass between routers.
+type session struct {
+	config sessionConfig
+	server *server.BgpServer
+	routes map[netip.Addr]bgpproto.Route
+
+	lastError sessionError
+	// These times are zero unless the session is idle, or waits to restart with new timers.
+	idleSince     time.Time
+	outdatedSince time.Time
+}
+
+func startSession(config sessionConfig, routerPort uint32, routes []bgpproto.Route) (*session, error) {
+	s := &session{config: config, routes: map[netip.Addr]bgpproto.Route{}}
+	s.server = server.NewBgpServer(server.LoggerOption(slog.New(logHandler{lastError: &s.lastError}), nil))
+	go s.server.Serve() // Must not recover from a panic: witnessd restarts this process.
+	if err := s.configureServer(routerPort, routes); err != nil {
+		s.stop(true)
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *session) configureServer(routerPort uint32, routes []bgpproto.Route) error {
+	ctx := context.Background()
+	// The port -1 disables the listener, so the witness only opens outgoing connections.
+	global := &api.Global{Asn: s.config.localAS, RouterId: s.config.routerID.String(), ListenPort: -1}
+	if err := s.server.StartBgp(ctx, &api.StartBgpRequest{Global: global}); err != nil {
+		return err
+	}
+	// Without an import policy, a route from the router could replace the witness's own route. The
+	// policy also applies to the witness's own routes.
+	policy := &api.Policy{Name: "own-routes-only", Statements: []*api.Statement{{
+		Name:       "accept-own-routes",
+		Conditions: &api.Conditions{RouteType: api.Conditions_ROUTE_TYPE_LOCAL},
+		Actions:    &api.Actions{RouteAction: api.RouteAction_ROUTE_ACTION_ACCEPT},
+	}}}
+	if err := s.server.AddPolicy(ctx, &api.AddPolicyRequest{Policy: policy}); err != nil {
+		return err
+	}
+	err := s.server.SetPolicyAssignment(ctx, &api.SetPolicyAssignmentRequest{Assignment: &api.PolicyAssignment{
+		Name:          "global",
+		Direction:     api.PolicyDirection_POLICY_DIRECTION_IMPORT,
+		Policies:      []*api.Policy{policy},
+		DefaultAction: api.RouteAction_ROUTE_ACTION_REJECT,
+	}})
+	if err != nil {
+		return err
+	}
+	// The routes must exist before the session starts. A router deletes every retained route that the
+	// first update of a session does not contain (RFC 4724, section 4.2).
+	if err := s.syncRoutes(routes); err != nil {
+		return err
+	}
+	return s.server.AddPeer(ctx, &api.AddPeerRequest{Peer: convertSession(s.config, routerPort)})
+}
+
+// stop ends the session. The router keeps the routes if keepsRoutes is true and graceful restart is on.
+func (s *session) stop(keepsRoutes bool) {
+	// The call fails only if the server is not running.
+	_ = s.server.StopBgp(context.Background(), &api.StopBgpRequest{AllowGracefulRestart: keepsRoutes})
+	s.server.Stop() // StopBgp leaves a goroutine for BFD running.
+}
+
+// convertSession returns a session as GoBGP accepts it.
+func convertSession(config sessionConfig, routerPort uint32) *api.Peer {
+	family := &api.Family{Afi: api.Family_AFI_IP, Safi: api.Family_SAFI_UNICAST}
+	if config.Address.Is6() {
+		family.Afi = api.Family_AFI_IP6
+	}
+	isGraceful := config.restartTime > 0
 	return &api.Peer{
 		Conf: &api.PeerConf{
-			NeighborAddress: session.Address.String(),
-			PeerAsn:         session.AS,
-			AuthPassword:    session.Password,
+			NeighborAddress: config.Address.String(),
+			PeerAsn:         config.AS,
+			AuthPassword:    config.Password,
 		},
+		Transport: &api.Transport{RemotePort: routerPort},
 		Timers: &api.Timers{Config: &api.TimersConfig{
 			ConnectRetry:           connectRetrySeconds,
-			HoldTime:               uint64(settings.HoldTime / time.Second),
+			HoldTime:               uint64(config.holdTime / time.Second),
 			IdleHoldTimeAfterReset: 1,
 		}},
 		// The highest TTL suits direct sessions, multihop sessions and routers with TTL security.
-		EbgpMultihop: &api.EbgpMultihop{Enabled: session.AS != settings.LocalAS, MultihopTtl: 255},
+		EbgpMultihop: &api.EbgpMultihop{Enabled: config.AS != config.localAS, MultihopTtl: 255},
 		GracefulRestart: &api.GracefulRestart{
 			Enabled:     isGraceful,
-			RestartTime: uint32(restartTime / time.Second),
+			RestartTime: uint32(config.restartTime / time.Second),
 			// With this flag (RFC 8538), a router also keeps the routes after its hold timer expires.
 			NotificationEnabled: isGraceful,
 			// GoBGP sets the Forwarding State bit only with this flag. Without that bit, a router
 			// deletes the retained routes before it has received the new ones.
-			LocalRestarting: isGraceful && isRestart,
+			LocalRestarting: isGraceful,
 			DeferralTime:    deferralSeconds,
 		},
 		AfiSafis: []*api.AfiSafi{{
@@ -105,62 +150,50 @@ func convertSession(session bgpproto.Session, settings bgpproto.Settings, isRest
 	}
 }
 
-// listPeers returns GoBGP's status of each session.
-func (s *speaker) listPeers() map[netip.Addr]*api.Peer {
-	peers := map[netip.Addr]*api.Peer{}
-	if s.server == nil {
-		return peers
-	}
-	// The call fails only if the server is not running, and there are no sessions then.
-	_ = s.server.ListPeer(context.Background(), &api.ListPeerRequest{EnableAdvertised: true}, func(peer *api.Peer) {
-		if address, err := netip.ParseAddr(peer.GetConf().GetNeighborAddress()); err == nil {
-			peers[address] = peer
-		}
-	})
-	return peers
+// readPeer returns GoBGP's status of the session. Its getters also accept the result nil.
+func (s *session) readPeer(request *api.ListPeerRequest) (status *api.Peer) {
+	// The call fails only if the server is not running.
+	_ = s.server.ListPeer(context.Background(), request, func(peer *api.Peer) { status = peer })
+	return status
 }
 
-func (s *speaker) reportSessions() (reports []bgpproto.SessionReport) {
-	for address, peer := range s.listPeers() {
-		report := bgpproto.SessionReport{Address: address, State: bgpproto.StateIdle}
-		if state := peer.GetState().GetSessionState(); state != api.PeerState_SESSION_STATE_UNSPECIFIED {
-			report.State = strings.ToLower(strings.TrimPrefix(state.String(), "SESSION_STATE_"))
-		}
-		timers := peer.GetTimers().GetState()
-		if since := max(timers.GetUptime().GetSeconds(), timers.GetDowntime().GetSeconds()); since > 0 {
-			report.Since = time.Unix(since, 0).UTC()
-		}
-		report.LastError = s.lastErrors.describe(address)
-		for _, family := range peer.GetAfiSafis() {
-			report.Announced += int(family.GetState().GetAdvertised())
-		}
-		reports = append(reports, report)
+func (s *session) report() bgpproto.SessionReport {
+	peer := s.readPeer(&api.ListPeerRequest{EnableAdvertised: true})
+	report := bgpproto.SessionReport{Address: s.config.Address, State: bgpproto.StateIdle}
+	if state := peer.GetState().GetSessionState(); state != api.PeerState_SESSION_STATE_UNSPECIFIED {
+		report.State = strings.ToLower(strings.TrimPrefix(state.String(), "SESSION_STATE_"))
 	}
-	return reports
+	timers := peer.GetTimers().GetState()
+	if since := max(timers.GetUptime().GetSeconds(), timers.GetDowntime().GetSeconds()); since > 0 {
+		report.Since = time.Unix(since, 0).UTC()
+	}
+	report.LastError = s.lastError.describe()
+	for _, family := range peer.GetAfiSafis() {
+		report.Announced += int(family.GetState().GetAdvertised())
+	}
+	return report
 }
 
-// limitIdleTime restarts the sessions that GoBGP has kept idle for too long. Otherwise a session
+// limitIdleTime restarts the session if GoBGP has kept it idle for too long. Otherwise the session
 // could stay down for two minutes after the router's configuration has been corrected.
-func (s *speaker) limitIdleTime() {
-	idleSince := map[netip.Addr]time.Time{}
-	for address, peer := range s.listPeers() {
-		if peer.GetState().GetSessionState() != api.PeerState_SESSION_STATE_IDLE {
-			continue
-		}
-		since, wasIdle := s.idleSince[address]
-		if !wasIdle {
-			since = time.Now()
-		}
-		// The calls fail only for an unknown session.
-		hasOverflowed := peer.GetState().GetAdminState() == api.PeerState_ADMIN_STATE_PFX_CT
-		switch idle := time.Since(since); {
-		case hasOverflowed && idle > overflowPause:
-			_ = s.server.EnablePeer(context.Background(), &api.EnablePeerRequest{Address: address.String()})
-		case !hasOverflowed && idle > maxIdleTime:
-			_ = s.server.ResetPeer(context.Background(), &api.ResetPeerRequest{Address: address.String()})
-		default:
-			idleSince[address] = since
-		}
+func (s *session) limitIdleTime() {
+	state := s.readPeer(&api.ListPeerRequest{}).GetState()
+	if state.GetSessionState() != api.PeerState_SESSION_STATE_IDLE {
+		s.idleSince = time.Time{}
+		return
 	}
-	s.idleSince = idleSince
+	if s.idleSince.IsZero() {
+		s.idleSince = time.Now()
+	}
+	// The calls fail only for an unknown session.
+	address := s.config.Address.String()
+	hasOverflowed := state.GetAdminState() == api.PeerState_ADMIN_STATE_PFX_CT
+	switch idle := time.Since(s.idleSince); {
+	case hasOverflowed && idle > overflowPause:
+		_ = s.server.EnablePeer(context.Background(), &api.EnablePeerRequest{Address: address})
+		s.idleSince = time.Time{}
+	case !hasOverflowed && idle > maxIdleTime:
+		_ = s.server.ResetPeer(context.Background(), &api.ResetPeerRequest{Address: address})
+		s.idleSince = time.Time{}
+	}
 }

@@ -1,177 +1,104 @@
 package speaker
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"time"
-
-	"github.com/osrg/gobgp/v4/api"
-	"github.com/osrg/gobgp/v4/pkg/apiutil"
-	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
-	"github.com/osrg/gobgp/v4/pkg/server"
 
 	"github.com/quorate/quorate/witness/routing/bgpproto"
 )
 
-// speaker makes a GoBGP server match the desired sessions and routes.
+// speaker makes its sessions match the desired sessions and routes.
 type speaker struct {
-	server   *server.BgpServer // server is nil while there is no session.
-	settings bgpproto.Settings
-	sessions map[netip.Addr]bgpproto.Session
-	routes   map[netip.Addr]bgpproto.Route
-
-	lastErrors *sessionErrors
-	idleSince  map[netip.Addr]time.Time
+	sessions map[netip.Addr]*session
+	// routerPort is 0, which selects port 179, except in tests.
+	routerPort uint32
 }
 
-func newSpeaker() *speaker { return &speaker{lastErrors: &sessionErrors{}} }
+func newSpeaker() *speaker { return &speaker{sessions: map[netip.Addr]*session{}} }
 
-// reconcile changes only what differs. After an error, it can be called again.
-func (s *speaker) reconcile(settings bgpproto.Settings, sessions []bgpproto.Session, routes []bgpproto.Route) error {
-	if err := s.removeSessionsExcept(sessions); err != nil {
-		return err
-	}
-	if settings != s.settings || len(sessions) == 0 {
-		s.stopGracefully()
-	}
-	if len(sessions) == 0 {
-		return nil
-	}
-	if s.server == nil {
-		if err := s.startServer(settings); err != nil {
-			s.stopGracefully()
-			return fmt.Errorf("cannot start GoBGP: %w", err)
-		}
-	}
-	// The routes must exist before a session starts. A router deletes every retained route that the
-	// first update of a session does not contain (RFC 4724, section 4.2).
-	if err := s.syncRoutes(routes); err != nil {
-		return err
-	}
-	return s.addSessions(sessions)
-}
-
-func (s *speaker) startServer(settings bgpproto.Settings) error {
-	s.server = server.NewBgpServer(server.LoggerOption(slog.New(logHandler{errors: s.lastErrors}), nil))
-	s.settings = settings
-	s.sessions = map[netip.Addr]bgpproto.Session{}
-	s.routes = map[netip.Addr]bgpproto.Route{}
-	s.idleSince = nil
-	go s.server.Serve() // Must not recover from a panic: witnessd restarts this process.
-
-	ctx := context.Background()
-	// The port -1 disables the listener, so the witness only opens outgoing connections.
-	global := &api.Global{Asn: settings.LocalAS, RouterId: settings.RouterID.String(), ListenPort: -1}
-	if err := s.server.StartBgp(ctx, &api.StartBgpRequest{Global: global}); err != nil {
-		return err
-	}
-	// Without an import policy, GoBGP passes the routes of one router on to the others, which makes
-	// the witness a transit path. The policy also applies to the witness's own routes.
-	policy := &api.Policy{Name: "own-routes-only", Statements: []*api.Statement{{
-		Name:       "accept-own-routes",
-		Conditions: &api.Conditions{RouteType: api.Conditions_ROUTE_TYPE_LOCAL},
-		Actions:    &api.Actions{RouteAction: api.RouteAction_ROUTE_ACTION_ACCEPT},
-	}}}
-	if err := s.server.AddPolicy(ctx, &api.AddPolicyRequest{Policy: policy}); err != nil {
-		return err
-	}
-	return s.server.SetPolicyAssignment(ctx, &api.SetPolicyAssignmentRequest{Assignment: &api.PolicyAssignment{
-		Name:          "global",
-		Direction:     api.PolicyDirection_POLICY_DIRECTION_IMPORT,
-		Policies:      []*api.Policy{policy},
-		DefaultAction: api.RouteAction_ROUTE_ACTION_REJECT,
-	}})
-}
-
-// stopGracefully ends all sessions. Where graceful restart is on, the router keeps the routes.
-func (s *speaker) stopGracefully() {
-	if s.server != nil {
-		// The call fails only if the server is not running.
-		_ = s.server.StopBgp(context.Background(), &api.StopBgpRequest{AllowGracefulRestart: true})
-	}
-	s.server = nil
-	s.sessions = nil
-}
-
-// syncRoutes announces the new and changed routes, and withdraws those that are no longer desired. An
-// announcement replaces the previous route in one step. A withdrawal in between would let the route
-// of a stale witness win.
-func (s *speaker) syncRoutes(routes []bgpproto.Route) error {
-	desired := make(map[netip.Addr]bgpproto.Route, len(routes))
-	var changed, removed []bgpproto.Route
-	for _, route := range routes {
-		desired[route.Address] = route
-		if s.routes[route.Address] != route {
-			changed = append(changed, route)
-		}
-	}
-	for address, route := range s.routes {
-		if _, isDesired := desired[address]; !isDesired {
-			removed = append(removed, route)
-		}
-	}
-	addErr := updatePaths(changed, func(paths []*apiutil.Path) error {
-		// AddPath continues after a path that it rejects, and then returns the error of that path.
-		_, err := s.server.AddPath(apiutil.AddPathRequest{Paths: paths})
-		return err
-	})
-	deleteErr := updatePaths(removed, func(paths []*apiutil.Path) error {
-		return s.server.DeletePath(apiutil.DeletePathRequest{Paths: paths})
-	})
-	if err := errors.Join(addErr, deleteErr); err != nil {
-		// It is unknown which of the changes were made, so the next call repeats them all.
-		for _, route := range changed {
-			s.routes[route.Address] = bgpproto.Route{Address: route.Address}
-		}
-		return fmt.Errorf("cannot update the routes: %w", err)
-	}
-	s.routes = desired
-	return nil
-}
-
-// updatePaths converts routes and passes them to update, unless there are none.
-func updatePaths(routes []bgpproto.Route, update func([]*apiutil.Path) error) error {
-	var paths []*apiutil.Path
+// reconcile changes only what differs. It must be called again after an error, and while
+// [speaker.hasDelayedRestart] is true.
+func (s *speaker) reconcile(state *bgpproto.State, routes []bgpproto.Route) error {
 	var errs []error
-	for _, route := range routes {
-		if path, err := convertRoute(route); err != nil {
-			errs = append(errs, err)
-		} else {
-			paths = append(paths, path)
+	desired := map[netip.Addr]sessionConfig{}
+	for _, configured := range state.Sessions {
+		desired[configured.Address] = newSessionConfig(configured, state.Settings)
+		// The routes of running sessions come first, because clients wait for them.
+		if running := s.sessions[configured.Address]; running != nil {
+			errs = append(errs, running.syncRoutes(routes))
 		}
 	}
-	if len(paths) > 0 {
-		errs = append(errs, update(paths))
+	for address, running := range s.sessions {
+		next := desired[address]
+		if running.isRestartDue(next, state.RestartDelay) {
+			// All witnesses receive a change at the same time, so the router must keep their routes.
+			isSameRouter := next.Address == address && next.AS == running.config.AS
+			running.stop(isSameRouter)
+			delete(s.sessions, address)
+		}
+	}
+	for address, config := range desired {
+		if s.sessions[address] != nil {
+			continue
+		}
+		started, err := startSession(config, s.routerPort, routes)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("cannot start the session to %s: %w", address, err))
+			continue
+		}
+		s.sessions[address] = started
 	}
 	return errors.Join(errs...)
 }
 
-// convertRoute returns a route as GoBGP accepts it. GoBGP replaces an unspecified next hop with the
-// local address of each session, and omits LOCAL_PREF on eBGP sessions.
-func convertRoute(route bgpproto.Route) (*apiutil.Path, error) {
-	prefix, err := bgp.NewIPAddrPrefix(netip.PrefixFrom(route.Address, route.Address.BitLen()))
-	if err != nil {
-		return nil, err
+// isRestartDue reports whether the session must end now, because its configuration has changed.
+//
+// Without graceful restart, a router drops the routes of a session that ends. A change of the timers
+// therefore waits for the given delay, during which other witnesses restart their sessions.
+func (s *session) isRestartDue(next sessionConfig, delay time.Duration) bool {
+	if next == s.config {
+		s.outdatedSince = time.Time{}
+		return false
 	}
-	family, nextHop := bgp.RF_IPv4_UC, netip.IPv4Unspecified()
-	if route.Address.Is6() {
-		family, nextHop = bgp.RF_IPv6_UC, netip.IPv6Unspecified()
+	next.holdTime, next.restartTime = s.config.holdTime, s.config.restartTime
+	if next != s.config || s.config.restartTime > 0 {
+		return true
 	}
-	if route.NextHop.IsValid() {
-		nextHop = route.NextHop
+	if s.outdatedSince.IsZero() {
+		s.outdatedSince = time.Now()
 	}
-	// GoBGP turns this attribute into NEXT_HOP for IPv4.
-	reach, err := bgp.NewPathAttributeMpReachNLRI(family, []bgp.PathNLRI{{NLRI: prefix}}, nextHop)
-	if err != nil {
-		return nil, err
+	return time.Since(s.outdatedSince) >= delay || s.report().State != bgpproto.StateEstablished
+}
+
+// hasDelayedRestart reports whether a session still uses its previous timers.
+func (s *speaker) hasDelayedRestart() bool {
+	for _, running := range s.sessions {
+		if !running.outdatedSince.IsZero() {
+			return true
+		}
 	}
-	return &apiutil.Path{Family: family, Nlri: prefix, Attrs: []bgp.PathAttributeInterface{
-		bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP),
-		bgp.NewPathAttributeMultiExitDisc(route.MED),
-		bgp.NewPathAttributeLocalPref(route.LocalPref),
-		reach,
-	}}, nil
+	return false
+}
+
+// stopGracefully ends all sessions. Where graceful restart is on, the router keeps the routes.
+func (s *speaker) stopGracefully() {
+	for _, running := range s.sessions {
+		running.stop(true)
+	}
+	clear(s.sessions)
+}
+
+func (s *speaker) reportSessions() (reports []bgpproto.SessionReport) {
+	for _, running := range s.sessions {
+		reports = append(reports, running.report())
+	}
+	return reports
+}
+
+func (s *speaker) limitIdleTime() {
+	for _, running := range s.sessions {
+		running.limitIdleTime()
+	}
 }
