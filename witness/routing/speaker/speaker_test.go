@@ -31,8 +31,11 @@ func newFixture(t *testing.T, restartTime time.Duration) *fixture {
 	must.NoError(t, listener.Close())
 
 	f := &fixture{speaker: newSpeaker(), t: t, router: &session{server: server.NewBgpServer()}}
-	f.router.config = sessionConfig{bgpproto.Session{Address: address.Addr(), AS: 65100}, 65000, ip("10.0.0.1"),
-		time.Minute, time.Minute}
+	f.router.config = sessionConfig{
+		bgpproto.Session{Address: address.Addr(), AS: 65100},
+		65000, ip("10.0.0.1"),
+		time.Minute, time.Minute,
+	}
 	go f.router.server.Serve()
 	must.NoError(t, f.router.server.StartBgp(t.Context(), &api.StartBgpRequest{Global: &api.Global{
 		Asn: 65000, RouterId: "10.0.0.1", ListenPort: int32(address.Port()), ListenAddresses: []string{"127.0.0.1"},
