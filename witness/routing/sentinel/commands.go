@@ -141,11 +141,13 @@ func (c *session) runCommand(args []string) {
 		cmd.run(c, request{args: args})
 		return
 	}
-	state, ok := c.server.Node.State(), true
+	state := c.server.Node.State()
 	if cmd.needs == needsConfirmedState {
-		if state, ok = c.confirmOrDisconnect(); !ok {
+		confirmed, ok := c.confirmOrDisconnect()
+		if !ok {
 			return
 		}
+		state = confirmed
 	}
 	caller, ok := c.admitClient(state)
 	if !ok {
