@@ -40,8 +40,8 @@ var (
 
 // sentenceWords can follow the name of a program in an ordinary sentence. They are not subcommands.
 var sentenceWords = strings.Fields(`
-	and authenticates calls can cannot could does find for has have in into is itself keeps must on or passes
-	printed process reads running runs there to uses was with works would yourself`)
+	and authenticates calls can cannot could does find for has have in into is itself keeps may must on or passes
+	printed process reads running runs the there to uses was with works would yourself`)
 
 // findCommandLines returns the command lines of a program in a text.
 func findCommandLines(program string, text Text, outer syntax) (found []commandLine) {
