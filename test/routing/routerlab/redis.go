@@ -88,3 +88,22 @@ func WriteToRedis(from *lab.Host, address string) WriteFunc {
 		return filepath.Base(config["dir"]), err
 	}
 }
+
+// WaitOneHistory waits until every member of a Redis cluster reports only the replication ID of the
+// current primary, which takes a second or two after a promotion. A failure of the primary before
+// then can block the failover. docs/dev/known-defects.md describes that defect of the Redis driver.
+func WaitOneHistory(t testing.TB, witnesses *lab.WitnessCluster, cluster string) {
+	t.Helper()
+	lab.Wait(t, lab.DefaultTimeout, "the members to report one replication ID", func(ctx context.Context) error {
+		var body struct {
+			Cluster struct {
+				Members []struct{ Position map[string]uint64 }
+			}
+		}
+		err := witnesses.Get(ctx, "/v1/clusters/"+cluster+"?consistent=true", &body)
+		for _, member := range body.Cluster.Members {
+			err = errors.Join(err, lab.ErrorUnless(len(member.Position) == 1, member.Position))
+		}
+		return err
+	})
+}

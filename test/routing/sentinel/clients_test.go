@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/routing/routerlab"
 )
 
 // libraries names the client libraries. Each client increments the key with the name of its library.
@@ -211,6 +212,7 @@ func TestClientsFollowThePrimary(t *testing.T) {
 			stop = s.startClients(addresses)
 			s.measureFirstWrites("the start", s.pair[0], nil)
 			s.switchOver("a switchover")
+			routerlab.WaitOneHistory(t, s.witnesses, "cache")
 			s.awaitReplica()
 			repair := s.breakFirstWitness(fault)
 			s.failOver("a failover while w1 is " + fault)
