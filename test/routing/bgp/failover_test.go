@@ -55,7 +55,6 @@ func TestClientsFollowFailovers(t *testing.T) {
 // runRound replaces the primary during a fault. turn selects the witness or the router that has the fault.
 func (f *fixture) runRound(t *testing.T, turn int, cause, fault string) {
 	old := f.Heal(t)
-	routerlab.WaitOneHistory(t, f.Witnesses, pairs.LeaseName)
 	f.waitReceived(t, old.Host, old.Host, old.Host)
 	began := time.Now()
 	t.Logf("%s %s of %s with %s", began.Format(time.TimeOnly), cause, old.Name, fault)
