@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// maxRequestBytes limits the arguments of one command together. It leaves room for an ID token.
+	// maxRequestBytes limits the arguments of one command together. An ID token fits within this limit.
 	maxRequestBytes = 16 << 10
 	maxArguments    = 128
 	// maxLineBytes limits an inline command. It is the size of the read buffer.
