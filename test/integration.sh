@@ -35,15 +35,17 @@ tag_pattern='^//go:build (integration|vmclients)'
 # prepare_chroot creates the chroot of a Debian release, or waits for the process that is creating it.
 prepare_chroot() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$1" >/dev/null; }
 
-# print_failures prints the last three messages of each failed test in a log of `go test -v`. Only the
-# first line of a message is printed, so that the log of a server cannot hide the cause of a failure.
+# print_failures prints the last ten messages of each failed test in a log of `go test -v`. Only the
+# first line of a message is printed, and the logs of servers are skipped, so that they cannot hide the
+# cause of a failure.
 print_failures() {
 	awk '
 		/^=== (RUN|NAME|CONT) / { test = $3 }
+		/^ +[a-z0-9_]+\.go:[0-9]+: --- end of / { next }
 		/^ +[a-z0-9_]+\.go:[0-9]+: / { messages[test, ++count[test]] = substr($0, 1, 400) }
 		/^ *--- FAIL: / {
 			print "  " $3
-			for (i = count[$3] - 2; i <= count[$3]; i++) if (i > 0) print messages[$3, i]
+			for (i = count[$3] - 9; i <= count[$3]; i++) if (i > 0) print messages[$3, i]
 		}' "$1"
 }
 
