@@ -73,8 +73,12 @@ type MemberReport struct {
 	// Position is the data that the member has received, whether applied or not, as a number for
 	// each replication history. Omit it for a service without data.
 	Position Position `json:"position,omitempty" maxProperties:"32"`
-	Follows  uint64   `json:"follows,omitempty" doc:"the epoch of the primary from which this member replicates. Each promotion starts a new epoch. Omit this field if the member's data has diverged"`
-	After    uint64   `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send it to confirm that the replication position in this report was read after the old primary had stopped"`
+	// CurrentHistory is the history in Position that continues all the others, such as the newest
+	// Redis replication ID. Omit it if the histories are independent, as GTID domains are.
+	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
+
+	Follows uint64 `json:"follows,omitempty" doc:"the epoch of the primary from which this member replicates. Each promotion starts a new epoch. Omit this field if the member's data has diverged"`
+	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send it to confirm that the replication position in this report was read after the old primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -180,7 +184,7 @@ type LeaseResponse struct {
 	// Base is the lease holder's position when it acquired the lease. Writes of a former primary
 	// beyond this position are lost.
 	Base Position        `json:"base,omitempty"`
-	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode, as recorded by the witnesses. With sync, every acknowledged write is also on another member. With alone, the primary does not wait for replicas"`
+	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode, as recorded by the witnesses. The value sync means that every acknowledged write is also on another member. The value alone means that the primary does not wait for replicas"`
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 

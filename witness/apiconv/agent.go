@@ -22,6 +22,7 @@ func StoredReport(in api.MemberReport) lease.MemberReport {
 		Maintenance:        in.Maintenance,
 		MayBePrimary:       in.MayBePrimary,
 		Position:           in.Position,
+		CurrentHistory:     in.CurrentHistory,
 		Follows:            in.Follows,
 		After:              in.After,
 		LostWrites:         in.LostWrites,

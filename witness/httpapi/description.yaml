@@ -463,6 +463,9 @@ descriptions:
   api.MemberReport.ApplyLag: >-
     how many seconds received changes have been waiting to be applied. Any value prevents a switchover to this member,
     so omit short delays and round down coarsely
+  api.MemberReport.CurrentHistory: >-
+    the key in the field position whose offset also accounts for all data under the other keys, such as the newest Redis
+    replication ID. Omit this field if the keys are independent of each other, as GTID domains are
   api.MemberReport.Failure: >-
     in a release: the failure that made the primary step down. Absent if the release was planned
   api.MemberReport.HasAllWrites: >-
@@ -567,8 +570,8 @@ descriptions:
   health.Health.Status: >-
     the health status, which says how well the cluster is protected now
   health.ScenarioOutcomes.Host: >-
-    the outcome if the primary's host fails. With untested, failover is automatic but relies on an untested fence
-    device. With assumed, it is automatic but risks split-brain
+    the outcome if the primary's host fails. The value untested means that failover is automatic but relies on an
+    untested fence device. The value assumed means that failover is automatic but risks split-brain
   hw.Disk.MinLifetimeYears: >-
     estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
   hw.Report.SecureBoot: >-

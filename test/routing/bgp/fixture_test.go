@@ -185,11 +185,3 @@ func (f *fixture) partitionWitness(t *testing.T, w *lab.Node) {
 func (f *fixture) pickFollower(t *testing.T) *lab.Node {
 	return f.Witnesses.Others(f.Witnesses.WaitLeader(t))[0]
 }
-
-// Heal repairs all faults, waits until the replica can take over, and returns the primary.
-func (f *fixture) Heal(t testing.TB) *pairs.Member {
-	t.Helper()
-	primary := f.Pair.Heal(t)
-	routerlab.WaitOneHistory(t, f.Witnesses, pairs.LeaseName)
-	return primary
-}

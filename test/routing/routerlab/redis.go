@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -88,25 +87,4 @@ func WriteToRedis(from *lab.Host, address string) WriteFunc {
 		config, err := redis.StringMap(redis.DoContext(conn, ctx, "CONFIG", "GET", "dir"))
 		return filepath.Base(config["dir"]), err
 	}
-}
-
-// WaitOneHistory waits until every member of a Redis cluster reports only the replication ID of the
-// current primary, which takes a second or two after a promotion. A failure or a switchover before
-// then can leave the cluster without a primary. docs/dev/known-defects.md describes these defects.
-func WaitOneHistory(t testing.TB, witnesses *lab.WitnessCluster, cluster string) {
-	t.Helper()
-	lab.Wait(t, lab.DefaultTimeout, "the members to report one replication ID", func(ctx context.Context) error {
-		var body struct {
-			Cluster struct {
-				Members []struct{ Position map[string]uint64 }
-			}
-		}
-		err := witnesses.Get(ctx, "/v1/clusters/"+cluster+"?consistent=true", &body)
-		histories := map[string]uint64{}
-		for _, member := range body.Cluster.Members {
-			err = errors.Join(err, lab.ErrorUnless(len(member.Position) > 0, "a member has no position"))
-			maps.Copy(histories, member.Position)
-		}
-		return errors.Join(err, lab.ErrorUnless(len(histories) == 1, histories))
-	})
 }

@@ -95,7 +95,6 @@ func startRedis(t *testing.T, o routerlab.Options, extraAddress string) (*fixtur
    members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[4]d}]}
 `, pairs.LeaseName, p.TTL, serviceAddressYAML, routerlab.RedisPort))
 	p.Heal(t)
-	routerlab.WaitOneHistory(t, p.Witnesses, pairs.LeaseName)
 	return f, p
 }
 

@@ -26,14 +26,6 @@ type redisPair struct {
 	primary *pairs.Member
 }
 
-// Heal repairs all faults, waits until the replica can take over, and returns the primary.
-func (p *redisPair) Heal(t testing.TB) *pairs.Member {
-	t.Helper()
-	primary := p.Pair.Heal(t)
-	routerlab.WaitOneHistory(t, p.Witnesses, pairs.LeaseName)
-	return primary
-}
-
 func newRedisPair(t *testing.T, ttl time.Duration) *redisPair {
 	p := &redisPair{Pair: pairs.Prepare(t, pairs.Options{
 		Service: routerlab.Redis{}, Port: routerlab.RedisPort, TTL: ttl, RealClock: true,

@@ -97,6 +97,7 @@ func reportsDiffer(a, b api.MemberReport) bool {
 func (c *Core) buildReport(now time.Duration) api.MemberReport {
 	report := api.MemberReport{
 		Position:           c.status.Position,
+		CurrentHistory:     c.status.CurrentHistory,
 		After:              c.statusAfterEpoch,
 		LostWrites:         truncateReportText(c.lostWrites),
 		Seq:                c.lastReport.Seq,

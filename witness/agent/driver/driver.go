@@ -97,6 +97,9 @@ type Status struct {
 	// Position is what the service has received, applied or not. It is nil for a service without
 	// data.
 	Position api.Position
+	// CurrentHistory is the history in Position that continues all the others: a member that has
+	// reached its offset has all data of this one. It is empty if there is no such history.
+	CurrentHistory string
 	// Instance changes whenever the service restarts. It is empty if the driver cannot tell.
 	Instance string
 

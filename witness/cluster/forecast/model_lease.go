@@ -53,6 +53,7 @@ func (t *trial) reportFinalPositions(c *cluster.Cluster) {
 		// The replica is assumed to have received everything that any member is known to have had.
 		if t.isActiveCandidate(c, &m) {
 			m.Report.Position = highestPositionSince(c, m.LastFollowedEpoch)
+			m.Report.CurrentHistory = ""
 		}
 		// After states that the position was read after the epoch had ended, which the promotion
 		// rules require.

@@ -270,14 +270,14 @@ func storeReport(tx cluster.Tx, m *MemberUpdate) {
 		replica.Lag.replaceTarget(state.Replica(state.Latest.Member).HighWaterMark, tx.State.Now)
 	}
 	if countsForHighWaterMark(c, replica, holdsLease, follows) {
-		replica.raiseHighWaterMark(report.Position)
+		replica.raiseHighWaterMark(report.MinimalPosition())
 	}
 	if holdsLease {
 		trackPrimaryReport(tx, c, previous)
 	} else {
 		trackReplica(c, replica, follows, tx.State.Now)
 		if reportsFinalPosition(c, replica) {
-			state.Latest.FinalPosition = report.Position
+			state.Latest.FinalPosition = report.MinimalPosition()
 			state.Latest.Graceful = state.Latest.Graceful || m.Release
 		}
 	}
@@ -303,11 +303,12 @@ func storeReport(tx cluster.Tx, m *MemberUpdate) {
 // into its high-water mark, the highest position that it is known to have reached. follows is
 // whether the member replicates from the latest primary.
 //
-// Invariant: the mark drops a replication history only while the cluster has a live primary, and
-// never because the member has become empty. Otherwise the promotion rules would miss lost data.
+// Invariant: the mark drops a replication history only while the cluster has a live primary, or in
+// favor of a history that continues it. It never drops one because the member has become empty.
+// Otherwise the promotion rules would miss lost data.
 func countsForHighWaterMark(c *cluster.Cluster, replica *Replica, holdsLease, follows bool) bool {
 	report := &replica.Report
-	position := report.Position
+	position := report.MinimalPosition()
 	mark := replica.HighWaterMark
 	if len(position) == 0 {
 		return false
@@ -324,10 +325,12 @@ func countsForHighWaterMark(c *cluster.Cluster, replica *Replica, holdsLease, fo
 	// Any other position must extend the mark. It may add a history only if it was read after the
 	// epoch ended, because a delayed report may describe the data from before the member was
 	// rebuilt.
-	if replica.LastFollowedEpoch == 0 || !position.Covers(mark) {
+	if replica.LastFollowedEpoch == 0 || !report.Position.Covers(mark) {
 		return false
 	}
-	return len(position) == len(mark) || report.After == c.Epoch
+	beginsHistory := report.CurrentHistory != "" && mark[report.CurrentHistory] == 0
+	addsHistory := beginsHistory || len(position) > len(mark)
+	return !addsHistory || report.After == c.Epoch
 }
 
 // reportsFinalPosition reports whether a member's stored report gives the final position of the
@@ -431,7 +434,7 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 		}
 	}
 	if len(primary.Report.Position) > 0 {
-		primary.HighWaterMark = primary.Report.Position
+		primary.HighWaterMark = primary.Report.MinimalPosition()
 	}
 }
 
@@ -478,7 +481,7 @@ func promoteMember(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
 	if state.Previous.Epoch > 0 || len(primary.Report.Position) > 0 { // The service has data.
 		state.Latest.Epoch = c.Epoch
 		primary.LastFollowedEpoch = c.Epoch
-		primary.HighWaterMark = primary.Report.Position
+		primary.HighWaterMark = primary.Report.MinimalPosition()
 	}
 	for i := range state.Replicas {
 		replica := &state.Replicas[i]

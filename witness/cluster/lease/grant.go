@@ -20,7 +20,9 @@ import (
 //   - The latest primary (State.Latest) is the last member that may have accepted writes.
 //   - A position says how much data a member has, as one number for each replication history. A
 //     position covers another if it is at least as high in every history.
-//   - The high-water mark of a member is the highest position that it is known to have reached.
+//   - The minimal position omits the histories that a later one continues. It is the position that
+//     others have to cover.
+//   - The high-water mark of a member is the highest minimal position that it has reached.
 //   - In ModeSync, every acknowledged write is also on at least one replica. In ModeAlone, the
 //     primary has stopped waiting for replicas. Without a mode, replication is asynchronous.
 //   - A colocation group is a set of clusters whose primaries must run on the same host.
@@ -364,7 +366,7 @@ func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) e
 			"and may be the only replica that has an acknowledged write")
 	}
 
-	isOtherAhead := otherPosition.Covers(position) && !position.Covers(otherPosition)
+	isOtherAhead := other.Report.hasAllDataOf(&candidate.Report) && !candidate.Report.hasAllDataOf(&other.Report)
 	if c.LacksLivePrimary() && isOtherAhead {
 		return fmt.Errorf("its replication position is %s, but %s is at %s", position, other.Member, otherPosition)
 	}
@@ -385,7 +387,7 @@ func (r *State) mayHaveAcknowledged(replica *Replica) bool {
 func (r *State) hasSentAllOf(candidate, replica *Replica) bool {
 	isDurablePrimary := candidate.Member == r.Latest.Member && candidate.Report.HasAllWrites
 	isReporting := replica.Session != 0 && len(replica.Report.Position) > 0
-	return isDurablePrimary && isReporting && candidate.Report.Position.Covers(replica.Report.Position)
+	return isDurablePrimary && isReporting && candidate.Report.hasAllDataOf(&replica.Report)
 }
 
 // checkPositionsFinal returns an error if it is too early to know that the member has the most
@@ -533,8 +535,8 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	// Rule 5: The member has all data of the other member. A member that is already running as the
 	// primary keeps writing, so its replica may have reported later and appear to be ahead. Such a
 	// member only needs to have the replica's histories.
-	mayBeReplicaOfMember := own.Primary && hasAllHistories(own.Position, other.Report.Position)
-	if !own.Position.Covers(other.Report.Position) && !mayBeReplicaOfMember {
+	mayBeReplicaOfMember := own.Primary && hasAllHistories(own.Position, other.Report.MinimalPosition())
+	if !own.hasAllDataOf(&other.Report) && !mayBeReplicaOfMember {
 		return fmt.Errorf("its replication position is %s, but %s is at %s",
 			own.Position, otherSpec.Name, other.Report.Position)
 	}

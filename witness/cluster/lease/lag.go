@@ -88,11 +88,11 @@ func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
 		lag := &replica.Lag
 		lag.Disconnected = lag.Disconnected || lag.isLinkDownTooLong(now, limit)
 		switch {
-		case replica.Report.Position.Covers(primary.Position):
+		case replica.Report.hasAllDataOf(primary):
 			lag.clearTarget()
 		case lag.Target == nil || lag.missesTarget(now, limit):
 			lag.Behind = lag.Behind || lag.Target != nil
-			lag.Target = primary.Position
+			lag.Target = primary.MinimalPosition()
 			lag.TargetAt = now
 		}
 	}
@@ -236,7 +236,7 @@ func sortByData(c *cluster.Cluster, members []string) {
 	state := StateOf(c)
 	all := api.Position{}
 	for _, m := range state.Replicas {
-		for _, position := range []api.Position{m.HighWaterMark, m.Report.Position} {
+		for _, position := range []api.Position{m.HighWaterMark, m.Report.MinimalPosition()} {
 			for history, n := range position {
 				all[history] = max(all[history], n)
 			}

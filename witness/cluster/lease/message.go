@@ -9,7 +9,8 @@ import (
 const maxHistory = 128
 
 // ValidateReport returns an error with [entry.CodeInvalid] if a warning, a member name or a history
-// name in the report is too long. The struct tags of the API cannot express these limits.
+// name in the report is too long, or if the current history is not in the position. The struct tags
+// of the API cannot express these rules.
 func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > api.MaxReportText {
@@ -26,6 +27,12 @@ func ValidateReport(r *MemberReport) *entry.Error {
 					"A member name in its `unreachable` list is too long (%d bytes, limit %d)",
 				len(member), api.MaxReportText)
 		}
+	}
+	if _, isListed := r.Position[r.CurrentHistory]; r.CurrentHistory != "" && !isListed {
+		return entry.Errorf(entry.CodeInvalid,
+			"the agent's status report was rejected, because its `position` has no key %q. "+
+				"Set `current_history` to one of the keys in `position`, or omit it",
+			r.CurrentHistory)
 	}
 	for history := range r.Position {
 		if len(history) > maxHistory {

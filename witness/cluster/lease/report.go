@@ -29,6 +29,9 @@ type MemberReport struct {
 	// Position is the data that the member has received, whether applied or not. It is empty for a
 	// service without data.
 	Position api.Position `json:"position,omitempty"`
+	// CurrentHistory is the history in Position that continues all the others, or "" if the
+	// histories are independent; see [MemberReport.MinimalPosition].
+	CurrentHistory string `json:"current_history,omitempty"`
 	// Follows is the epoch of the primary from which the member replicates without having diverged,
 	// or 0.
 	Follows uint64 `json:"follows,omitempty"`
@@ -64,6 +67,21 @@ type MemberReport struct {
 	// StartsReadOnly is true if, after a boot, the service accepts no writes until it acquires the
 	// lease.
 	StartsReadOnly bool `json:"starts_read_only,omitempty"`
+}
+
+// MinimalPosition returns the position that a member must cover to have all data of this report. It
+// omits the histories that CurrentHistory continues. A member may stop reporting those at any time,
+// so their absence must not count as lost data.
+func (r *MemberReport) MinimalPosition() api.Position {
+	if offset := r.Position[r.CurrentHistory]; r.CurrentHistory != "" && offset > 0 {
+		return api.Position{r.CurrentHistory: offset}
+	}
+	return r.Position
+}
+
+// hasAllDataOf reports whether the member with this report has all data that another report shows.
+func (r *MemberReport) hasAllDataOf(other *MemberReport) bool {
+	return r.Position.Covers(other.MinimalPosition())
 }
 
 // FailsafeReport is the stored form of [api.FailsafeReport], which documents the fields.

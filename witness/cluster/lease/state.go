@@ -202,7 +202,8 @@ type Replica struct {
 	// Invariant: the number of a history in the mark never decreases, so that lost data is noticed.
 	// There are three exceptions. The mark starts again when the member follows a newer primary or
 	// is promoted. It starts again when the primary reports or withdraws unreplicated writes. And a
-	// history is dropped if the member stops reporting it while the primary is alive.
+	// history is dropped if a later one continues it, or if the member stops reporting it while the
+	// primary is alive.
 	HighWaterMark api.Position `json:"high,omitempty"`
 
 	// Lag tracks whether the member has been disconnected or behind for longer than max_lag_time.

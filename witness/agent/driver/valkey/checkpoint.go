@@ -22,6 +22,7 @@ type checkpoint struct {
 	Mark     api.Position `json:"mark"`
 	AOFSize  int64        `json:"aof_size"`
 	Position api.Position `json:"position"`
+	History  string       `json:"history"` // History is the replication ID that the server had.
 }
 
 // aofSize returns the size of all parts of the append-only file, or 0 if they cannot be read. The
@@ -39,21 +40,21 @@ func (st serverState) aofSize() (size int64) {
 	return size
 }
 
-// readCheckpoint returns the recorded position of the server's current data. It returns nil if
+// readCheckpoint returns the checkpoint of the server's current data. It returns nil if
 // there is no checkpoint, or if the data has changed since the checkpoint was written.
-func readCheckpoint(st serverState) api.Position {
+func readCheckpoint(st serverState) *checkpoint {
 	if !st.hasAOF() || len(st.mark.Position) == 0 || st.settings["dir"] == "" {
 		return nil
 	}
 	var c checkpoint
 	text, err := os.ReadFile(st.resolvePath(CheckpointFile))
-	if err != nil || json.Unmarshal(text, &c) != nil {
+	if err != nil || json.Unmarshal(text, &c) != nil || len(c.Position) == 0 {
 		return nil
 	}
 	if c.AOFSize == 0 || c.AOFSize != st.aofSize() || !maps.Equal(c.Mark, st.mark.Position) {
 		return nil
 	}
-	return c.Position
+	return &c
 }
 
 // writeCheckpoint records the position of a disconnected replica, unless it is recorded already. It
@@ -68,7 +69,9 @@ func writeCheckpoint(st serverState) error {
 		return nil
 	}
 	c := checkpoint{Mark: st.mark.Position, AOFSize: st.aofSize(), Position: st.position()}
-	if c.AOFSize == 0 || maps.Equal(readCheckpoint(st), c.Position) {
+	c.History = st.currentHistory(c.Position)
+	recorded := readCheckpoint(st)
+	if c.AOFSize == 0 || recorded != nil && maps.Equal(recorded.Position, c.Position) {
 		return nil
 	}
 	text, _ := json.Marshal(c) // Strings and numbers cannot fail.

@@ -114,7 +114,7 @@ func (st serverState) position() api.Position {
 		return api.Position{"empty": 0}
 	case st.restored != nil:
 		// A checkpoint file has recorded the exact position of this restarted replica.
-		return maps.Clone(st.restored)
+		return maps.Clone(st.restored.Position)
 	case hasCode(st.markErr, "MASTERDOWN") && st.info.number("master_repl_offset") == 0:
 		// A disconnected replica has refused to return the mark, and has no offset either.
 		return nil
@@ -133,6 +133,20 @@ func (st serverState) position() api.Position {
 		position[st.afterMarkHistory()] = 1
 	}
 	return position
+}
+
+// currentHistory returns the replication ID that continues all other histories in the server's
+// position, or "" if that is unknown. A server that has restarted without its offset has a new
+// random ID, which is not part of its position.
+func (st serverState) currentHistory(position api.Position) string {
+	history := st.currentPoint().history
+	if st.restored != nil {
+		history = st.restored.History
+	}
+	if position[history] == 0 {
+		return ""
+	}
+	return history
 }
 
 // replicaPosition returns the position that a replica reports. After a manual REPLICAOF NO ONE,

@@ -15,7 +15,6 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/api"
 )
 
 // fields are named values from INFO, CONFIG GET or CLIENT LIST.
@@ -69,8 +68,8 @@ type serverState struct {
 	markErr error // markErr is the server's reply if the position key could not be read.
 	pingErr error // pingErr is the server's reply if PING has failed.
 
-	// restored is the exact position of a restarted replica, if a checkpoint has recorded it.
-	restored api.Position
+	// restored has the exact position of a restarted replica. It is nil without a valid checkpoint.
+	restored *checkpoint
 }
 
 var (

@@ -172,6 +172,7 @@ func (s *server) completeReport(ctx context.Context, st serverState, findings *r
 		findings.Position, findings.HasAllWrites = s.replicaPosition(st)
 		s.describeReplica(st, findings)
 	}
+	findings.CurrentHistory = st.currentHistory(findings.Position)
 	if cmp.Or(st.info["slave_priority"], st.settings["replica-priority"]) == "0" {
 		findings.NoFailover = "the server has replica-priority 0, which excludes it from failover"
 	}
