@@ -174,7 +174,7 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepFence:
 		isOutsidePlan := c.config.Host(step.Host) != nil && len(clustersOn(c.config, plan.Clusters, step.Host)) == 0
 		if step.Host == "" || isOutsidePlan {
-			c.addRequirement(path, step, "a host that runs a member of one of the plan's clusters")
+			c.Add(path, "step %q has no valid host to fence. Set `host` to a host of a cluster in this plan", step.ID)
 		}
 	case StepHook:
 		c.checkHookStep(path, step)

@@ -20,7 +20,6 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/test/routing/routerlab"
 )
 
 // libraries names the client libraries. Each client increments the key with the name of its library.
@@ -158,16 +157,28 @@ func (s *site) switchOverRealPair() map[string]time.Duration {
 	return s.measureFirstWrites("a switchover with Sentinel", s.realPair[0], nil)
 }
 
-// breakFirstWitness injects a fault into the first witness of the clients' list, and returns a
-// function that ends the fault.
-func (s *site) breakFirstWitness(fault string) (repair func()) {
+// startClientsAtFirstWitness starts the clients so that all of them use the first witness, which is
+// then a follower. go-redis would otherwise select the witness that responds first.
+func (s *site) startClientsAtFirstWitness() (stop func()) {
 	t, first := s.t, s.witnesses.Nodes[0]
-	// The fault must not cause an election, which on a busy machine can outlast the short lease.
+	// A fault of this witness must not cause an election, which on a busy machine can outlast the
+	// short lease.
 	if s.witnesses.WaitLeader(t) == first {
 		first.Stop(t)
 		s.witnesses.Start(t, first)
 		s.witnesses.WaitUpToDate(t)
 	}
+	s.lab.Partition(t, []*lab.Host{s.witnesses.Client}, s.witnesses.Hosts()[1:])
+	defer s.lab.Heal(t, s.witnesses.Client)
+	stop = s.startClients(s.witnesses.Addrs(sentinelPort))
+	s.measureFirstWrites("the start", s.pair[0], nil)
+	return stop
+}
+
+// breakFirstWitness injects a fault into the first witness of the clients' list, and returns a
+// function that ends the fault.
+func (s *site) breakFirstWitness(fault string) (repair func()) {
+	t, first := s.t, s.witnesses.Nodes[0]
 	switch fault {
 	case "cut off":
 		s.lab.Partition(t, []*lab.Host{first.Host}, s.witnesses.Hosts()[1:])
@@ -208,11 +219,8 @@ func TestClientsFollowThePrimary(t *testing.T) {
 			}
 			stop()
 
-			addresses := s.witnesses.Addrs(sentinelPort)
-			stop = s.startClients(addresses)
-			s.measureFirstWrites("the start", s.pair[0], nil)
+			stop = s.startClientsAtFirstWitness()
 			s.switchOver("a switchover")
-			routerlab.WaitOneHistory(t, s.witnesses, "cache")
 			s.awaitReplica()
 			repair := s.breakFirstWitness(fault)
 			s.failOver("a failover while w1 is " + fault)
@@ -220,7 +228,7 @@ func TestClientsFollowThePrimary(t *testing.T) {
 				return
 			}
 			stop()
-			s.startClients(addresses)
+			s.startClients(s.witnesses.Addrs(sentinelPort))
 			s.measureFirstWrites("the start while w1 is "+fault, s.pair[0], nil)
 			s.powerOnReplica()
 			s.switchOver("a switchover while w1 is " + fault)

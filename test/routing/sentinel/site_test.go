@@ -19,7 +19,6 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/test/routing/routerlab"
 )
 
 const (
@@ -201,7 +200,6 @@ func (s *site) awaitReplica() {
 		}
 		return lab.ErrorUnless(ready == 2 && body.Cluster.Primary != "", body)
 	})
-	routerlab.WaitOneHistory(s.t, s.witnesses, "cache")
 }
 
 // startRealSentinel starts the second pair and two Sentinels.

@@ -288,8 +288,8 @@ func newDatabaseProbe[D database](
 	}
 	s.parseFields(fields)
 	if driverSettings["address"] == "" && s.spec.Cluster == "" {
-		s.Add("address: is required unless the check sets `cluster`, " +
-			"in which case it connects to that cluster's primary")
+		s.Add("address: the check has no database to connect to. " +
+			"Set `address`, or set `cluster` to check that cluster's primary")
 	}
 	db, err := open(c.Env, &recovery.EndpointSpec{Cluster: s.spec.Cluster}, driverSettings)
 	if err != nil {

@@ -144,9 +144,11 @@ func describeWrongDevices(cfg *witness.Config, devices []string) string {
 		out = append(out, describeDevice(cfg, name))
 	}
 	if len(out) > 1 {
-		return "Fence devices " + strings.Join(out, " and ") + " report Off, so the host must have another power source"
+		return "Fence devices " + strings.Join(out, " and ") + " report Off although the host is running. "+
+			"The host probably has another power source"
 	}
-	return "Fence device " + strings.Join(out, "") + " reports Off, so it must control another machine"
+	return "Fence device " + strings.Join(out, "") + " reports Off although the host is running. "+
+		"The device is probably configured for the wrong machine"
 }
 
 // describeDevice returns the name of a device with the outlets or the machine that it switches.

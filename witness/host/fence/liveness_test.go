@@ -69,7 +69,7 @@ func TestWrongDeviceIsDetectedAndConfirmsNoPowerOff(t *testing.T) {
 		}
 		refuted := powerOff(t, f, c.State())
 		namesSign := strings.Contains(refuted.Reason, "h1 still responds to w2")
-		namesCause := strings.Contains(refuted.Reason, "must control another machine")
+		namesCause := strings.Contains(refuted.Reason, "configured for the wrong machine")
 		if refuted.Outcome != cluster.OutcomeUnknown || !namesSign || !namesCause {
 			t.Errorf("a power-off by it: %s, %s", refuted.Outcome, refuted.Reason)
 		}

@@ -111,7 +111,7 @@ func TestSlowPowerOffOfAnotherMachineIsNotConfirmed(t *testing.T) {
 		r.host.set(alwaysRuns)
 		time.Sleep(5 * time.Minute)
 		must.Equal(t, r.current().Status, cluster.StatusFailed)
-		must.Contain(t, r.current().Message.String(), "must control another machine")
+		must.Contain(t, r.current().Message.String(), "configured for the wrong machine")
 		must.Equal(t, r.isDeviceTested(), false)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"log"
+	"net"
 	"os"
 	"time"
 
@@ -33,10 +34,18 @@ func main() {
 		SentinelUsername: settings.User,
 		SentinelPassword: settings.Password,
 		ReplicaOnly:      settings.ReadsReplica,
+		// The client tries the other Sentinels only if all attempts to query the selected one fail
+		// within DialTimeout (findings/go-redis-keeps-lost-sentinel.sh).
+		DialTimeout:   15 * time.Second,
+		DialerRetries: 1,
+		ReadTimeout:   time.Second,
 	}
+	dialer := &net.Dialer{Timeout: time.Second}
+	options.Dialer = dialer.DialContext
 	if settings.CA != "" {
-		options.TLSConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-		options.TLSConfig.RootCAs.AppendCertsFromPEM([]byte(settings.CA))
+		config := &tls.Config{RootCAs: x509.NewCertPool()}
+		config.RootCAs.AppendCertsFromPEM([]byte(settings.CA))
+		options.Dialer = (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext
 	}
 	client := redis.NewFailoverClient(options)
 	command := "INCR"
