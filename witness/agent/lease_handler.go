@@ -244,7 +244,9 @@ func (h *leaseHandler) updateCluster(response api.LeaseResponse) {
 	if !ok || len(response.Members) == 0 {
 		return
 	}
-	next := driver.Cluster{Maintenance: response.Maintenance}
+	// A response has only the remaining time of the session, so the largest value is kept.
+	ttl := max(h.cluster.TTL, time.Duration(response.TTL)*time.Second)
+	next := driver.Cluster{Maintenance: response.Maintenance, TTL: ttl}
 	for _, endpoint := range response.Members {
 		if endpoint.Member == h.Member {
 			next.Self = endpoint

@@ -49,7 +49,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 		for i := range out.Members {
 			m := &out.Members[i]
 			report := record.Replica(m.Name).Report
-			m.Position = report.Position
+			m.Position = report.MinimalPosition()
 			if !lease.IsLagKnown(c, m.Name) {
 				m.Lag = nil
 			}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -16,66 +15,99 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/driver/valkey"
 	"github.com/quorate/quorate/witness/api"
 )
 
-// A new primary lists its earlier replication IDs in the position key, and removes them when a
-// replica is online. These tests change the primary before the witnesses know of that removal.
+// A new primary lists its earlier replication IDs in the position key, and removes them later. The
+// first two tests change the primary before the replica's agent has reported that removal.
 
-// TestFailoverAfterEarlierIDsAreRemoved cuts the primary's power after the replica has received the
-// removal, but before its agent has reported it.
 func TestFailoverAfterEarlierIDsAreRemoved(t *testing.T) {
 	t.Parallel()
-	p, primary := openPairWithEarlierIDs(t)
-	replica := primary.Peer
-	replica.Agent.Signal(syscall.SIGSTOP)
-	primary.Agent.Signal(syscall.SIGCONT)
-	lab.Wait(t, lab.DefaultTimeout, "the removal of the earlier IDs", func(ctx context.Context) error {
-		position, err := readPositionKey(ctx, replica)
-		return errors.Join(err, lab.ErrorUnless(len(position) == 1, position))
-	})
+	p, primary := openPairWithUnreportedRemoval(t)
+	primary.Host.KillAll(t) // The replica sees that its connection is closed.
 	p.CutPower(t, primary)
 	failedAt := time.Now()
-	replica.Agent.Signal(syscall.SIGCONT)
+	primary.Peer.Agent.Signal(syscall.SIGCONT)
 	lab.Wait(t, lab.DefaultTimeout, "the failover", func(context.Context) error {
-		return p.Client.CheckAckedSince(failedAt, replica.Name)
+		return p.Client.CheckAckedSince(failedAt, primary.Peer.Name)
 	})
 }
 
-// TestSwitchoverWhileEarlierIDsAreRemoved requests a switchover before the removal.
-func TestSwitchoverWhileEarlierIDsAreRemoved(t *testing.T) {
+func TestSwitchoverAfterEarlierIDsAreRemoved(t *testing.T) {
 	t.Parallel()
-	p, primary := openPairWithEarlierIDs(t)
-	time.AfterFunc(500*time.Millisecond, func() { primary.Agent.Signal(syscall.SIGCONT) })
-	p.Witnesses.Ctl(t, "switchover", pairs.LeaseName, "--by", "anna", "--reason", "a test")
+	p, primary := openPairWithUnreportedRemoval(t)
+	finished := make(chan error, 1)
+	go func() {
+		_, err := p.Witnesses.TryCtl(t.Context(), "switchover", pairs.LeaseName, "--by", "anna", "--reason", "a test")
+		finished <- err
+	}()
+	lab.Wait(t, lab.DefaultTimeout, "the primary to release its lease", func(ctx context.Context) error {
+		view, err := p.View(ctx)
+		return errors.Join(err, lab.ErrorUnless(view.Primary == "", view))
+	})
+	primary.Peer.Agent.Signal(syscall.SIGCONT)
+	must.NoError(t, <-finished)
 	must.Equal(t, p.Heal(t).Name, primary.Peer.Name, "as the primary")
 	p.CheckInvariants(t)
 }
 
-// openPairWithEarlierIDs returns a new pair whose replica has reported the primary's earlier
-// replication IDs. The primary's agent is frozen, so that it cannot remove them.
-func openPairWithEarlierIDs(t *testing.T) (p *pairs.Pair, primary *pairs.Member) {
-	// The delay of the first synchronization leaves time to freeze the agent.
+// TestEarlierIDsAreKeptForTwoTTLs checks that a primary still covers the position that the witnesses
+// know, although its ID changes when its first replica connects.
+func TestEarlierIDsAreKeptForTwoTTLs(t *testing.T) {
+	a, b := startTwoNodes(t, "appendonly yes", valkey.Config{})
+	a.cluster.TTL = time.Hour
+	a.setCluster()
+	holder := a.mustPromote(1)
+	known := a.getStatus()
+	b.mustFollow(holder)
+	b.waitToCatchUp(a)
+	now := a.getStatus()
+	if now.CurrentHistory == known.CurrentHistory || !now.Position.Covers(known.Position) {
+		t.Errorf("the position changed from %s to %s", known.Position, now.Position)
+	}
+	must.Equal(t, b.getStatus().CurrentHistory, now.CurrentHistory, "as the replica's history")
+
+	a.cluster.TTL = time.Millisecond
+	a.setCluster()
+	a.waitForStatus(func(s driver.Status) bool { return len(s.Position) == 1 && s.Position[now.CurrentHistory] > 0 })
+}
+
+// openPairWithUnreportedRemoval returns a new pair whose replica has reported the primary's earlier
+// replication IDs, but not their removal. The replica's agent is frozen.
+func openPairWithUnreportedRemoval(t *testing.T) (p *pairs.Pair, primary *pairs.Member) {
 	s := &service{settings: "appendonly yes\nrepl-diskless-sync yes\nrepl-diskless-sync-delay 3"}
 	p = pairs.Prepare(t, pairs.Options{Service: s, Port: port, TTL: 20 * time.Second})
 	for _, m := range p.Members {
 		m.StartAgent(t)
 	}
-	primary = lab.WaitValue(t, lab.DefaultTimeout, "the first synchronization to start",
+	// The primary gets a new ID when its first replica connects. Its agent is frozen during the
+	// synchronization, so that the replica certainly receives both IDs.
+	primary = lab.WaitValue(t, lab.DefaultTimeout, "a second ID in the position key",
 		func(ctx context.Context) (*pairs.Member, error) {
 			view, err := p.View(ctx)
 			if err != nil || view.Primary == "" {
 				return nil, errors.Join(err, errors.New("there is no primary"))
 			}
 			m := p.Member(view.Primary)
-			info, err := redis.String(sendCommand(ctx, m.Dir, "INFO", "replication"))
-			return m, errors.Join(err, lab.ErrorUnless(strings.Contains(info, "state=wait_bgsave"), info))
+			position, err := readPositionKey(ctx, m)
+			return m, errors.Join(err, lab.ErrorUnless(len(position) > 1, position))
 		})
+	replica := primary.Peer
 	primary.Agent.Signal(syscall.SIGSTOP)
-	pairs.WaitReady(t, p.Witnesses, pairs.LeaseName, primary.Peer.Name)
-	position := must.Get(readPositionKey(t.Context(), primary.Peer))(t)
+	pairs.WaitReady(t, p.Witnesses, pairs.LeaseName, replica.Name)
+	replica.Agent.Signal(syscall.SIGSTOP)
+	position := must.Get(readPositionKey(t.Context(), replica))(t)
 	must.NoError(t, lab.ErrorUnless(len(position) > 1, "the position key has no earlier ID"))
+
+	// An eviction of the key removes the earlier IDs at once.
+	must.Get(sendCommand(t.Context(), primary.Dir, "DEL", valkey.PositionKey))(t)
+	primary.Agent.Signal(syscall.SIGCONT)
+	lab.Wait(t, lab.DefaultTimeout, "the removal of the earlier IDs", func(ctx context.Context) error {
+		position, err := readPositionKey(ctx, replica)
+		return errors.Join(err, lab.ErrorUnless(len(position) == 1, position))
+	})
 	return p, primary
 }
 

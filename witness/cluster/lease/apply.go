@@ -314,9 +314,11 @@ func countsForHighWaterMark(c *cluster.Cluster, replica *Replica, holdsLease, fo
 		return false
 	}
 
-	// A live primary and its followers may add and drop histories, unless their data was wiped.
+	// A live primary and its followers may add and drop histories, unless their data was wiped. A
+	// lease holder that accepts no writes may have restarted with older data, so it may drop none.
 	isInactiveHolder := holdsLease && !report.Primary
-	wasEmptied := position.Sum() < mark.Sum() && (position.Sum() == 0 || isInactiveHolder)
+	isIntact := report.Position.Covers(mark)
+	wasEmptied := !isIntact && (position.Sum() == 0 || isInactiveHolder)
 	isInLiveEpoch := !c.LacksLivePrimary() && (holdsLease || follows)
 	if isInLiveEpoch && !wasEmptied {
 		return true
@@ -325,7 +327,7 @@ func countsForHighWaterMark(c *cluster.Cluster, replica *Replica, holdsLease, fo
 	// Any other position must extend the mark. It may add a history only if it was read after the
 	// epoch ended, because a delayed report may describe the data from before the member was
 	// rebuilt.
-	if replica.LastFollowedEpoch == 0 || !report.Position.Covers(mark) {
+	if replica.LastFollowedEpoch == 0 || !isIntact {
 		return false
 	}
 	beginsHistory := report.CurrentHistory != "" && mark[report.CurrentHistory] == 0

@@ -76,6 +76,34 @@ func TestAnUnrelatedHistoryDoesNotReplaceTheHighWaterMark(t *testing.T) {
 	env.expectAcquire("db/b", withNewHistory(replicaReport(0, 0, 1), 99), "it may have lost data")
 }
 
+// A Redis primary without a replica does not count its writes, so the offset of its new history can
+// be lower than that of the data from before its promotion.
+func TestAPrimaryThatRestartsWithOlderDataKeepsItsHighWaterMark(t *testing.T) {
+	for _, currentHistory := range []string{"", "h"} {
+		env := newDatabase(t, "ab", api.ModeAlone)
+		env.expectRenewal("db/a", withBothHistories(primaryReport(0, api.ModeAlone, 1), 1), api.LeaseActionServe)
+		restarted := replicaReport(10, 0, 0)
+		restarted.CurrentHistory = currentHistory
+		env.MustApply(env.newRelease("db/a", restarted))
+		restarted.After = 1
+		env.expectAcquire("db/a", restarted, "it may have lost data")
+	}
+}
+
+func TestANewHistoryDoesNotEndTheLagOfAReplica(t *testing.T) {
+	env := newDatabase(t, "ab", "")
+	for range 3 {
+		env.expectRenewal("db/a", primaryReport(500, "", 1), api.LeaseActionServe)
+		env.advanceTime(ttl)
+	}
+	env.expectRenewal("db/a", withNewHistory(primaryReport(0, "", 1), 500), api.LeaseActionServe)
+	env.expectRenewal("db/b", withBothHistories(replicaReport(0, 1, 0), 20), api.LeaseActionFollow)
+	env.expectPrimary("db", "a", "behind the primary")
+	env.expectRenewal("db/b", withNewHistory(replicaReport(0, 1, 0), 500), api.LeaseActionFollow)
+	env.expireAndFence("db/a")
+	env.expectAcquire("db/b", withNewHistory(replicaReport(0, 0, 1), 500), "holds")
+}
+
 func TestTheCurrentHistoryMustBeInThePosition(t *testing.T) {
 	report := withNewHistory(ready, 1)
 	if err := lease.ValidateReport(&report); err != nil {

@@ -53,13 +53,27 @@ func isHealthyPrimary(r *MemberReport) bool { return r.Primary && r.Ready && len
 
 // coversTarget reports whether a replica's position has reached a target. It ignores the
 // replication histories that the primary has dropped since, because its replicas drop them too.
+// If the primary has dropped all of them, the replica must still show that it has reached them.
 func coversTarget(replica, target, primary api.Position) bool {
+	if !sharesHistory(target, primary) {
+		return replica.Covers(target)
+	}
 	for history, n := range target {
 		if _, current := primary[history]; current && replica[history] < n {
 			return false
 		}
 	}
 	return true
+}
+
+// sharesHistory reports whether two positions have a replication history in common.
+func sharesHistory(a, b api.Position) bool {
+	for history := range a {
+		if _, isShared := b[history]; isShared {
+			return true
+		}
+	}
+	return false
 }
 
 // missesTarget reports whether the replica has failed to reach its target within the limit.
@@ -94,6 +108,9 @@ func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
 			lag.Behind = lag.Behind || lag.Target != nil
 			lag.Target = primary.MinimalPosition()
 			lag.TargetAt = now
+		case !sharesHistory(lag.Target, primary.MinimalPosition()):
+			// The replica may drop the target's histories before it reports that it has reached them.
+			lag.replaceTarget(primary.MinimalPosition(), now)
 		}
 	}
 }

@@ -144,10 +144,10 @@ func describeWrongDevices(cfg *witness.Config, devices []string) string {
 		out = append(out, describeDevice(cfg, name))
 	}
 	if len(out) > 1 {
-		return "Fence devices " + strings.Join(out, " and ") + " report Off although the host is running. "+
+		return "Fence devices " + strings.Join(out, " and ") + " report Off although the host is running. " +
 			"The host probably has another power source"
 	}
-	return "Fence device " + strings.Join(out, "") + " reports Off although the host is running. "+
+	return "Fence device " + strings.Join(out, "") + " reports Off although the host is running. " +
 		"The device is probably configured for the wrong machine"
 }
 

@@ -300,8 +300,11 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	current := st.currentPoint()
 	continuesCommon := current.history == common.history || st.previousHistoryEnd().history == common.history
 	split := fmt.Sprintf("all writes after offset %d of replication ID %s", common.offset, common.history)
+	// The primary may have dropped the earlier histories that this server still lists.
+	latest := st.currentHistory(own)
+	primaryHasAll := primaryHas.Covers(own) || latest != "" && primaryHas[latest] >= own[latest]
 	switch {
-	case primaryHas.Covers(own) && hadNothingElse:
+	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
 		return fmt.Sprintf("%sall keys. This server (position %s) has no replication history in common with %s",

@@ -28,8 +28,7 @@ const (
 // its append-only file has its keys, but not its replication ID and offset. The mark is restored
 // with the keys, and is never ahead of them.
 //
-// Until a replica connects, the mark also lists the histories that the primary had before its
-// promotion, because the witnesses may not know a later one.
+// For a while, the mark also lists the primary's earlier histories; see [server.needsEarlierHistories].
 type positionMark struct {
 	By       string       `json:"by,omitempty"` // By is the member that wrote the mark.
 	Position api.Position `json:"position"`
@@ -176,16 +175,31 @@ func (st serverState) durablePosition() api.Position {
 	return st.position()
 }
 
+// needsEarlierHistories reports whether a primary must keep its earlier histories in the mark. They
+// show a replica that connects what it has in common with the primary. They also show the witnesses
+// that the primary has lost nothing, as long as the witnesses may not know the current history. Two
+// TTLs later, the primary has either reported that history or lost its lease.
+func (s *server) needsEarlierHistories(st serverState) bool {
+	ttl := s.clusterConfig().TTL
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if current := st.currentPoint().history; current != s.history {
+		s.history = current
+		s.historySince = time.Now()
+	}
+	return !st.hasOnlineReplica() || time.Since(s.historySince) < 2*ttl
+}
+
 // nextMark returns the mark that a primary should have now, and whether it must replace the old
 // one. A snapshot contains the offset, so without an append-only file only a change of histories
 // matters.
-func (st serverState) nextMark(member string) (next positionMark, changed bool) {
+func (st serverState) nextMark(member string, keepEarlier bool) (next positionMark, changed bool) {
 	next = positionMark{By: member, Position: st.position()}
 	next.Synced = st.settings["appendfsync"] == "always" && st.settings["no-appendfsync-on-rewrite"] == "no"
 	if member == "" {
 		next.By = st.mark.By
 	}
-	if now := st.currentPoint(); st.hasOnlineReplica() || len(next.Position) > maxHistories {
+	if now := st.currentPoint(); !keepEarlier || len(next.Position) > maxHistories {
 		next.Position = api.Position{now.history: now.offset}
 	}
 	// The comparison ignores the offsets.
@@ -197,7 +211,7 @@ func (st serverState) nextMark(member string) (next positionMark, changed bool) 
 // server rejects the write, it adds the reason to findings. It returns an error only if the server
 // is busy or does not respond.
 func (s *server) testWrite(ctx context.Context, st *serverState, findings *report) error {
-	next, changed := st.nextMark(s.clusterConfig().Self.Member)
+	next, changed := st.nextMark(s.clusterConfig().Self.Member, s.needsEarlierHistories(*st))
 	write := next.setCommand()
 	if !changed {
 		// With NX, the server checks the command like any other write, but does not count it toward
