@@ -146,7 +146,8 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 	zone.setSerialAndKeys(index, spec)
 	var errs []error
 	if _, ok := dns.IsDomainName(zone.Admin); !ok || strings.ContainsAny(zone.Admin, " \t\r\n;()\"") {
-		errs = append(errs, fmt.Errorf("zone %s: admin %q is not a valid email address. The SOA record uses %s instead",
+		errs = append(errs, fmt.Errorf("zone %s: the `admin` value %q is not a valid email address. "+
+			"The SOA record uses %s instead",
 			apex, spec.Admin, adminName("", apex)))
 		zone.Admin = adminName("", apex)
 	}

@@ -255,7 +255,7 @@ func TestBuildReportsAllErrors(t *testing.T) {
 			"is defined twice",
 			"coexist with other records (A)",
 			"A configured record is marked as generated",
-			"does not fit into one DNS response",
+			"too large for one DNS response",
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -107,7 +107,7 @@ func checkStatic(zone *Zone, rs *RRset) error {
 		errs = append(errs, err)
 	}
 	if size := wireSize(rs.Name, rrs); size > dns.MaxMsgSize-1024 {
-		errs = append(errs, fmt.Errorf("the record's values need %d bytes, which does not fit into one DNS "+
+		errs = append(errs, fmt.Errorf("the record's values need %d bytes, which is too large for one DNS "+
 			"response", size))
 	}
 	return errors.Join(errs...)

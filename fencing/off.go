@@ -208,7 +208,7 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 		default:
 			op.failureReasons = append(op.failureReasons,
 				fmt.Sprintf("Device %s (fencing level %d) reports off, which does not count as fencing. "+
-					"The device's driver did not report whether this state is that of the host or of a power outlet",
+					"The device's driver did not report whether the host itself or only a power outlet is off",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}

@@ -148,7 +148,7 @@ func TestOutcomes(t *testing.T) {
 			fencing.Unknown,
 			50 * ms,
 			1,
-			"did not report whether this state is that of the host",
+			"did not report whether the host itself or only a power outlet",
 		},
 		"transition for ever": {
 			&scriptedDevice{state: constantState(fencing.PowerTransition)},

@@ -32,7 +32,7 @@ type HardwareProblem struct {
 	Severe   bool   `json:"severe" doc:"true if the problem stops the witness from working, or will do so soon"`
 	Text     string `json:"text"`
 	NextStep string `json:"next_step" doc:"recommended next step"`
-	Command  string `json:"command,omitempty" doc:"command to run on this machine for the next step"`
+	Command  string `json:"command,omitempty" doc:"command that carries out the recommended next step; run it on this machine"`
 }
 
 // Monitor produces hardware reports. It keeps the state for values that need several polls, such as

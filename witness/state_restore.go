@@ -111,8 +111,9 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 		return index, nil
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
-	return 0, fmt.Errorf("cannot restore at the current time (%s). An earlier restore ran with a "+
-		"clock that was ahead. Counters such as DNS serials are derived from the time and would go backward. "+
+	return 0, fmt.Errorf("cannot restore at the current time (%s). "+
+		"During an earlier restore, the clock was set to a future time. "+
+		"Counters such as DNS serials are derived from the time and would go backward. "+
 		"Pass a time of %s or later with --clock, even if that time is in the future",
 		format(now), format(reached.Add(time.Second)))
 }

@@ -18,8 +18,9 @@ func agentCheckCommand() *cobra.Command {
 	server := &agentcheck.Server{}
 	c := &cobra.Command{
 		Use: "agent-check", Short: "Answer HAProxy's agent checks with the current role of each member",
-		Long: `Runs on the HAProxy host and answers HAProxy's agent checks for any kind of cluster. It queries all witnesses
-and uses the newest state. While no witness is reachable, it repeats its last answer. It needs no credentials.
+		Long: `Runs on the HAProxy host and answers HAProxy's agent checks for any kind of cluster. The command
+queries all witnesses and uses the most recent cluster state that they report. While no witness is reachable,
+the command repeats its last answer to HAProxy. It needs no credentials.
 
 Add one line for each member to haproxy.cfg. This example is for member a of the cluster shop:
 

@@ -26,9 +26,9 @@ func drbdCommand() *cobra.Command {
 	fence := &cobra.Command{
 		Use:   "fence-peer",
 		Short: "Decide whether this DRBD node may accept writes while its peer is disconnected",
-		Long: `DRBD calls this handler when a Primary loses its peer, and before it promotes a disconnected Secondary.
-The handler allows writes only if this host holds the Quorate lease (the right to be Primary). Before it allows
-writes, it waits until the witnesses have recorded that the peer is outdated and must not take over.
+		Long: `DRBD calls this handler when a Primary loses its peer, and before DRBD promotes a disconnected
+Secondary. The handler allows writes only if this host holds the Quorate lease (the right to be Primary). Before
+it allows writes, it waits until the witnesses have recorded that the peer is outdated and must not take over.
 The handler does not power off any host. It logs to syslog.
 
 Exit codes:
@@ -50,8 +50,8 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 	unfence := &cobra.Command{
 		Use: "unfence-peer", Short: "Report that the DRBD peer has resynced and can take over again",
 		Long: "DRBD calls this handler after a resync. The agent then reports to the witnesses that the peer can " +
-			"take over.\nIf the peer disconnects again, DRBD may write alone only after the fence-peer handler has " +
-			"asked the witnesses.\n\nExit codes:\n  0  success\n  1  invalid usage",
+			"take over.\nIf the peer disconnects again, the fence-peer handler must ask the witnesses\n" +
+			"before DRBD may write without the peer.\n\nExit codes:\n  0  success\n  1  invalid usage",
 		Example: `  handlers { unfence-peer "/usr/sbin/witness-agent drbd unfence-peer"; }`, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return handler().UnfencePeer() },
 	}

@@ -43,11 +43,12 @@ In corosync.conf, point the quorum device at the proxy and turn TLS off. The pro
 
   quorum { device { net { host: 127.0.0.1  tls: off } } }
 
-The proxy only forwards the votes of the witnesses. If the proxy cannot reconnect to a witness within --grace-period,
-it closes the connection of corosync-qdevice. It refuses connections from users other than root.
+The proxy forwards the votes of the witnesses and never decides on a vote itself. If the proxy cannot reconnect
+to a witness within --grace-period, it closes the connection of corosync-qdevice. It refuses connections from
+users other than root.
 
-The common name of the certificate must be the cluster_name in corosync.conf. Export the certificate from the
-NSS database of corosync-qdevice. The proxy reads the file again for every connection.
+The common name of the certificate (--cert) must match cluster_name in corosync.conf. Export the certificate
+from the NSS database of corosync-qdevice. The proxy reads the file again for every connection.
 
 ` + exitHelp,
 		Example: "  witness-agent qdevice-proxy --witness 10.0.1.11:5403,10.0.2.11:5403,10.0.3.11:5403 --ca ca.crt " +
@@ -101,8 +102,8 @@ func (o *proxyOptions) configureTLS(p *proxy.Proxy) error {
 	case o.plaintext:
 		return nil
 	case o.ca == "" || o.cert == "" || o.key == "":
-		return errors.New("--ca, --cert and --key are required. " +
-			"See docs/guides/pacemaker.md for how to export these files on a node")
+		return errors.New("--ca, --cert and --key are required. To export these files on a cluster node, " +
+			"see docs/guides/pacemaker.md")
 	}
 	ca, caErr := readCert(o.ca)
 	pair, err := tls.LoadX509KeyPair(o.cert, o.key)

@@ -25,9 +25,9 @@ func takeOverCommand() *cobra.Command {
 		Short: "Check whether Pacemaker could run all resources on this node alone",
 		Long: `Uses Pacemaker's scheduler to simulate the loss of all other nodes. It changes nothing.
 
-Use it as a corosync-qdevice heuristic in a two-node cluster. After a network partition, the quorum device then
-prefers a node that passes this check. A node fails the check if it is in standby or maintenance mode, or if a
-resource is not allowed to run on it.
+Use this command as a corosync-qdevice heuristic in a two-node cluster. After a network partition, the quorum
+device then prefers a node that passes this check. A node fails the check if it is in standby or maintenance
+mode, or if a resource is not allowed to run on it.
 
 Exit codes:
   0  this node can take over

@@ -53,8 +53,8 @@ func (d *demo) failSite(ctx context.Context) error {
 		if after.LastRelease != nil {
 			recorded = fmt.Sprintf("another kind of evidence (%s)", after.LastRelease.Evidence)
 		}
-		return fmt.Errorf("the demo FAILED. The witnesses should have allowed the failover because of synchronous "+
-			"replication. Instead, they recorded %s", recorded)
+		return fmt.Errorf("the demo FAILED. The witnesses should have recorded synchronous replication as the "+
+			"evidence that the failover was safe. Instead, they recorded %s", recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err

@@ -130,8 +130,8 @@ func (d *demo) applyFailureAction(ctx context.Context, g *errgroup.Group, action
 			return w.Name + " is running again.", nil
 		}
 	}
-	return "", fmt.Errorf("cannot %s %s. The demo can kill, freeze or thaw a host (db1, db2), "+
-		"cut or restore a site (site1 to site3), and lose or return a witness (w1 to w3). "+
+	return "", fmt.Errorf("cannot %s %s. Use `kill`, `freeze` or `thaw` for a host (db1, db2), "+
+		"`cut` or `restore` for a site (site1 to site3), and `lose` or `return` for a witness (w1 to w3). "+
 		"If a site is cut off, restore it before you do anything else to that site or its witness",
 		action, name)
 }

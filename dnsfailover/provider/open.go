@@ -90,7 +90,7 @@ func (o *options) newAPI(name, address, secret string) *api {
 	if pem := o.takeOptional("ca", ""); pem != "" {
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM([]byte(pem)) {
-			o.addError("ca: no certificate found. Set it to the contents of a PEM file")
+			o.addError("ca: no certificate found. Set `ca` to the contents of a PEM file")
 		}
 	}
 	switch {

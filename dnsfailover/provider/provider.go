@@ -172,7 +172,7 @@ func (t *Target) readState(ctx context.Context) (*targetState, error) {
 			number, hasPrefix := strings.CutPrefix(rr.Data, markerPrefix)
 			entry, err := strconv.ParseUint(number, 10, 64)
 			if !hasPrefix || err != nil {
-				return nil, fmt.Errorf("a TXT record that Quorate did not create blocks updates. "+
+				return nil, fmt.Errorf("updates are blocked by a TXT record that Quorate did not create. "+
 					"Delete the TXT record %s.%s, because Quorate uses that name to track its updates. "+
 					"Current value: %.60q",
 					rr.Name, t.Zone, rr.Data)

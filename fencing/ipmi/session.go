@@ -264,7 +264,7 @@ func (d *Device) classifyError(err error) error {
 		return fmt.Errorf("%w: the BMC has no user %q with access to IPMI over LAN. "+
 			"Create the user, or enable it for the LAN channel. Cause: %w", fencing.ErrPermanent, user, err)
 	case types.RmcpStatusCodeInvalidRole, types.RmcpStatusCodeUnauthorizedRoleOfPriLevel:
-		return fmt.Errorf("%w: BMC user %q is not allowed the privilege level %s. "+
+		return fmt.Errorf("%w: BMC user %q is not allowed to use the privilege level %s. "+
 			"Raise the user's privilege limit on the BMC's LAN channel. Cause: %w",
 			fencing.ErrPermanent, user, d.privilege, err)
 	case types.RmcpStatusCodeInvalidIntegrityCheckValue:

@@ -34,7 +34,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready.Reading.Identity += d.describeOutletLabels(ctx)
 	if d.hasOutletZero(ctx) {
 		ready.AddWarning("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0. "+
-			"If the printed labels start at 1, configure the printed number minus 1", d.outlets[0].name)
+			"If the printed labels start at 1, subtract 1 from the printed number and use the result in "+
+			"`outlets`", d.outlets[0].name)
 	}
 	if d.config.Version != "3" {
 		ready.AddWarning("SNMP version %s sends the write community unencrypted. "+

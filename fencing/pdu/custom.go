@@ -71,7 +71,7 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 	}
 	if known, conflicts := custom.findConflictingModel(); conflicts {
 		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. "+
-			"Your values or your status OID differ from that model, so they are probably wrong. "+
+			"That model uses different values or a different `status_oid`, so your settings are probably wrong. "+
 			"Use the built-in model instead of `model: custom`", known)
 	}
 	return custom

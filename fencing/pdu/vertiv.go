@@ -86,7 +86,7 @@ var vertivModels = []model{
 	// acsPowerMgmtOutletsTableStatus. The entry was compared with a recording of a real device.
 	{
 		name: "avocent-acs",
-		title: "Avocent PDU on a console server ACS 6000, ACS 8000; port is the serial port to which the PDU " +
+		title: "Avocent PDU on an ACS 6000 or ACS 8000 console server; `port` is the serial port to which the PDU " +
 			"is connected",
 		objectIDs:   []string{"10418.16.1"},
 		index:       avocentIndex,

@@ -43,7 +43,8 @@ func (d *Device) validateResetAction(
 	resource, name string, action resetAction, resetType gofishsystem.ResetType,
 ) (string, error) {
 	if action.target == "" {
-		return "", fmt.Errorf("%w: the BMC cannot control the power of %s. The BMC offers no action %s for it",
+		return "", fmt.Errorf("%w: the BMC cannot control the power of %s. "+
+			"The BMC offers no action %s for that resource",
 			fencing.ErrPermanent, resource, name)
 	}
 	target, err := localPath(d.origin, action.target)

@@ -93,7 +93,8 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 		"minutes. Quorate needs the uptime because a restarting BMC can wrongly report Off. "
 	switch {
 	case isForbidden(err):
-		ready.AddWarning(problem+"Allow user %q to read the BMC's Manager resource (HTTP 403)", d.config.Username)
+		ready.AddWarning(problem+"The BMC denied access (HTTP 403). Allow user %q to read the BMC's Manager "+
+			"resource", d.config.Username)
 	case err != nil:
 		ready.AddWarning(problem+"Cause: %s", strings.ReplaceAll(err.Error(), fencing.ErrPermanent.Error()+": ", ""))
 	}

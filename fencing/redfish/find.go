@@ -193,7 +193,7 @@ func (d *Device) checkNotAmbiguousVM() error {
 		return nil
 	}
 	return fmt.Errorf("%w: the system to fence is ambiguous. %s is a virtual machine on %s, and both have uuid %s. "+
-		"Remove `uuid`, and set `system` to the path of the one to power off",
+		"Remove `uuid`, and set `system` to the path of the system that Quorate should power off",
 		fencing.ErrPermanent, d.systemPath, path, d.config.UUID)
 }
 

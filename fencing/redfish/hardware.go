@@ -40,7 +40,7 @@ var _ fencing.HardwareReader = (*Device)(nil)
 func (d *Device) ReadHardware(ctx context.Context) (fencing.Hardware, error) {
 	if d.config.Auth != AuthBasic {
 		return fencing.Hardware{}, fmt.Errorf("%w: hardware monitoring needs `auth: basic` on the fence device. "+
-			"It does not use `auth: session`, to keep the BMC's few login sessions free for fencing",
+			"With `auth: session`, monitoring would occupy one of the BMC's few login sessions, which fencing needs",
 			fencing.ErrPermanent)
 	}
 	config := d.config

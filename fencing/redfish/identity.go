@@ -71,7 +71,7 @@ func (d *Device) verifyIdentity(sys system) error {
 	}
 	if sys.isNetworkCard() {
 		return fmt.Errorf("%w: %s is a network card with its own BMC, not the host. "+
-			"Set `url` and `system` to the BMC of the host",
+			"Set `url` to the BMC of the host, and set `system` to the host's Redfish path",
 			fencing.ErrPermanent, describeSystem(d.systemPath, sys))
 	}
 	return nil

@@ -71,7 +71,7 @@ func New(c Config) (*Device, error) {
 		errs.Add("url: must be of the form https://host[:port]")
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		errs.Add("url: with http, an attacker on the network can switch the outlet and forge its state. " +
+		errs.Add("url: plain HTTP lets an attacker on the network switch the outlet and forge its state. " +
 			"Use https, or set `insecure` to accept this risk")
 	case origin.User != nil || hasPathQueryOrFragment(origin):
 		errs.Add("url: must contain only http[s]://host[:port]. Put the credentials in `user` and `password`")
@@ -89,8 +89,8 @@ func New(c Config) (*Device, error) {
 		}
 	}
 	if c.Identity != "" && modelKnown && proto.identityPath == nil {
-		errs.Add("identity: model %s does not report a MAC address or serial number to compare with. "+
-			"Remove this setting", c.Model)
+		errs.Add("identity: model %s does not report a MAC address or serial number, so its identity cannot be "+
+			"verified. Remove this setting", c.Model)
 	}
 	if c.Username != "" && c.Password == "" {
 		errs.Add("password: required when `user` is set")

@@ -90,7 +90,7 @@ func (d *Device) sendOnce(ctx context.Context, r request) (status int, body []by
 	if err != nil {
 		// The original error is omitted, because it quotes the URL, which can contain the password.
 		return 0, nil, errors.New("no request was sent to the relay, because its URL is invalid. " +
-			"Check the setting url")
+			"Check the setting `url`")
 	}
 	if hasPassword && d.protocol.auth == "basic" {
 		req.SetBasicAuth(d.config.Username, d.config.Password)

@@ -89,7 +89,7 @@ func (c *EC2Config) checkCredentials(errs *options.Errors, trust options.TLSOpti
 		errs.Add("instance_role: cannot be combined with `access_key` or `secret`. Choose one kind of credentials")
 	}
 	if c.URL != "" || trust != (options.TLSOptions{}) {
-		errs.Add("instance_role: the credentials of the witness are sent only to the standard AWS endpoint. " +
+		errs.Add("instance_role: this setting works only with the standard AWS endpoint, to protect the credentials. " +
 			"Remove `url`, `ca_file` and `cert_sha256`, or use an access key")
 	}
 }

@@ -28,9 +28,9 @@ func TestEC2EndpointFollowsTheRegion(t *testing.T) {
 
 func TestEC2InstanceRoleCannotBeSentToAnotherServer(t *testing.T) {
 	for _, test := range []struct{ key, value, want string }{
-		{"url", "https://example.org", "only to the standard AWS endpoint"},
-		{"ca_file", "/dev/null", "only to the standard AWS endpoint"},
-		{"cert_sha256", strings.Repeat("ab", 32), "only to the standard AWS endpoint"},
+		{"url", "https://example.org", "only with the standard AWS endpoint"},
+		{"ca_file", "/dev/null", "only with the standard AWS endpoint"},
+		{"cert_sha256", strings.Repeat("ab", 32), "only with the standard AWS endpoint"},
 		{"insecure", "true", "no such setting"},
 		{"region", "example.org/eu-west-1", "region: must be"},
 		{"region", "eu-west-1.example.org#", "region: must be"},

@@ -127,8 +127,8 @@ func waitForSwitchPort(
 		}
 		if !logged {
 			logf("the switch port may still be blocked, so the network setup is delayed. "+
-				"The hosts %v did not respond on %s. Waiting up to %s for the switch to forward traffic, "+
-				"and then checking that no other machine uses the address %s",
+				"The hosts %v did not respond on %s. This machine waits up to %s for the switch to forward traffic, "+
+				"and then checks that no other machine uses the address %s",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}

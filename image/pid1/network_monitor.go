@@ -165,7 +165,8 @@ func (s *machineSettings) diagnoseIsolation(ctx context.Context, link netlink.Li
 		for _, other := range spare {
 			if s.respondsOnInterface(ctx, other, ownAddr, neighbors) {
 				s.preferredInterface = other.Attrs().Name
-				return fmt.Errorf("the local network does not respond on the interface %s, but responds on %s",
+				return fmt.Errorf("the local network is unreachable through the interface %s, but is reachable "+
+					"through %s",
 					name, s.preferredInterface)
 			}
 		}

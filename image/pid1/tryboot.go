@@ -163,7 +163,7 @@ func (t *trybootLoader) setDefaultPartition(part int) error {
 func (t *trybootLoader) stageVersion(running, _ string, from versionSource) error {
 	runningPart, defaultPart := t.bootPartitions()
 	if runningPart == 0 || runningPart != defaultPart {
-		return fmt.Errorf("the update was refused, because a rollback would be impossible if it failed. "+
+		return fmt.Errorf("the update was refused, because a rollback would be impossible if the update failed. "+
 			"The running version %s is not the SD card's default boot entry. "+
 			"Write the appliance image to the SD card again", running)
 	}
@@ -207,8 +207,8 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	readBack := make([]byte, len(firstSector))
 	err = to.Sync()
 	if _, rerr := to.ReadAt(readBack, 0); err == nil && !bytes.Equal(readBack, firstSector) {
-		err = errors.Join(errors.New("the first sector read back differently than it was written, so the SD card "+
-			"may be faulty"), rerr)
+		err = errors.Join(errors.New("the first sector does not contain the data that was just written to it, so the "+
+			"SD card may be faulty"), rerr)
 	}
 	return err
 }

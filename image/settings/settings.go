@@ -293,7 +293,7 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 			add("anycast", "%s is not a valid anycast address. Use an address from `bgp.dns_anycast`", address)
 		case s.IsOnLink(address):
 			// This could be the address of the gateway or of another witness, which would become unreachable.
-			add("anycast", "%s is in the appliance's own subnet, where clients would bypass the routers. "+
+			add("anycast", "%s is in the appliance's own subnet, so clients in that subnet would bypass the routers. "+
 				"Use an address outside that subnet", address)
 		}
 	}

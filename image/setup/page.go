@@ -211,8 +211,8 @@ func (o *setupRequest) parseSettings(currentAddress netip.Addr) (*settings.Setti
 				Setting: "address",
 				Text: "enter a static address. The address must be known now, " +
 					"because it goes into the certificate of the first witness. " +
-					"With the interface, bond or VLAN that you selected, " +
-					"DHCP may assign a different address than the current one",
+					"The current DHCP address cannot be used, because it may change on the interface, bond or VLAN " +
+					"that you selected",
 			})
 		case !changesInterface && (!currentAddress.IsValid() || currentAddress.IsLinkLocalUnicast()):
 			errs = append(errs, settings.ValidationError{

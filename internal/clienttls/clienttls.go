@@ -40,7 +40,7 @@ func Parse(settings map[string]string) (Policy, error) {
 	if !slices.Contains([]string{"", "off", "prefer", "require"}, mode) {
 		errs = append(errs, fmt.Errorf("tls: %q is not valid. Use off, prefer or require", mode))
 	} else if needsTLS && (mode == "off" || mode == "prefer") {
-		errs = append(errs, fmt.Errorf("tls: %s conflicts with `ca` and `client_cert`, which require TLS. "+
+		errs = append(errs, fmt.Errorf("tls: the value `%s` conflicts with `ca` and `client_cert`, which require TLS. "+
 			"Set `tls: require`, or remove those settings", mode))
 	}
 	if !policy.hasCA && len(policy.names) > 0 {
@@ -57,14 +57,15 @@ func Parse(settings map[string]string) (Policy, error) {
 	if policy.hasCA {
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM([]byte(ca)) {
-			errs = append(errs, errors.New("ca contains no certificate in PEM format"))
+			errs = append(errs, errors.New("the setting `ca` contains no certificate in PEM format"))
 		}
 		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyServerCert(s, roots, policy.names) }
 	}
 	if cert != "" || key != "" {
 		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
 		if err != nil {
-			errs = append(errs, fmt.Errorf("client_cert and client_key must be a matching pair in PEM format: %w", err))
+			errs = append(errs, fmt.Errorf("`client_cert` and `client_key` must be a matching pair in PEM format: "+
+				"%w", err))
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}

@@ -139,8 +139,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	}
 	if len(t.Accounts) > maxAccountsBytes {
 		return entry.Errorf(entry.CodeExhausted,
-			"the token was not created. A token records every SSO account that could have created it, "+
-				"and your current credential is linked to too many accounts. Sign in directly with SSO and try again")
+			"the token was not created. Your current credential is linked to too many SSO accounts, and the new "+
+				"token would have to record all of them. Sign in directly with SSO and try again")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)

@@ -18,27 +18,27 @@ type ConfigBody struct {
 // ConfigApplyResponse is the response to a request that applies a configuration.
 type ConfigApplyResponse struct {
 	api.Meta
-	Applied bool              `json:"applied" doc:"false for a dry run, if there were no changes, and if the change waits for approval"`
+	Applied bool              `json:"applied" doc:"true if the change was applied; false if this was a dry run, nothing changed, or the change is waiting for approval"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change, such as fencing or DNS names; the change is applied only if the request confirms each item by its name"`
+	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name; the change is applied only if the request names each affected service in the parameter confirm"`
 
 	Risks *risk.Change `json:"risks,omitempty" doc:"the risks that the change adds and removes; only in a dry run with changes, and if there are business services"`
 
-	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"what change review demands; absent if the change is not subject to review"`
-	Pending      uint64                  `json:"pending,omitempty" doc:"the ID under which the change waits for approval from a second user"`
-	Unreviewed   uint64                  `json:"unreviewed,omitempty" doc:"the ID under which a second user must review the emergency change"`
+	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"the conditions that the change must meet to pass change review; absent if the change is not subject to review"`
+	Pending      uint64                  `json:"pending,omitempty" doc:"the ID of the change, if it is waiting for approval from a second user"`
+	Unreviewed   uint64                  `json:"unreviewed,omitempty" doc:"the ID of the emergency change, which a second user must still review"`
 }
 
 // ChangeBody describes one change of the configuration that was subject to change review.
 type ChangeBody struct {
 	api.Meta
 	Change  api.ConfigChange `json:"change"`
-	Summary []string         `json:"summary" doc:"the differences as lines of text, with secrets masked; incomplete if change.differences is higher than their number"`
+	Summary []string         `json:"summary" doc:"the differences as lines of text, with secrets masked; the list may be truncated, and change.differences has the total number"`
 
-	Changes      []manifest.Change       `json:"changes" doc:"all differences that an approval would apply; empty unless the change is pending"`
-	Losses       []host.Loss             `json:"losses" doc:"what running services would lose through an approval now; empty unless the change is pending"`
-	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"absent unless the change is pending"`
+	Changes      []manifest.Change       `json:"changes" doc:"all differences that would be applied if the change were approved; empty unless the change is pending"`
+	Losses       []host.Loss             `json:"losses" doc:"the disruptions to running services if the change were approved now; empty unless the change is pending"`
+	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"the conditions that the change must meet to pass change review; absent unless the change is pending"`
 }
 
 // ConfigCheckResponse is the result of validating a configuration without applying it.

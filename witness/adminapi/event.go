@@ -8,5 +8,5 @@ type EventsBody struct {
 	api.Pagination
 	LastSeq uint64       `json:"last" doc:"the sequence number of the newest event"`
 	Gap     bool         `json:"gap" doc:"true if the client may have missed events: some events after the requested sequence number are no longer stored, or that number does not exist"`
-	Events  []*api.Event `json:"events" doc:"oldest first; the default limit is 1000"`
+	Events  []*api.Event `json:"events" doc:"the events, oldest first; by default, at most 1000 are returned"`
 }

@@ -13,7 +13,7 @@ type HostView struct {
 	Cluster   string   `json:"cluster,omitempty"`
 	Member    string   `json:"member,omitempty"`
 
-	Hypervisor string `json:"hypervisor,omitempty" doc:"the hypervisor that runs the VM, as last reported by the platform. Without such a report, it is the configured hypervisor"`
+	Hypervisor string `json:"hypervisor,omitempty" doc:"the hypervisor that runs the VM, as last reported by the platform. If the platform has not reported one, this is the hypervisor from the configuration"`
 	Zone       string `json:"zone,omitempty" doc:"the availability zone of a cloud instance"`
 
 	// Fenced is true if a fence device or an operator has confirmed that the host is off, and it

@@ -37,7 +37,7 @@ type StatusBody struct {
 	PendingActions []*api.Action     `json:"pending" doc:"the actions that have not finished yet, such as a power-off in progress"`
 
 	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
-	Routing         *api.RoutingSummary `json:"routing,omitempty" doc:"the number of BGP sessions and service addresses by their state; GET /v1/routing has the details"`
+	Routing         *api.RoutingSummary `json:"routing,omitempty" doc:"the number of BGP sessions and service addresses in each state; GET /v1/routing has the details"`
 }
 
 // TopologyBody is the map of the sites and hosts that the caller may see. It includes the witnesses
@@ -45,7 +45,7 @@ type StatusBody struct {
 type TopologyBody struct {
 	api.Meta
 	topology.Map
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster in this topology: whether failover would work if the primary's host fails, if that host and its BMC fail, or if its site fails"`
+	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster in this topology: whether failover would work in each of three scenarios (the primary's host fails, both the host and its BMC fail, or the primary's site fails)"`
 }
 
 // Overview contains the data for the start page of the web UI, limited to what the caller may see.
@@ -80,7 +80,7 @@ type ServiceSummary struct {
 	Primary   string                  `json:"primary,omitempty"`
 	Status    health.Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
 	Reason    string                  `json:"reason" doc:"the reason for the health status, in one sentence"`
-	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic if the primary's host fails, if that host and its BMC fail, or if its site fails"`
+	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic in each of three scenarios (the primary's host fails, both the host and its BMC fail, or the primary's site fails)"`
 	RTO       float64                 `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
 	RPO       *float64                `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
 	// LastDrill is the last drill that ran; a drill that passed without measuring anything does not

@@ -55,5 +55,5 @@ type PlacementCheckBody struct {
 type DriftBody struct {
 	api.Meta
 	Findings []drift.Difference    `json:"findings" doc:"the differences that were found by comparing the witnesses' reports, severe ones first"`
-	Reports  []drift.WitnessReport `json:"reports" doc:"the data that was compared, as each witness reported it about itself"`
+	Reports  []drift.WitnessReport `json:"reports" doc:"the reports that were compared; each witness reports its own data"`
 }

@@ -154,11 +154,10 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 		err = json.Unmarshal(raw, &file)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
-			"Do not delete the file yet, or this member could be promoted while the primary is still running. "+
-			"First wait for the lease TTL of cluster %s to pass. "+
-			"After that, also wait for the time that the primary's agent logs at startup as stops_service_within. "+
-			"Then delete %s and start the agent again. Cause: %w",
+		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. Do not delete the "+
+			"file yet, or this member could be promoted while the primary is still running. First wait for the lease "+
+			"TTL of cluster %s plus the duration stops_service_within. The agent on the primary logs that duration "+
+			"at startup. Then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link

@@ -267,7 +267,8 @@ func (h *leaseHandler) handleJobResult(now time.Duration, job *core.Job, result 
 		h.warnOnce(string(job.Kind), jobMessages[job.Kind].failed, result.Err)
 	}
 	if result.LostWrites != "" {
-		h.logIfChanged("lost", slog.LevelError, "data of this member that the primary lacks: "+result.LostWrites)
+		h.logIfChanged("lost", slog.LevelError, "the primary lacks the following data from this "+
+			"member: "+result.LostWrites)
 	}
 	h.core.HandleJobResult(now, result)
 }

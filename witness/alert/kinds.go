@@ -120,9 +120,9 @@ var witnessKinds = []Kind{
 		Title:       "a witness is down",
 		IfIgnored:   "the loss of another witness may break the quorum and stop all failovers",
 		Impact:      "The witness does not count toward the quorum, so the witness cluster tolerates fewer failures.",
-		LikelyCauses: "The witness is stopped or unreachable, or the other witnesses reject it. Alternatively, " +
-			"the witness responds but does not store new entries of the Raft log (the data that the witnesses " +
-			"replicate).",
+		LikelyCauses: "The witness is stopped or unreachable, or the other witnesses reject it. This alert is also " +
+			"raised if the witness responds but does not store new entries in the Raft log, which the witnesses " +
+			"replicate to each other.",
 		Clears: "when all witnesses respond and store new Raft log entries",
 		Steps: "Run `witnessctl status` to see which witness is affected and why.\n" +
 			"Start the witness, or repair its network connection.\n" +
@@ -150,8 +150,8 @@ var witnessKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "a witness was rolled back to an earlier state",
-		IfIgnored: "the witness counts toward the quorum again after it has recovered its state from the " +
-			"other witnesses",
+		IfIgnored: "the witness counts toward the quorum again once it has recovered its state from the other " +
+			"witnesses",
 		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
 			"witnesses. After a rollback, the witness may have forgotten that it already voted in a Raft leader " +
 			"election. Excluding the witness prevents it from voting twice.",
@@ -189,10 +189,10 @@ var witnessKinds = []Kind{
 		IfIgnored:   "the witness does not count toward the quorum until an operator runs `witnessd confirm-move`",
 		Impact: "The witness does not count toward the quorum, because another copy of it may still be " +
 			"running. If both copies voted, the witnesses could form two separate quorums.",
-		LikelyCauses: "The witness was started on another machine or from another directory, " +
-			"or a copy of it is running.",
-		Clears: "when an operator runs `witnessd confirm-move`, or when the witness runs on its original machine and " +
-			"from its original directory again",
+		LikelyCauses: "The witness was moved to another machine or data directory, or a copy of the witness is " +
+			"running.",
+		Clears: "when an operator runs `witnessd confirm-move`, or when the witness is moved back to its original " +
+			"machine and data directory",
 		Steps: "Shut down all copies of the witness except one.\n" +
 			"If the copy that you kept still does not count toward the quorum, run `witnessd confirm-move` on its " +
 			"machine. See docs/guides/replace-witness.md.",
@@ -260,8 +260,8 @@ var witnessKinds = []Kind{
 			"cannot see which addresses your clients use, so this alert appears even if you have updated them " +
 			"all.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears: "after one day. If the old address is in the `--server` list of witnessctl, " +
-			"the condition clears when you correct that list",
+		Clears: "after one day. However, if the alert is about an old address in the `--server` list of witnessctl, " +
+			"it clears when you correct that list",
 		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents and any DNS " +
 			"forwarders.",
 	},
@@ -283,7 +283,8 @@ var witnessKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a witness has a hardware problem",
 		IfIgnored:   "the witness may fail",
-		Impact:      "The witness may fail. The witness cluster would then tolerate fewer failures.",
+		Impact: "This problem may cause the witness to fail. The witness cluster would then tolerate fewer " +
+			"failures.",
 		LikelyCauses: "The witness has detected a problem with its power supply, temperature, disk or watchdog. On a " +
 			"Quorate appliance, network and clock problems also raise this alert.",
 		Clears: "when the witness no longer detects the problem. If the problem was a disk that stopped responding, " +
@@ -315,7 +316,7 @@ var witnessKinds = []Kind{
 		IfIgnored:   "requests that exceed the limit are rejected",
 		Impact: "The witness is overloaded, or it has used at least 75% of its quota of keys, connections, " +
 			"leases or memory. The witness rejects requests that exceed a quota.",
-		LikelyCauses: "A client is misbehaving, or the witness is too small for its workload.",
+		LikelyCauses: "A client is misbehaving, or the witness's machine has too few resources for the workload.",
 		Clears:       "when usage falls below 75%",
 		Steps: "Run `witnessctl status` to see which quota is affected.\n" +
 			"Stop the misbehaving client, or give the witness more resources. See docs/reference/limits.md.",
@@ -331,8 +332,8 @@ var witnessKinds = []Kind{
 			"a client has sent an unauthorized DNS update or presented an untrusted certificate.",
 		Clears: "ten minutes after the last rejection",
 		Steps: "Run `witnessctl status` to see which client is rejected and why.\n" +
-			"If the client's settings do not match the Quorate configuration, update that configuration. If the " +
-			"client's certificate is untrusted, issue a new certificate.",
+			"If the client's settings do not match the Quorate configuration, update the Quorate configuration. If " +
+			"the client's certificate is untrusted, issue a new certificate.",
 	},
 	{
 		ID:          WitnessBackupStale,
@@ -341,8 +342,8 @@ var witnessKinds = []Kind{
 		Title:       "a witness has no recent backup",
 		IfIgnored: "the witness keeps trying to write a backup, and only older backups are available until it " +
 			"succeeds",
-		Impact: "If you had to restore from this witness's last backup, you would lose all changes to Quorate's " +
-			"configuration and state since that backup.",
+		Impact: "This witness has no recent backup of Quorate's configuration and state. If you had to restore its " +
+			"last backup, you would lose all later changes.",
 		LikelyCauses: "The backup directory is full, or the user that runs witnessd does not own it.",
 		Clears:       "after the next successful backup",
 		Steps: "Find the error in the log of the witness (`journalctl -u witnessd`).\n" +
@@ -363,11 +364,12 @@ var witnessKinds = []Kind{
 			"If a signature is invalid, investigate with `witnessctl audit verify`. See docs/guides/drills.md.",
 	},
 	{
-		ID:           DriftSettings,
-		Severity:     Warning,
-		Title:        "the witnesses have different settings",
-		IfIgnored:    "failover behavior may depend on which witness is the Raft leader",
-		Impact:       "Failover behavior may depend on which witness is the Raft leader.",
+		ID:        DriftSettings,
+		Severity:  Warning,
+		Title:     "the witnesses have different settings",
+		IfIgnored: "failover behavior may depend on which witness is the Raft leader",
+		Impact: "The Raft leader uses its own settings, so failover behavior may change when another witness " +
+			"becomes the leader.",
 		LikelyCauses: "A setting that should be identical in every witnessd.yaml differs between the witnesses.",
 		Clears:       "within a minute after the setting is the same on all witnesses",
 		Steps: "On the witness whose setting differs from the others, correct the setting in witnessd.yaml.\n" +
@@ -379,8 +381,8 @@ var witnessKinds = []Kind{
 		Title:     "the clocks of the witnesses differ",
 		IfIgnored: "certificate checks, signatures and timestamps may be wrong, but failover is not affected",
 		Impact:    "Certificate checks, signatures and timestamps may be wrong. Failover decisions are not affected.",
-		LikelyCauses: "A witness cannot reach an NTP server. This alert is raised when the clocks of two witnesses " +
-			"differ by more than one second.",
+		LikelyCauses: "A witness cannot reach an NTP server, so its clock has drifted. This alert is raised when the " +
+			"clocks of two witnesses differ by more than one second.",
 		Clears: "within a minute after the clocks agree",
 		Steps:  "Configure a reachable NTP server on the affected witness.",
 	},

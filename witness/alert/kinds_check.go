@@ -24,9 +24,8 @@ var checkKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a health check fails on most witnesses",
 		IfIgnored:   "the service probably stays unavailable. A failed health check does not trigger a failover",
-		Impact: "The service is probably unavailable to clients, because its health check fails on more than " +
-			"half of the witnesses. Quorate only reports a failed health check, and does not start a " +
-			"failover because of it.",
+		Impact: "The service is probably unavailable to clients, because its health check fails on more than half of " +
+			"the witnesses. A failed health check raises an alert, but never triggers a failover.",
 		LikelyCauses: "The service is down or unreachable, or the check is misconfigured.",
 		Clears:       "when the check passes on all witnesses",
 		Steps: "Run `witnessctl check list` to see the error from each witness.\n" +
@@ -50,10 +49,9 @@ var checkKinds = []Kind{
 		ID:        TLSExpiring,
 		Severity:  Warning,
 		Title:     "the TLS certificate of a monitored service expires soon",
-		IfIgnored: "clients reject the service after the certificate expires",
-		Impact: "Clients will reject the service when a certificate in its chain expires. " +
-			"This alert is raised when the certificate expires within the number of days in the health check's " +
-			"`warn_days` setting.",
+		IfIgnored: "clients refuse to connect to the service after the certificate expires",
+		Impact: "Clients will refuse to connect to the service once a certificate in its chain has expired. The " +
+			"health check's `warn_days` setting determines how many days before the expiry this alert is raised.",
 		LikelyCauses: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
 		Clears:       "when the check sees a newer certificate",
 		Steps: "Renew the certificate that the alert names.\n" +
@@ -79,17 +77,18 @@ var checkKinds = []Kind{
 		ID:        BackupRetentionShort,
 		Severity:  Warning,
 		Title:     "the backups of a cluster expire earlier than its tier allows",
-		IfIgnored: "data that was deleted or corrupted before the oldest backup cannot be recovered",
-		Impact: "The database cannot be restored to a time before its oldest backup, although " +
-			"`backup_retention` in its tier requires that.",
-		LikelyCauses: "The retention policy of pgBackRest or Barman is shorter than the tier requires, or it keeps " +
-			"a fixed number of backups and extra backups were taken. Someone may also have deleted a backup.",
-		Clears: "when the oldest restorable backup is old enough. After you extend the retention policy, that " +
-			"can take as long as `backup_retention`",
+		IfIgnored: "you cannot recover data that was deleted or corrupted before the oldest backup was taken",
+		Impact: "The database cannot be restored as far back as required. Its oldest backup is more recent than the " +
+			"`backup_retention` period of the cluster's tier.",
+		LikelyCauses: "The retention period in pgBackRest or Barman is shorter than the tier requires, or someone " +
+			"has deleted a backup. If the backup tool keeps a fixed number of backups, extra backups may have made " +
+			"the older backups expire early.",
+		Clears: "when the oldest restorable backup is old enough. After you extend the retention policy, you may " +
+			"have to wait for up to the full `backup_retention` period",
 		Steps: "Run `witnessctl cluster backups CLUSTER` to see how far the backups reach back.\n" +
 			"For pgBackRest, set `repo1-retention-full-type=time`, and set `repo1-retention-full` to the required " +
 			"number of days. For Barman, set `retention_policy` to a recovery window of that length.\n" +
-			"Acknowledge the alert, because it stays open until the backups have aged.",
+			"Acknowledge the alert. It stays open until the oldest backup is as old as `backup_retention` requires.",
 	},
 	{
 		ID:          LagHigh,

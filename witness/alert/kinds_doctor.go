@@ -8,8 +8,8 @@ var DoctorKinds = []Kind{
 		Severity:  Warning,
 		Title:     "a witness is unreachable from this client",
 		IfIgnored: "witnessctl keeps working, and sends its commands to the other witnesses",
-		Impact: "witnessctl cannot reach one of the witnesses in its `--server` list from this machine. " +
-			"Commands are sent to the other witnesses instead.",
+		Impact: "From this machine, witnessctl cannot reach one of the witnesses in its `--server` list. Commands " +
+			"are sent to the other witnesses instead.",
 		LikelyCauses: "The witness is stopped, the network blocks the connection, or the address is wrong.",
 		Clears:       "when the witness responds",
 		Steps:        "Start the witness, or correct `--server`.",
@@ -34,10 +34,10 @@ var DoctorKinds = []Kind{
 			"Failover decisions may therefore depend on which witness is the Raft leader.",
 		LikelyCauses: "A witness has a faulty disk or faulty memory, or Quorate has a bug.",
 		Clears:       "when all witnesses have the same data",
-		Steps: "Keep the logs of the witnesses that disagree, for a bug report.\n" +
+		Steps: "Save the logs of the witnesses that disagree, so that you can attach them to a bug report.\n" +
 			"Stop the witness whose data differs from the data on the other witnesses.\n" +
-			"After you have stopped that witness, add its machine to the witness cluster again, " +
-			"under a new witness name. See docs/guides/replace-witness.md.",
+			"After you have stopped that witness, add its machine to the witness cluster again, under a new witness " +
+			"name. See docs/guides/replace-witness.md.",
 	},
 	{
 		ID:           "config",

@@ -19,20 +19,22 @@ var hardwareKinds = []Kind{
 		Impact: "The host is running, but it may stop if another power supply or power feed fails. " +
 			"Fencing through the host's BMC would then fail, because the BMC would lose power too.",
 		LikelyCauses: "A power supply has failed or was removed, its cable is unplugged, or its power feed is down.",
-		Clears:       "after the repair, when a witness next reads all hardware data from the BMC",
+		Clears:       "after the repair, as soon as a witness has read the BMC's full hardware status again",
 		Steps: "Run `witnessctl hardware health HOST` to see which power supply is affected.\n" +
 			"Check the cable and the power feed, and replace the power supply if it has failed.\n" +
 			"If the host runs a primary and the repair takes long, switch over to another host.",
 	},
 	{
-		ID:           StorageDegraded,
-		Severity:     Warning,
-		Escalates:    true,
-		Title:        "a host has a degraded volume, drive or storage controller",
-		IfIgnored:    "the failure of another drive may destroy the data on the host",
-		Impact:       "The host may lose its data if another drive fails. Its storage may also be slower than usual.",
-		LikelyCauses: "A drive or a controller has failed, a drive predicts its failure, or a rebuild is running.",
-		Clears:       "after the repair and the rebuild, when a witness next reads all hardware data from the BMC",
+		ID:        StorageDegraded,
+		Severity:  Warning,
+		Escalates: true,
+		Title:     "a host has a degraded volume, drive or storage controller",
+		IfIgnored: "the failure of another drive may destroy the data on the host",
+		Impact:    "The host may lose its data if another drive fails. Its storage may also be slower than usual.",
+		LikelyCauses: "A drive or a controller has failed, a drive reports that it is about to fail, or a volume is " +
+			"being rebuilt.",
+		Clears: "after the repair and the rebuild, as soon as a witness has read the BMC's full hardware " +
+			"status again",
 		Steps: "Run `witnessctl hardware health HOST` to see which parts are affected.\n" +
 			"If the host runs a primary, consider a switchover to another host.\n" +
 			"Replace the affected part, and wait until the volume has been rebuilt.",
@@ -45,8 +47,9 @@ var hardwareKinds = []Kind{
 		IfIgnored: "repairs may take longer after the contract has ended, or licensed features may stop working",
 		Impact: "Nothing is affected yet. After the end date, the vendor may refuse repairs or support, and " +
 			"licensed features may stop working.",
-		LikelyCauses: "The contract ends within its `warn_before` time, which is 90 days by default.",
-		Clears:       "when the contract has a later end date or is removed from the configuration",
+		LikelyCauses: "The contract's end date is approaching. Its `warn_before` setting (90 days by default) " +
+			"determines how early this alert is raised.",
+		Clears: "when the contract has a later end date or is removed from the configuration",
 		Steps: "Run `witnessctl hardware lifecycle` to see what the contract covers and what it costs.\n" +
 			"Renew the contract, set `ends` to the new date, and run `witnessctl apply`.",
 	},

@@ -38,9 +38,9 @@ var memberDriftKinds = []Kind{
 		IfIgnored:   "configuration differences between the members are not detected",
 		Impact:      "Configuration differences between the members may go unnoticed until a failover.",
 		LikelyCauses: "The agent on a member is not running, cannot reach every witness, or cannot query the " +
-			"database. The agents may also have different `drift` sections in `agent.yaml`, " +
-			"or different key files for hashing configuration values.",
-		Clears: "when the agent on every member has reported all of the configuration that is compared",
+			"database. Alternatively, the agents have different `drift` sections in `agent.yaml`, or they use " +
+			"different key files to hash the configuration values.",
+		Clears: "when every member's agent has reported all the settings that Quorate compares",
 		Steps: "Run `witnessctl cluster drift CLUSTER` to see what was not compared.\n" +
 			"Run `journalctl -u witness-agent` on the affected host to see the agent's error.\n" +
 			"Check that `agent.yaml` lists every witness, and that all members have the same key file.",

@@ -24,10 +24,10 @@ const (
 		"On the router, run `vtysh -c 'show bgp summary'` (FRR) or `birdc show protocols all` (BIRD).\n" +
 		"Compare the addresses, the AS numbers and the password on the router with `routers` and `bgp` in " +
 		"Quorate's configuration."
-	serviceAddressCauses = "With BGP, a router cannot resolve the next hop, a router has no import policy that " +
-		"accepts the address, or the primary's host lacks the address on `lo`. With a virtual IP, witness-agent " +
-		"has not added the address, or another host still has it. With either method, the database " +
-		"might not be listening on the address."
+	serviceAddressCauses = "If you use BGP, a router may be unable to resolve the next hop, or may have no import " +
+		"policy that accepts the address. The address may also be missing from the loopback interface (`lo`) of the " +
+		"primary's host. If you use a virtual IP, witness-agent may not have added the address, or another host may " +
+		"still have it. With either method, the database might not be listening on the address."
 	serviceAddressSteps = "Run `witnessctl routing check` to see the result from each witness, and the likely " +
 		"causes.\n" +
 		"On the primary's host, run `ip address` and `ss -ltn`. The host must have the address, and the database " +
@@ -44,11 +44,12 @@ var routingKinds = []Kind{
 		Severity:    Critical,
 		NotifyAfter: routingNotifyAfter,
 		Title:       "the primary has not answered at a service address for 10 seconds",
-		IfIgnored:   "clients of the address cannot reach the primary. This problem does not trigger a failover",
-		Impact: "Clients that use the service address reach no server, or the wrong one. The primary itself is " +
-			"running, and answers at its own address.",
+		IfIgnored: "clients that use the service address cannot reach the primary. This problem does not trigger a " +
+			"failover",
+		Impact: "Clients that connect to the service address (the IP address that follows the primary) get no " +
+			"response or reach the wrong server. The primary itself is running, and answers at its host's address.",
 		LikelyCauses: serviceAddressCauses,
-		Clears:       "when the check of the address no longer fails on any witness",
+		Clears:       "when no witness reports the service address as failing",
 		Steps:        serviceAddressSteps,
 	},
 	{
@@ -63,7 +64,7 @@ var routingKinds = []Kind{
 			"routers as the affected witnesses probably cannot reach the primary.",
 		LikelyCauses: "One router cannot resolve the next hop, or has no import policy that accepts the address. " +
 			"A firewall may also block the connections of the affected witnesses.",
-		Clears: "when the check of the address no longer fails on any witness",
+		Clears: "when no witness reports the service address as failing",
 		Steps:  serviceAddressSteps,
 	},
 	{
@@ -72,10 +73,11 @@ var routingKinds = []Kind{
 		Severity:    Critical,
 		NotifyAfter: routingNotifyAfter,
 		Title:       "a router has had no BGP session with any witness for 10 seconds",
-		IfIgnored:   "the router's clients cannot reach the service addresses, or do not follow a failover",
-		Impact: "The router receives no routes from the witnesses. With graceful restart, it may keep the last " +
-			"routes for `bgp.restart_time`. After that, its clients cannot reach the service addresses or the " +
-			"anycast addresses. Failovers are not affected.",
+		IfIgnored: "clients behind the router cannot reach the service addresses, or are still routed to the old " +
+			"primary after a failover",
+		Impact: "The router receives no routes from the witnesses. If it uses BGP graceful restart, it may keep the " +
+			"last routes until `bgp.restart_time` has passed. After that, clients behind the router cannot reach the " +
+			"service addresses or the anycast addresses. Failovers are not affected.",
 		LikelyCauses: bgpSessionCauses,
 		Clears:       "when all sessions of the router are established",
 		Steps:        bgpSessionSteps,
@@ -105,10 +107,10 @@ var routingKinds = []Kind{
 			"are not affected.",
 		LikelyCauses: "The program `witness-bgp` is not installed, exits repeatedly, or cannot use its " +
 			"configuration. The witness may also be unable to add an anycast address to its host.",
-		Clears: "when the speaker runs on all witnesses",
+		Clears: "when the BGP speaker (`witness-bgp`) is running on all witnesses",
 		Steps: "Run `witnessctl routing status` to see the error of each witness.\n" +
 			"Check that `witness-bgp` is installed in the same directory as `witnessd`, and read the log of " +
-			"`witnessd`. The witness restarts the speaker automatically.",
+			"`witnessd`. The witness restarts `witness-bgp` automatically.",
 	},
 	{
 		ID:          AnycastStandby,
@@ -116,8 +118,8 @@ var routingKinds = []Kind{
 		NotifyAfter: routingNotifyAfter,
 		Title:       "a witness has not served the DNS anycast address for 10 seconds",
 		IfIgnored:   "fewer witnesses answer the DNS queries to the anycast address",
-		Impact: "The routers send the DNS queries for the anycast address to the other witnesses. If all " +
-			"witnesses are affected, queries may fail or return old addresses.",
+		Impact: "The routers send the DNS queries for the anycast address to the other witnesses. If all witnesses " +
+			"have this problem, DNS queries may fail or return outdated records.",
 		LikelyCauses: "The witness has no quorum, or its DNS server cannot answer at the anycast address.",
 		Clears:       "when the witness can answer DNS queries again",
 		Steps: "Run `witnessctl doctor` to check whether the witness has a quorum.\n" +

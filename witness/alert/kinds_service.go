@@ -64,9 +64,9 @@ var serviceKinds = []Kind{
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
 		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
 			"as a site outage, the failover may need an operator or may risk split-brain.",
-		LikelyCauses: "Automatic failover might not work if the primary's BMC or whole site failed. Alternatively, " +
-			"a fence device is untested, or the configuration allows a failover without proof that the old primary " +
-			"has stopped.",
+		LikelyCauses: "The cluster is not protected against the failure of the primary's BMC or of the primary's " +
+			"whole site. This alert is also raised if a fence device is untested, or if the configuration allows a " +
+			"failover without proof that the old primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -77,14 +77,12 @@ var serviceKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a cluster can no longer use one of its failover safeguards",
 		IfIgnored:   "after a site failure, the cluster may stay down until an operator intervenes",
-		Impact: "A failover may be blocked if the primary fails and Quorate cannot power it off. " +
-			"In that case, Quorate relies on synchronous replication or a watchdog to stop the old primary's writes. " +
-			"One of these safeguards no longer works.",
+		Impact: "When Quorate cannot power off a failed primary, it relies on synchronous replication or a watchdog " +
+			"to stop that primary's writes. One of these safeguards no longer works, so a failover may be blocked.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
-		Clears: "when synchronous replication or the watchdog works again. " +
-			"It also clears when you remove the broken safeguard from `accepted_evidence`, the cluster's list of " +
-			"safeguards that a failover may rely on",
+		Clears: "when synchronous replication or the watchdog works again. It also clears when you remove the broken " +
+			"safeguard from the cluster's `accepted_evidence` setting",
 		Steps: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
 			"If you turned off synchronous replication or the watchdog on purpose, remove it from the cluster's " +
 			"`accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
@@ -99,7 +97,7 @@ var serviceKinds = []Kind{
 		Impact: "Committed transactions can be lost if the primary's site fails, " +
 			"because they may not have reached another site yet.",
 		LikelyCauses: "The standbys at other sites are all asynchronous, or the cluster has members at only one " +
-			"site. In the second case, the severity of this alert is `info` instead of `warning`.",
+			"site. If the cluster has only one site, the severity of this alert is `info` instead of `warning`.",
 		Clears: "when a standby at another site is synchronous",
 		Steps: "If you use Patroni, make it choose a synchronous standby at another site. To do so, set the `nosync` " +
 			"tag on every standby at the primary's site. Alternatively, set `synchronous_node_count` higher than " +
@@ -114,24 +112,26 @@ var serviceKinds = []Kind{
 		IfIgnored:   "one failure could stop several members, or a member and a witness",
 		Impact: "If the hypervisor or the availability zone fails, the cluster loses several members at once, " +
 			"or a member together with a witness. There might be no member left to take over.",
-		LikelyCauses: "The platform or an operator has migrated a VM, or the VMs were created " +
-			"on the same hypervisor or in the same availability zone.",
-		Clears: "after the next check of the fence devices finds that the VMs have been separated",
+		LikelyCauses: "The virtualization platform or an operator has migrated a VM, or the VMs were created on the " +
+			"same hypervisor or in the same availability zone.",
+		Clears: "after the VMs have been separated. Quorate detects this the next time it checks the fence devices",
 		Steps: "Run `witnessctl fence status` to see where each VM runs.\n" +
-			"Move one of the VMs, and add an anti-affinity rule to the platform.",
+			"Move one of the VMs, and add an anti-affinity rule on the virtualization platform to keep the VMs apart.",
 	},
 	{
 		ID:          ResidencyViolated,
 		Severity:    Warning,
 		NotifyAfter: 10 * time.Second,
 		Title:       "a cluster violates data residency",
-		IfIgnored:   "the member keeps running where it is",
-		Impact: "The primary runs in a jurisdiction that the `residency` of a service does not allow, or a member " +
-			"may keep the data in such a jurisdiction. Quorate does not stop a running member for this reason.",
+		IfIgnored:   "the affected member keeps running in its current location",
+		Impact: "The service's `residency` setting limits the jurisdictions in which its data may be kept. Either " +
+			"the primary runs outside the allowed jurisdictions, or another member might be storing the data outside " +
+			"them. Quorate does not stop a running member to enforce this setting.",
 		LikelyCauses: "The primary was already running when `residency` was set, or when the cluster was adopted. " +
-			"Alternatively, a member has joined the cluster without being configured.",
+			"Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
 		Clears: "when the primary runs in an allowed jurisdiction, and all members are configured",
-		Steps: "If the alert names the primary, move that role to an allowed member with `witnessctl switchover`.\n" +
+		Steps: "If the alert names the primary, use `witnessctl switchover` to promote a member in an allowed " +
+			"jurisdiction.\n" +
 			"If the alert names a member that is not configured, add it to `members`, or stop it and delete its data.",
 	},
 	{
@@ -203,9 +203,9 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "the etcd keys of a cluster are close to their quota",
 		IfIgnored:   "etcd writes that exceed the quota are rejected",
-		Impact: "The cluster has used at least 75% of an etcd storage quota. " +
-			"The witnesses reject writes that exceed the quota. There is one quota for each of Patroni's keys, and " +
-			"one for all other keys under the cluster's etcd prefix together.",
+		Impact: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that exceed " +
+			"the quota. Each of Patroni's keys has its own quota. All other keys under the cluster's etcd prefix " +
+			"share one quota.",
 		LikelyCauses: "One of Patroni's keys, such as `history`, has grown large. Alternatively, a client other than " +
 			"Patroni writes under the cluster's prefix.",
 		Clears: "when usage falls below 75%",
@@ -240,8 +240,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a fence device appears to control the wrong host",
-		IfIgnored: "a failover may be blocked, because Quorate does not trust this device when it reports that the " +
-			"host is off",
+		IfIgnored:   "a failover may be blocked, because Quorate does not trust this device's power readings",
 		Impact: "The fence device may power off the wrong machine. Quorate does not trust the power state " +
 			"that the device reports, so a failover may be blocked.",
 		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. " +
@@ -287,9 +286,9 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover takes longer than with a tested fence device",
-		Impact: "A failover takes longer, because Quorate has not verified that the fence device controls the right " +
-			"host. After the power-off, Quorate also waits until the old primary's lease (its time-limited right to " +
-			"be primary) has expired.",
+		Impact: "A failover takes longer. Quorate has not verified that the fence device controls the right host, so " +
+			"it does not rely on the power-off alone. It also waits until the old primary's lease (its time-limited " +
+			"right to be primary) has expired.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +
@@ -304,8 +303,8 @@ var serviceKinds = []Kind{
 		Title:       "a request is waiting for approval",
 		IfIgnored:   "the request expires without being executed",
 		Impact:      "A power action, a switchover or a recovery plan cannot continue until it is approved.",
-		LikelyCauses: "This kind of request must be approved by a user other than the requester, or a recovery plan " +
-			"has reached an approval step.",
+		LikelyCauses: "The request is of a kind that needs approval from a second user. Alternatively, a recovery " +
+			"plan has reached an approval step.",
 		Clears: "when the request is approved or denied, or expires",
 		Steps: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
 			"To approve a power action or a switchover, run `witnessctl fence approve`. " +
@@ -330,9 +329,9 @@ var serviceKinds = []Kind{
 		NotifyAfter: 2 * time.Second,
 		Title:       "an emergency change has not been reviewed",
 		IfIgnored:   "the change stays in effect, and this alert stays open",
-		Impact: "The configuration was changed without the ticket, the approval or the freezes that " +
-			"`change_review` requires.",
-		LikelyCauses: "An admin has applied a change with `--emergency`, or has restored the witnesses.",
+		Impact: "A configuration change bypassed the `change_review` rules, such as a required ticket, a required " +
+			"approval or a change freeze.",
+		LikelyCauses: "An admin has applied a change with `--emergency`, or has restored the witnesses' data.",
 		Clears:       "when a user other than the author has reviewed the change",
 		Steps: "Read the change with `witnessctl change show`.\n" +
 			"If the change is wrong or no longer needed, apply another change that undoes it.\n" +

@@ -111,12 +111,12 @@ type CheckStatus struct {
 // LagHistory is the recent replication lag of the standbys of one cluster. It is kept in the memory
 // of one witness, and never stored in the Raft log.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"interval between the data points of the lag history, in seconds; it starts at 2 and grows to 32 as the first hour of history is recorded"`
+	Step   int64       `json:"step" doc:"interval between the data points of the lag history, in seconds. The interval grows from 2 to 32 seconds during the first hour of recording"`
 	Series []LagSeries `json:"series"`
 }
 
 // LagSeries is the lag history of one member.
 type LagSeries struct {
 	Member string     `json:"member"`
-	Points [][2]int64 `json:"points" doc:"the member's lag history as [time, lag] pairs, oldest first. The time is the start of an interval, in Unix milliseconds. The lag is the highest in that interval, accurate to 1%. Intervals in which the member was not a running replica are omitted"`
+	Points [][2]int64 `json:"points" doc:"the member's lag history as [time, lag] pairs, oldest first. The time is the start of an interval, in Unix milliseconds. The lag is the highest value measured in that interval, accurate to 1%. Intervals in which the member was not a running replica are omitted"`
 }

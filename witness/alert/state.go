@@ -28,7 +28,7 @@ type Alert struct {
 	// PhaseStartedAt is the time at which the alert was last raised, worsened, escalated or
 	// resolved, on the monotonic clock of the Raft log.
 	PhaseStartedAt   entry.Time `json:"begun"`
-	AwaitingAckSince entry.Time `json:"waits" doc:"time since which the alert has been waiting for acknowledgment; the value is a reading of the witnesses' internal clock, not a date"`
+	AwaitingAckSince entry.Time `json:"waits" doc:"time at which the alert started to wait for acknowledgment; the value is a reading of the witnesses' internal clock, not a date"`
 
 	Notification     int    `json:"notification" doc:"sequence number of the latest notification"`
 	NotificationType string `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
@@ -60,7 +60,7 @@ type Stage struct {
 	Cluster      string `json:"cluster,omitempty"`
 	Site         string `json:"site,omitempty"`
 	Tier         string `json:"tier,omitempty"`
-	Notification int    `json:"notification" doc:"sequence number of the notification that was sent for this entry of the alert's history"`
+	Notification int    `json:"notification" doc:"sequence number of the notification that announced this change to the alert"`
 	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
 }
 
@@ -86,7 +86,7 @@ type Ack struct {
 // pending while LastDelivered < LastDue. Only the latest notification is sent.
 type Delivery struct {
 	Receiver         string `json:"receiver"`
-	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification for this receiver; delivery is pending while last_delivered is lower"`
+	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification for this receiver; the notification is still pending if last_delivered is lower than this number"`
 	LastDelivered    int    `json:"last_delivered,omitempty" doc:"sequence number of the latest notification that the receiver has accepted"`
 	FirstDelivered   int    `json:"first_delivered,omitempty" doc:"sequence number of the first notification that the receiver accepted"`
 	FirstDeliveredAt int64  `json:"first_delivered_at,omitempty" doc:"time of the first delivery, in Unix milliseconds"`

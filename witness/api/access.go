@@ -9,8 +9,8 @@ type Grant struct {
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters whose members are all at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"a host name; the fencer role then allows only fencing requests that are made on behalf of this host"`
-	Member  string `json:"member,omitempty" doc:"a member name; the role cluster:NAME then allows a client to act only as this member of the cluster"`
+	As      string `json:"as,omitempty" doc:"limits the fencer role to fencing requests that are made on behalf of this host"`
+	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME, so that the client can act only as this member of the cluster"`
 }
 
 // Caller is the identity under which the witness authenticated a request.

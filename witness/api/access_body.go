@@ -59,7 +59,7 @@ type PrincipalRequest struct {
 	Certificates []string `json:"certificates,omitempty" maxItems:"20"`
 	Logins       []string `json:"logins,omitempty" maxItems:"20"`
 	Disabled     bool     `json:"disabled,omitempty"`
-	BaseVersion  uint64   `json:"base,omitempty" doc:"the 'version' value from when you last read the user or service account. Use 0 to create a new user or service account"`
+	BaseVersion  uint64   `json:"base,omitempty" doc:"the current 'version' of the user or service account, as you last read it. Use 0 to create a new user or service account"`
 	// By and Reason are the author of the change and the reason for it, for the audit log.
 	By     string `json:"by,omitempty" maxLength:"200"`
 	Reason string `json:"reason,omitempty" maxLength:"200"`

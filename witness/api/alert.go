@@ -61,7 +61,7 @@ type Condition struct {
 	Causes       []string `json:"causes,omitempty"`
 	SuppressedBy string   `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 	Severity     string   `json:"severity,omitempty" enum:"info,warning,critical"`
-	Alert        uint64   `json:"alert,omitempty" doc:"the ID of the open alert that includes this condition"`
+	Alert        uint64   `json:"alert,omitempty" doc:"the ID of the open alert that includes this problem"`
 	// Since is when the problem was first detected.
 	Since time.Time `json:"since,omitzero"`
 }
@@ -75,7 +75,7 @@ type AlertStage struct {
 	Cluster      string    `json:"cluster,omitempty"`
 	Site         string    `json:"site,omitempty"`
 	Tier         string    `json:"tier,omitempty"`
-	Notification int       `json:"notification" doc:"the sequence number of the notification that was sent for this entry of the alert's history"`
+	Notification int       `json:"notification" doc:"the sequence number of the notification that announced this change to the alert"`
 	Time         time.Time `json:"time"`
 }
 
@@ -89,10 +89,10 @@ type AlertAck struct {
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
 	Receiver         string    `json:"receiver"`
-	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification for this receiver; delivery is pending while last_delivered is lower"`
+	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification for this receiver; the notification is still pending if last_delivered is lower than this number"`
 	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the sequence number of the latest notification that this receiver has accepted"`
 	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the sequence number of the first notification that this receiver has accepted"`
-	Via              string    `json:"via,omitempty" doc:"the witness that sent the latest delivered notification"`
+	Via              string    `json:"via,omitempty" doc:"the witness that most recently delivered a notification to this receiver"`
 	FirstDeliveredAt time.Time `json:"first_delivered_at,omitzero"`
 	LastDeliveredAt  time.Time `json:"last_delivered_at,omitzero"`
 }
@@ -127,7 +127,7 @@ type CheckResult struct {
 
 // LagHistory is the recent replication lag of the replicas of a cluster.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"the interval between the data points of the lag history, in seconds; it starts at 2 and grows to 32 as the first hour of history is recorded"`
+	Step   int64       `json:"step" doc:"the interval between the data points of the lag history, in seconds. The interval grows from 2 to 32 seconds during the first hour of recording"`
 	Series []LagSeries `json:"series"`
 }
 

@@ -5,7 +5,7 @@ import "time"
 // ConfigChange is a change of the configuration that was subject to change review.
 type ConfigChange struct {
 	ID        uint64    `json:"id"`
-	Status    string    `json:"status" doc:"the status of the change; 'pending' means that it waits for approval, and 'unreviewed' that it was applied in an emergency and waits for a review"`
+	Status    string    `json:"status" doc:"the status of the change. 'pending' means that the change is waiting for approval. 'unreviewed' means that it was applied in an emergency and is waiting for a review"`
 	Emergency bool      `json:"emergency,omitempty" doc:"true for an emergency change. Such a change needs no ticket or approval, and is applied even during a change freeze. A second user reviews it afterwards"`
 	By        string    `json:"by" doc:"the author"`
 	Principal string    `json:"principal,omitempty" doc:"the account with which the author authenticated"`
@@ -16,7 +16,7 @@ type ConfigChange struct {
 
 	BaseVersion  uint64 `json:"base_version" doc:"the configuration version that the change modifies"`
 	Version      uint64 `json:"version,omitempty" doc:"the configuration version that the change created; absent if it was not applied"`
-	Differences  int    `json:"differences" doc:"the number of differences between the proposed configuration and the version in base_version. It is 0 if the change restores the witnesses, because the differences are then unknown"`
+	Differences  int    `json:"differences" doc:"the number of differences between the proposed configuration and the version in base_version. If the change records a restore of the witnesses' data, the differences are unknown and the value is 0"`
 	RestoredFrom string `json:"restored_from,omitempty" doc:"the source from which the witnesses' data was restored. The field is present only if the change records such a restore"`
 
 	Decision *ChangeDecision `json:"decision,omitempty" doc:"who approved, rejected or reviewed the change, when and why; absent if no user has done so"`

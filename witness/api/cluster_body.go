@@ -103,13 +103,13 @@ type QnetdNode struct {
 	TLS bool `json:"tls"`
 	// CertificateVerified is true if the witness has verified the node's client certificate.
 	CertificateVerified bool    `json:"certificate_verified"`
-	Vote                string  `json:"vote" doc:"the last vote reply that the quorum device sent to the node, including replies other than ACK and NACK"`
+	Vote                string  `json:"vote" doc:"the quorum device's last reply to the node about its vote. The reply can be ACK (vote granted), NACK (vote denied) or another value"`
 	LastVote            string  `json:"last_vote" doc:"the last decision that the quorum device sent to the node: ACK (the node has the vote) or NACK (it does not)"`
 	Witness             string  `json:"witness" doc:"the witness to which the node is connected"`
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
 	NodeTimeout         float64 `json:"node_timeout" doc:"a timeout in seconds. If the node sends no message for this long, the witness disconnects the node"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the node's witness cannot reach the Raft leader for this long, the node counts as disconnected"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the witness that the node is connected to cannot reach the Raft leader for this long, the node counts as disconnected"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.
@@ -231,7 +231,7 @@ type TransitionSummary struct {
 	// ID is the Raft log index at which the transition started.
 	ID   uint64    `json:"id"`
 	Kind string    `json:"kind" doc:"failover, switchover, handover or interruption"`
-	Time time.Time `json:"time" doc:"the time of its first phase"`
+	Time time.Time `json:"time" doc:"the time at which the first phase of the failover or switchover was recorded"`
 	// From is the previous primary, and To is its successor.
 	From          string  `json:"from,omitempty"`
 	To            string  `json:"to,omitempty"`
@@ -264,5 +264,5 @@ type MemberView struct {
 	Promoted         bool   `json:"promoted,omitempty" doc:"true if the member is the primary and has reported that its promotion is complete"`
 
 	Warnings    []string `json:"warnings,omitempty" doc:"risky settings and other problems that do not block a failover; only for clusters that use witness-agent or the lease API"`
-	Maintenance bool     `json:"maintenance,omitempty" doc:"true if the member's agent has confirmed maintenance mode"`
+	Maintenance bool     `json:"maintenance,omitempty" doc:"true if the member's agent has confirmed that it knows that the cluster is in maintenance mode"`
 }

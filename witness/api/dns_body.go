@@ -15,7 +15,7 @@ type PoolBody struct {
 // PoolsBody lists the DNS pools.
 type PoolsBody struct {
 	Meta
-	Now                  time.Time  `json:"now" doc:"the current time on the witnesses' shared clock. Compare the fields since and expires with this time, because the clock stops while the witnesses have no Raft leader"`
+	Now                  time.Time  `json:"now" doc:"the current time on the witnesses' shared clock. This clock stops while the witnesses have no Raft leader, so compare the fields 'since' and 'expires' with this value and not with your own clock"`
 	Pools                []PoolBody `json:"pools"`
 	UnreachableWitnesses []string   `json:"unreachable_witnesses,omitempty" doc:"the witnesses that are unreachable; their health check results are ignored"`
 }
@@ -53,7 +53,7 @@ type DNSPreparation struct {
 // DNSPrepareRequest lowers or restores the TTL of a cluster's DNS names, so that clients follow a
 // planned change of the primary sooner.
 type DNSPrepareRequest struct {
-	State    string `json:"state" enum:"prepare,clear" doc:"use prepare to lower the TTL of the cluster's DNS names before a planned change, and clear to restore the normal TTL"`
+	State    string `json:"state" enum:"prepare,clear" doc:"the value 'prepare' lowers the TTL of the cluster's DNS names before a planned change. The value 'clear' restores the normal TTL"`
 	Duration string `json:"for,omitempty" doc:"how long the TTL stays low, such as 30m; by default, until it is cleared"`
 	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 	Reason   string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
@@ -78,7 +78,7 @@ type DNSTraceStep struct {
 	Name   string `json:"name"`
 	Zone   string `json:"zone,omitempty"`
 	Source string `json:"source" doc:"where the records of this name come from"`
-	Reason string `json:"reason,omitempty" doc:"the decision that produced the records"`
+	Reason string `json:"reason,omitempty" doc:"the reason why the witnesses chose these records"`
 	Index  uint64 `json:"entry,omitempty" doc:"the Raft log index of the decision that produced the records"`
 }
 
@@ -91,7 +91,7 @@ type DNSPropagation struct {
 	Time      time.Time       `json:"time"`
 	TTL       uint32          `json:"ttl" doc:"seconds for which resolvers may cache the previous response"`
 	Resolvers []ResolverFetch `json:"resolvers"`
-	Omitted   int             `json:"more,omitempty" doc:"the number of additional resolvers that have fetched the new response, but are left out of the list"`
+	Omitted   int             `json:"more,omitempty" doc:"the number of resolvers that have also fetched the new response but are not listed individually"`
 }
 
 // ResolverFetch records a resolver's first query after a change of a DNS response.

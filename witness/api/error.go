@@ -74,7 +74,7 @@ type ConfigError struct {
 	Path    string `json:"path,omitempty" doc:"the location in the document, such as clusters[0].members[1].host"`
 	Message string `json:"message" doc:"a description of the error"`
 
-	Missing string `json:"missing,omitempty" doc:"the type and name of an object that the file refers to but that is not configured, such as 'site north'"`
+	Missing string `json:"missing,omitempty" doc:"the type and name of a missing object, such as 'site north'. The file refers to this object, but the object is not configured"`
 }
 
 // String returns "file:line: message", or "file: message" if the error concerns the whole file.

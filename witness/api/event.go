@@ -47,12 +47,12 @@ type Event struct {
 // Attribution identifies who made a request, and why.
 type Attribution struct {
 	Principal   string `json:"principal,omitempty" doc:"the authenticated identity"`
-	By          string `json:"by,omitempty" doc:"the name that the client gave"`
+	By          string `json:"by,omitempty" doc:"the user name that the client supplied with the request"`
 	Reason      string `json:"reason,omitempty"`
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
-	Accounts    string `json:"accounts,omitempty" doc:"the single sign-on accounts and the issuers that could have made the request with this credential"`
+	Accounts    string `json:"accounts,omitempty" doc:"the identities that could have used the request's credential. These are the associated single sign-on accounts and the users who issued the credential"`
 }
 
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.

@@ -66,7 +66,7 @@ type ClusterTarget struct {
 	Tier    string `json:"tier,omitempty"`
 	// RTO is the recovery time objective, which is the longest acceptable outage.
 	RTO Duration  `json:"rto,omitempty"`
-	RPO *Duration `json:"rpo,omitempty" doc:"absent without an objective; 0 allows no loss"`
+	RPO *Duration `json:"rpo,omitempty" doc:"the recovery point objective (RPO), which is the largest acceptable data loss. The value 0 means that no data may be lost. The field is absent if no RPO is set"`
 	// Destination is the site or member to which steps move the cluster by default. If it is empty,
 	// any other member is acceptable.
 	Destination string `json:"goal,omitempty"`

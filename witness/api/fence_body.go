@@ -11,7 +11,7 @@ type FenceRecord struct {
 type FenceHistoryBody struct {
 	Meta
 	Pagination
-	Records []FenceRecord `json:"records" doc:"newest first; the default limit is 100"`
+	Records []FenceRecord `json:"records" doc:"the stored power actions, newest first; the default limit is 100"`
 }
 
 // FenceTest is the result of one witness's check of the fence devices of a host.

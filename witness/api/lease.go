@@ -37,7 +37,7 @@ type ReleaseRequest struct {
 	// Epoch is the epoch to release. If it is omitted, leave must be true, and the session releases
 	// any epoch that it holds.
 	Epoch      uint64 `json:"epoch,omitempty"`
-	Unused     bool   `json:"unused,omitempty" doc:"true if the service has accepted no write since its promotion, so the replicas have missed nothing"`
+	Unused     bool   `json:"unused,omitempty" doc:"true if this member has not accepted any write since it was promoted, so its replicas cannot be missing any of its writes"`
 	EndSession bool   `json:"leave,omitempty" doc:"also end the session"`
 }
 
@@ -45,7 +45,7 @@ type ReleaseRequest struct {
 // decide which member may become the primary.
 type MemberReport struct {
 	Ready   bool   `json:"ready,omitempty" doc:"true if the member is a healthy primary, or a replica that can be promoted"`
-	Primary bool   `json:"primary,omitempty" doc:"true if the service accepts writes. DNS points clients to a new primary only after that primary has reported true"`
+	Primary bool   `json:"primary,omitempty" doc:"true if the service accepts writes. DNS points clients to a new primary only after that primary has set this field to true"`
 	Reason  string `json:"reason,omitempty" maxLength:"500" doc:"why the member is not ready"`
 
 	// Unchecked says why the primary's health cannot be checked although it is running. This never
@@ -78,7 +78,7 @@ type MemberReport struct {
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
 	Follows uint64 `json:"follows,omitempty" doc:"the epoch of the primary from which this member replicates. Each promotion starts a new epoch. Omit this field if the member's data has diverged"`
-	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send it to confirm that the replication position in this report was read after the old primary had stopped"`
+	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. By sending this field, the member confirms that it read its replication position after the old primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -184,11 +184,11 @@ type LeaseResponse struct {
 	// Base is the lease holder's position when it acquired the lease. Writes of a former primary
 	// beyond this position are lost.
 	Base Position        `json:"base,omitempty"`
-	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode, as recorded by the witnesses. The value sync means that every acknowledged write is also on another member. The value alone means that the primary does not wait for replicas"`
+	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode, as recorded by the witnesses. The value 'sync' means that every acknowledged write is also on another member. The value 'alone' means that the primary does not wait for replicas"`
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 
-	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller must give the lease back to the former primary, because the caller's promotion took too long. Present only if the field action has the value release"`
+	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller must give the lease back to the former primary, because the caller's promotion took too long. Present only if the field 'action' has the value 'release'"`
 	Maintenance bool `json:"maintenance,omitempty" doc:"true if the cluster is in maintenance mode. The caller must then not start or repair the service"`
 }
 

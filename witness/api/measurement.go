@@ -121,8 +121,8 @@ type DrillResult struct {
 // DrillTrend summarizes the results of a drill.
 type DrillTrend struct {
 	Outcomes map[string]int `json:"verdicts" doc:"the number of drills for each result, such as passed or failed"`
-	Metric   string         `json:"metric" doc:"the name of the measurement that is summarized here. The fields count, median, worst and sparkline refer to it"`
-	Count    int            `json:"count" doc:"the number of drills that have this measurement"`
+	Metric   string         `json:"metric" doc:"the name of the measurement that is summarized here. The fields 'count', 'median', 'worst' and 'sparkline' describe this measurement"`
+	Count    int            `json:"count" doc:"the number of drills in which this value was measured"`
 	// Median and Worst are the median and the largest value of Metric.
 	Median Duration `json:"median"`
 	Worst  Duration `json:"worst"`

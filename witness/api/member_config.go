@@ -52,7 +52,7 @@ type ConfigSource struct {
 // ConfigItem is one setting, one nftables object or one property of a file.
 type ConfigItem struct {
 	Name  string `json:"name" maxLength:"600"`
-	Value string `json:"value" maxLength:"8192" doc:"the value of the configuration item. If the agent hashes the value, the field contains the prefix 'hmac:' and the hash instead"`
+	Value string `json:"value" maxLength:"8192" doc:"the value of the setting, nftables object or file property. If the agent hashes the value, the field contains the prefix 'hmac:' and the hash instead"`
 }
 
 // PostgresReport describes the logical replication slots of one PostgreSQL server.

@@ -104,7 +104,7 @@ type ExecutionBody struct {
 type ExecutionsBody struct {
 	Meta
 	Pagination
-	Executions []*Execution `json:"executions" doc:"newest first; the default limit is 20"`
+	Executions []*Execution `json:"executions" doc:"the runs of recovery plans and drills (executions), newest first; the default limit is 20"`
 }
 
 // StepApprovalRequest approves or denies an approval step of an execution.
@@ -146,7 +146,7 @@ type ReportNoteRequest struct {
 // TasksBody lists the running steps that one agent has to perform.
 type TasksBody struct {
 	Meta
-	Tasks []Task `json:"tasks" doc:"the recovery plan steps that this agent must run. Before you start or stop a task, request this list with consistent=true, so that it is up to date. Run each task only once, and use its key field to recognize it"`
+	Tasks []Task `json:"tasks" doc:"the recovery plan steps that this agent must run. Before you start or stop a task, request this list with consistent=true, so that it is up to date. Run each task only once, and use the field 'key' to recognize a task that you have already run"`
 }
 
 // TaskOutcomeResponse is the response to a [TaskOutcome]. Only the first outcome of a step is

@@ -80,7 +80,7 @@ type Action struct {
 	Rule string `json:"rule,omitempty"`
 	// DecisionReason explains why the action was started.
 	DecisionReason string `json:"decision_reason,omitempty"`
-	Outcome        string `json:"outcome" doc:"the result of the power action; the action succeeded only if the value is confirmed"`
+	Outcome        string `json:"outcome" doc:"the result of the power action; the action succeeded only if this field has the value 'confirmed'"`
 	// EvidenceKind is the kind of evidence that confirmed a power-off.
 	EvidenceKind Evidence `json:"grade,omitempty"`
 	// Reason explains Outcome.

@@ -6,7 +6,7 @@ import "time"
 type SpeakerStatus struct {
 	Witness  string           `json:"witness" doc:"the name of the witness"`
 	Error    string           `json:"error,omitempty" doc:"why the BGP speaker (witness-bgp) is not running, or cannot use its configuration"`
-	Sessions []BGPSession     `json:"sessions" doc:"the configured sessions of this witness"`
+	Sessions []BGPSession     `json:"sessions" doc:"the BGP sessions that are configured for this witness"`
 	Routes   []AnnouncedRoute `json:"routes" doc:"the routes that this witness announces"`
 }
 
@@ -24,7 +24,7 @@ type BGPSession struct {
 // AnnouncedRoute is a route as one witness announces it.
 type AnnouncedRoute struct {
 	Address string `json:"address" doc:"the service address or the anycast address"`
-	Cluster string `json:"cluster,omitempty" doc:"the cluster of a service address, or empty for an anycast address"`
+	Cluster string `json:"cluster,omitempty" doc:"the cluster to which the service address belongs; empty if the route is for an anycast address"`
 	NextHop string `json:"next_hop,omitempty" doc:"the next hop of the route; empty if the next hop is the witness itself"`
 	MED     uint32 `json:"med" doc:"the MED attribute. Routers prefer the route with the lowest value"`
 	Standby bool   `json:"standby,omitempty" doc:"whether the witness has stopped serving this anycast address, because it cannot answer DNS queries"`

@@ -60,7 +60,7 @@ type ServiceAddressSummary struct {
 	Address string `json:"address"`
 	Cluster string `json:"cluster"`
 	Method  string `json:"method" enum:"bgp,vip" doc:"how the address moves to a new primary"`
-	Member  string `json:"member,omitempty" doc:"the member to which the address should lead; absent if there is no primary"`
+	Member  string `json:"member,omitempty" doc:"the member that clients should reach at this address; absent if there is no primary"`
 	NextHop string `json:"next_hop,omitempty" doc:"the next hop that the witnesses should announce by BGP"`
 	Result  string `json:"result" enum:"passed,not-verified,failed,partly-failed,unknown" doc:"the result of checking the address, combined from all witnesses. 'passed': the primary was identified at the address. 'not-verified': a server accepts connections, but could not be identified"`
 	Text    string `json:"text" doc:"an explanation of the check's result"`
@@ -77,7 +77,7 @@ type ServiceAddressStatus struct {
 // Announcement is what one witness announces for an address.
 type Announcement struct {
 	Witness string `json:"witness"`
-	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"the state of the route that this witness announces. 'current': the route is up to date. 'stale': the route is outdated. 'newer': the witness that answered this request does not know the route yet. 'standby': the witness has stopped serving the anycast address. 'missing': no router receives the route from this witness"`
+	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"the state of the route that this witness announces. 'current': the route is up to date. 'stale': the route is outdated. 'newer': the route is so recent that the witness that answered this API request does not know it yet. 'standby': the witness has stopped serving the anycast address. 'missing': no router receives the route from this witness"`
 	NextHop string `json:"next_hop,omitempty" doc:"the next hop of the route; absent if the next hop is the witness itself"`
 	MED     uint32 `json:"med,omitempty" doc:"the MED attribute. Routers prefer the route with the lowest value"`
 }
@@ -128,7 +128,7 @@ type RouterSession struct {
 // AnycastStatus is an anycast address of the DNS server, with the witnesses that announce it.
 type AnycastStatus struct {
 	Address       string         `json:"address"`
-	Announcements []Announcement `json:"announcements" doc:"the route that each witness announces for this address. A witness serves the address if its state is 'current'"`
+	Announcements []Announcement `json:"announcements" doc:"the route that each witness announces for this address. A witness serves the address if the state of its route is 'current'"`
 }
 
 // RoutingSummary counts the BGP sessions and the service addresses that the caller may read.

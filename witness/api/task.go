@@ -7,12 +7,12 @@ import "time"
 type BackupReport struct {
 	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
 	Label string  `json:"label,omitempty" maxLength:"100" doc:"the label of the newest complete backup; absent if there is an error"`
-	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since that backup finished, by the host's clock"`
+	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the newest complete backup finished, by the host's clock"`
 	Error string  `json:"error,omitempty" maxLength:"2000" doc:"why the agent found no backup"`
 
 	OldestLabel string  `json:"oldest_label,omitempty" maxLength:"100" doc:"the label of the oldest backup that can be restored"`
 	OldestAge   float64 `json:"oldest_age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the oldest backup finished, by the host's clock"`
-	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether any backup was made before the oldest restorable backup: expired (yes, but it can no longer be restored) or complete (no); absent if unknown"`
+	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether older backups have expired. 'expired' means that older backups were made but can no longer be restored. 'complete' means that the oldest restorable backup is the first that was made. The field is absent if this is unknown"`
 }
 
 // These are the values in a [Task] that an agent has to recognize.
@@ -44,7 +44,7 @@ type Task struct {
 	Epoch       uint64     `json:"epoch" doc:"the cluster's promotion counter (epoch) when the step started"`
 	SecondsLeft float64    `json:"seconds_left" doc:"seconds until the step times out"`
 	Primary     TaskMember `json:"primary,omitzero" doc:"the current primary"`
-	Target      TaskMember `json:"target,omitzero" doc:"the member to which the resources move"`
+	Target      TaskMember `json:"target,omitzero" doc:"the member to which the task moves the cluster's resources"`
 	// Members lists the members of the cluster.
 	Members []TaskMember `json:"members,omitempty"`
 	Fault   *TaskFault   `json:"fault,omitempty" doc:"the network fault (a partition or a delay) that a drill simulates; present only for a network step"`

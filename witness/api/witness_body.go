@@ -66,7 +66,7 @@ type MembershipRequest struct {
 
 // AddWitnessRequest adds a witness to the witness cluster.
 type AddWitnessRequest struct {
-	Name string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness has had before; do not reuse the name of a witness whose disk was lost"`
+	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the new witness. The name must never have been used before, not even by a witness whose disk was lost"`
 	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the host:port of the new witness's peer port"`
 	MembershipRequest
 }
@@ -127,6 +127,6 @@ type CertsBody struct {
 	Meta
 	HasCA            bool              `json:"has_ca" doc:"true if the witnesses have their own certificate authority, and can issue certificates"`
 	Certificates     []*Certificate    `json:"certificates"`
-	OwnerStatus      map[string]string `json:"owner_status" doc:"the status of each certificate's owner, by serial number, such as disabled or removed"`
+	OwnerStatus      map[string]string `json:"owner_status" doc:"a map from the serial number of each certificate to the status of its owner, such as 'disabled' or 'removed'"`
 	PendingWitnesses []PendingWitness  `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet"`
 }

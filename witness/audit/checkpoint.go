@@ -192,10 +192,10 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 		return
 	case old == nil && tx.State.signers.Len() >= maxSigners:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"this witness cannot sign the audit log, because it cannot publish its signing key. "+
-				"The limit of %d witnesses with keys is reached. Removed witnesses count toward the limit, "+
-				"so retrying will not help. Keep at least one witness that already has a key, "+
-				"so that the audit log is still signed", maxSigners)
+			"this witness cannot sign the audit log, because it cannot publish its signing key. At most %d witnesses "+
+				"can publish a key, and that limit is reached. Removed witnesses still count toward the limit, so "+
+				"retrying will not help. Keep at least one witness that already has a key, so that the audit log is "+
+				"still signed", maxSigners)
 		return
 	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,

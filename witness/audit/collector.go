@@ -99,7 +99,7 @@ func (s *Trail) CollectorWarnings() (out []string) {
 	for _, progress := range s.collectorProgress.All() {
 		if progress.Stage != ForwardOK {
 			out = append(out, fmt.Sprintf("audit collector %s is behind. "+
-				"It has received the events up to number %d of %d. "+
+				"It has received the events up to number %d, but the newest event is number %d. "+
 				"Cause: %s", progress.Collector, progress.Seq, s.LastEventSeq(), progress.Reason))
 		}
 	}

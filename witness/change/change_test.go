@@ -189,7 +189,7 @@ func TestOneAdminCannotActAsTwoUsers(t *testing.T) {
 				f.addUser("anna", "eve", access.RoleAdmin)
 				f.addUser("anna", "fay", access.RoleApprover)
 			},
-			"eve", "fay", "Both credentials come from anna",
+			"eve", "fay", "anna issued the credentials of both",
 		},
 		"the author replaces the token of a real approver": {
 			func(f *fixture) {

@@ -241,7 +241,7 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
 		return entry.Unsafef("the failover has to wait another %s. After that, the primary of %s counts as stopped, "+
-			"based on the safeguard %q",
+			"because the cluster relies on the safeguard %q",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil

@@ -162,7 +162,7 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	// a primary at any time.
 	case former.Attempts == 0, isVM && former.ReturnedAt == 0:
 		item.DeferIf = DeferIfHostAnswers
-		return item, subject + " is not confirmed off. It will be fenced unless it responds"
+		return item, subject + " is not confirmed off. It will be fenced unless its host responds"
 	case former.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
 		return item, subject + " is not confirmed off. " +

@@ -83,7 +83,8 @@ func checkFenceSpread(s *Registry, c *Cluster, now entry.Time, host string) (boo
 		Rule:    "fence.blast-radius",
 		Verdict: health.VerdictOf(ok),
 		Inputs:  fmt.Sprintf("hosts=%d members=%d window=%s", hostsPoweredOff, memberCount, window),
-		Text: fmt.Sprintf("including %s, %d of the %d hosts of %s would be powered off within %s. The limit is %d",
+		Text: fmt.Sprintf("fencing %s would mean that %d of the %d hosts of %s were powered off within %s. "+
+			"The limit is %d",
 			host, hostsPoweredOff, memberCount, c.Name, window, max(memberCount/2, 2)),
 	}
 }

@@ -117,8 +117,8 @@ func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
 			l.Add(host.LossVote,
 				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
 					"Patroni's credential has only the role cluster:%[1]s, "+
-					"but the new cluster requires the role cluster:%[2]s. "+
-					"Grant that role first, or name the cluster %[1]s", u.Scope, c.Name)
+					"but the new cluster requires the role cluster:%[2]s. Grant that role first, "+
+					"or use %[1]s as the cluster's name", u.Scope, c.Name)
 		}
 	}
 }

@@ -312,7 +312,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case level.IsHypervisor && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
 		assessment.Reason = fmt.Sprintf("%s would rely on an untested fence device. "+
-			"Quorate never powers off a hypervisor to test its device", failure)
+			"That device powers off the whole hypervisor, so Quorate never tests it with a power-off", failure)
 		assessment.NextSteps = EvidenceNextSteps(evidence)
 	case canPowerOff && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice

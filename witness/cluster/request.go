@@ -233,7 +233,7 @@ func (r *Request) validate(s *Registry) *entry.Error {
 		problems = append(problems, fmt.Sprintf("timeout must be between 0s and %s", maxTimeout))
 	}
 	if len(r.Requester) > 200 {
-		problems = append(problems, "the field requester is longer than 200 characters")
+		problems = append(problems, "the field `requester` is longer than 200 characters")
 	}
 	if r.Host != "" && r.Cluster != "" {
 		problems = append(problems, "a request must name a host or a cluster, not both")

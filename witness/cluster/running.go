@@ -265,7 +265,7 @@ func (w *RemediationBuilder) adviseRunning() bool {
 		w.AddStep("or power the host off with a fence device that works:", "",
 			"witnessctl fence off "+f.Host+" --reason 'it is running after it was fenced'")
 	}
-	w.AddStep("or verify that the service is stopped and cannot start, and only then confirm this:", "",
+	w.AddStep("or verify that the service is stopped and cannot start, and only then confirm the host as off:", "",
 		"witnessctl fence confirm-off "+f.Host+" --reason 'verified that it is off'")
 	w.NextSteps = append(w.NextSteps, host.WrongDeviceSteps(f.Host, w.State.WrongDevices(f.Host)...)...)
 	return true

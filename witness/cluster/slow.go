@@ -56,7 +56,8 @@ func (s *Registry) checkMayRepeat(action *Action) error {
 		for _, now := range s.currentPreconditions(r) {
 			wasPrimary := func(was Precondition) bool { return was.Cluster == now.Cluster && was.Role == RolePrimary }
 			if now.Role == RolePrimary && !slices.ContainsFunc(r.Preconditions, wasPrimary) {
-				return fmt.Errorf("%s has become the primary of %s during its power-off", action.Host, now.Cluster)
+				return fmt.Errorf("%s became the primary of %s while the host was being powered "+
+					"off", action.Host, now.Cluster)
 			}
 		}
 	}

@@ -88,7 +88,7 @@ func ValidatePrefix(v *host.Validator, path string, spec *ClusterSpec) {
 	hasDotSegment := strings.HasPrefix(prefix, "/./") || strings.Contains(prefix, "/../")
 	hasBadSegment := strings.Contains(prefix, "//") || hasDotSegment
 	if strings.Contains(spec.Scope, "/") || hasBadSegment {
-		advice := "The prefix must not contain `//`, or `.` or `..` between slashes. Check `namespace` and `scope`"
+		advice := "The prefix must not contain `//`, `/./` or `/../`. Check `namespace` and `scope`"
 		if strings.Contains(spec.Scope, "/") {
 			advice = "`scope` must not contain a slash"
 		}
@@ -222,8 +222,8 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	if spec.OnUnconfirmedFencing == "release-after" {
 		v.Add(path+".on_unconfirmed_fencing",
 			"`release-after` is not supported, because a delay does not show that the primary has stopped. "+
-				"Remove `on_unconfirmed_fencing` to rely on a watchdog or synchronous replication, "+
-				"or set it to `%s` to accept the risk of split-brain", UnconfirmedLeaseExpiry)
+				"To rely on a watchdog or synchronous replication, remove `on_unconfirmed_fencing`. "+
+				"To accept the risk of split-brain instead, set it to `%s`", UnconfirmedLeaseExpiry)
 		return
 	}
 	v.OneOf(path+".on_unconfirmed_fencing", spec.OnUnconfirmedFencing, "", UnconfirmedBlock, UnconfirmedLeaseExpiry)
@@ -248,8 +248,8 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 		if on, timeout := longestWatchdog(v.Config, spec); delay < timeout {
 			v.Add(path+".self_fencing_margin",
 				"cluster %q could promote a replica before the old primary is reset. "+
-					"It would wait %s after the lease expires, "+
-					"but the watchdog of %s needs %s. Set `self_fencing_margin` to at least %[4]s",
+					"The failover would wait %s after the lease expires, "+
+					"but the watchdog of %s needs %s to reset the host. Set `self_fencing_margin` to at least %[4]s",
 				spec.Name, delay, on, timeout)
 		}
 	}

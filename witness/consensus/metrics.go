@@ -45,7 +45,8 @@ func newMetrics(n *Node) *metrics {
 		rounds: vec("leadership_checks_total",
 			"Times that the Raft leader asked a quorum to confirm that it is still the leader.", "outcome"),
 		earlyElections: vec("early_elections_total",
-			"Raft elections that this witness started early, because the Raft leader was gone.", "reason"),
+			"Raft elections that this witness started before the usual timeout, "+
+				"because the Raft leader was gone.", "reason"),
 		checkpoints: counter("lease_checkpoints_total", "Times that the remaining TTL of an unrenewed lease was "+
 			"saved, so that a Raft election does not reset the TTL."),
 		dropped: counter("event_batches_dropped_total",

@@ -29,8 +29,8 @@ const (
 	probeCacheTime = 5 * time.Second
 )
 
-var errCopy = errors.New("two machines are running as the same witness. Shut down the machine that is a copy. " +
-	"To move the witness, stop the old machine and then restart the witness at the new address")
+var errCopy = errors.New("two machines are running as the same witness. If one machine is an unwanted copy, " +
+	"shut it down. If you are moving the witness, stop the old machine and then restart the witness at the new address")
 
 // relocation is the result of probing a process that claims another address than the one in the
 // Raft configuration.

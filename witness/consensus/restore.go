@@ -186,7 +186,7 @@ func readRecoveryMarker(marker string, lost []string) (*recoveryMarker, error) {
 	if !slices.Equal(r.LostWitnesses, lost) {
 		return nil, fmt.Errorf("an earlier recovery was interrupted. "+
 			"To complete the recovery, "+
-			"run `witnessd recover` again and list the same witnesses as lost: %s", strings.Join(r.LostWitnesses, ","))
+			"run `witnessd recover` again with the same list of lost witnesses: %s", strings.Join(r.LostWitnesses, ","))
 	}
 	return &r, nil
 }

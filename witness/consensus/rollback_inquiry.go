@@ -112,7 +112,7 @@ func (n *Node) checkRollbackResolved() error {
 		what = "has moved to another machine"
 	}
 	return errors.New(what + " and is not voting: " +
-		cmp.Or(n.guard.waitReason, "it is checking its Raft log with the other witnesses"))
+		cmp.Or(n.guard.waitReason, "it is comparing its Raft log with the other witnesses"))
 }
 
 // recordRollback saves that this witness was rolled back, which keeps it from voting until it has

@@ -152,7 +152,8 @@ func (r *rollback) formatEvent(name string) string {
 	if r.TooFewReliablePeers {
 		return text + ". It is unknown whether entries were lost. The witnesses continue with the longest Raft log. " +
 			"If the machines were restored, follow docs/guides/backup.md. " +
-			"Otherwise give each VM a fixed generation ID, because a changed ID looks like a restore"
+			"Otherwise give each VM a fixed generation ID, because a witness treats a changed ID as a sign of a " +
+			"snapshot restore"
 	}
 	return text + ". No entries are known to be lost"
 }

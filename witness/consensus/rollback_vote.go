@@ -8,7 +8,7 @@ import (
 )
 
 var errVoteBelowFloor = errors.New(
-	"this witness refused to vote for a Raft leader candidate that may be missing data. " +
+	"this witness refused to vote for a Raft election candidate that may be missing data. " +
 		"This is a precaution, because this witness was rolled back to an earlier state",
 )
 

@@ -52,7 +52,7 @@ func (n *Node) Run(ctx context.Context) error {
 	// These positions help to detect a later rollback. If they cannot be saved, detection is
 	// weaker, but no data is wrong.
 	if kerr := errors.Join(n.peers.flush(), n.guard.saveCommitIndex(n.stores.log.commitIndex.Load())); kerr != nil {
-		n.opts.Log.Warn("a later restore of a witness from an old disk image may go undetected. "+
+		n.opts.Log.Warn("if a witness is later restored from an old disk image, the restore may go undetected. "+
 			"While shutting down, this witness could not save the last Raft log index of each witness", "err", kerr)
 	}
 	if errors.Is(err, errDiskStalled) {

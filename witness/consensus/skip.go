@@ -240,7 +240,7 @@ func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) 
 	names := slices.Sorted(maps.Keys(statuses))
 	for _, name := range names {
 		if statuses[name].Applied {
-			return nil, fmt.Errorf("witness %s has already applied the entry, so it cannot be skipped. "+
+			return nil, fmt.Errorf("witness %s has already applied the entry, so the entry cannot be skipped. "+
 				"Upgrade or replace the witnesses that crash", name)
 		}
 		if !statuses[name].Ready {
@@ -254,7 +254,7 @@ func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) 
 		// The state machine is deterministic, so a version that crashes at the entry cannot have
 		// applied it anywhere. Another version may have, just before a power cut.
 		if !crashedVersions[statuses[name].Version] {
-			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
+			return nil, fmt.Errorf("witness %s may have applied the entry, so the entry cannot be skipped. "+
 				"%[1]s runs a Quorate version that has not crashed at this entry. "+
 				"Instead of skipping the entry, install that version on the witnesses that crash",
 				name)

@@ -88,8 +88,9 @@ func (c *Config) checkPortEncryption() []error {
 		needsTLS := p.listen != "" && !c.isPlaintext(p.name)
 		if needsTLS && !p.hasOwnCert && !hasOrWillGetIdentity {
 			add("%s.listen: this port requires TLS, but the witness has no certificate. "+
-				"Create one with `witnessctl init` or `witnessctl join`, "+
-				"set your own files under `tls`, or turn TLS off with `plaintext_ports: [%s]`", p.name, p.name)
+				"Create a certificate with `witnessctl init` or `witnessctl join`, "+
+				"or configure your own under `tls`. Alternatively, "+
+				"turn TLS off with `plaintext_ports: [%s]`", p.name, p.name)
 		}
 	}
 	return errs

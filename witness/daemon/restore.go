@@ -89,9 +89,10 @@ func Restore(
 	}
 	fmt.Fprintf(w, "Restored the backup of %[2]s (state hash %[1]s).\n", archive.StateHash, takenAt)
 	printRestoreNotice(w, "This witness", state)
-	addWitnessesHint := "Add each further witness with `witnessctl witness invite`, under a name that was never used."
+	addWitnessesHint := "Add the other witnesses with `witnessctl witness invite`. " +
+		"Give each a name that no witness has used before."
 	if state.CA() == nil {
-		addWitnessesHint = "Start each further witness with `join: true` and an empty data directory, " +
+		addWitnessesHint = "Start each additional witness with `join: true` and an empty data directory, " +
 			"and add it with `witnessctl witness add NAME ADDRESS`."
 	}
 	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+addWitnessesHint)

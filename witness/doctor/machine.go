@@ -349,7 +349,7 @@ func CheckVMGeneration(c supervise.Config) []api.Condition {
 		return asAdvice(newFinding(false,
 			"with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. "+
 				"On other hypervisors, set `hardware.ignore_vm_generation_id: true`. "+
-				"You must then never restore a snapshot of this VM (see docs/guides/backup.md)",
+				"If you use that setting, never restore a snapshot of this VM (see docs/guides/backup.md)",
 			"this virtual machine has no VM generation ID. %s", risk))
 	}
 	return nil
@@ -365,7 +365,8 @@ func CheckSecretPermissions(files []string) (out []api.Condition) {
 		}
 		if classes := unneededReaders(info); classes != "" {
 			out = append(out, newFinding(true,
-				"chmod "+classes+"-rwx "+file+" (the witness user must remain the file's owner or in its group). "+
+				"chmod "+classes+"-rwx "+file+" (the witness user must still own the file or belong to the file's "+
+					"group). "+
 					"Replace the secret if other users can log in to this machine",
 				"other users can read the secret in %s (mode %04o)", file, info.Mode().Perm())...)
 		}

@@ -156,7 +156,7 @@ func checkFormerAddresses(_ context.Context, responses *WitnessResponses) (out [
 		if f, ok := responses.findFormerAddress(server); ok {
 			former := membership.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
 			out = append(out,
-				newFinding(false, "run `witnessctl status` on each client, which updates its client.yaml. "+
+				newFinding(false, "run `witnessctl status` on each client to update the address in its client.yaml. "+
 					"Correct the address manually wherever it is set with --server or QUORATE_SERVER",
 					"this client still connects to %s", former)...)
 		}

@@ -18,7 +18,7 @@ type Attribution struct {
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 
-	Accounts Accounts `json:"accounts,omitempty" doc:"the SSO accounts and the issuers that had access to the credential, any of which could be the caller"`
+	Accounts Accounts `json:"accounts,omitempty" doc:"everyone who had access to the credential and could therefore be the caller: SSO accounts, and the issuers of the credential"`
 }
 
 // String returns the authenticated principal, followed by the unverified name if that differs.

@@ -125,7 +125,7 @@ func Verify(text string, keys []Key, want Expected) (*Token, error) {
 	case want.Cluster != "" && token.Cluster != want.Cluster:
 		return nil, fmt.Errorf("%w. It is for cluster %s, not %s", ErrMismatch, token.Cluster, want.Cluster)
 	case want.Primary != "" && token.Primary != want.Primary:
-		return nil, fmt.Errorf("%w. It names %s as the primary of %s, not %s",
+		return nil, fmt.Errorf("%w. It names %s as the primary of %s, but the expected primary is %s",
 			ErrMismatch, token.Primary, token.Cluster, want.Primary)
 	case want.Nonce != "" && token.Nonce != want.Nonce:
 		return nil, fmt.Errorf("%w. It was issued for a different request, "+

@@ -147,7 +147,8 @@ func (k *kvService) executeWrite(ctx context.Context, txn kv.TxnRequest) (res kv
 // leaseService.renewLease).
 var errDeadLease = status.Error(codes.InvalidArgument,
 	"quorate: cannot write with this lease, because it has expired or was revoked. "+
-		"If it was a primary's lease, its keys remain until that primary is known to have stopped")
+		"If the lease belonged to a primary, the keys attached to the lease remain until that primary is known to "+
+		"have stopped")
 
 // usesDeadLease reports whether any put in the transaction, including nested ones, refers to a dead
 // lease.

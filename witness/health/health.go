@@ -172,13 +172,14 @@ var Causes = []CauseInfo{
 	{
 		CauseApplyLag,
 		Partial,
-		"all replicas are behind in applying the changes they received, so a failover would be delayed",
+		"all replicas have a backlog of changes that they have received but not yet applied, " +
+			"so a failover would be delayed",
 		"find out what slows down or blocks replication",
 	},
 	{
 		CauseResidency, Partial,
 		"the primary runs in a jurisdiction that data residency does not allow, or a member's location is unknown",
-		"switch over to a member in an allowed jurisdiction, and configure every member",
+		"switch over to a member in an allowed jurisdiction, and list every member in the cluster's `members`",
 	},
 	{
 		CauseUnfenced, Unfenced,
@@ -230,7 +231,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseFenceLimit, Unprotected,
-		"the next fencing would be blocked, because the host was fenced too often recently or too many hosts are off",
+		"the next attempt to fence the host would be blocked, " +
+			"because the host was fenced too often recently or too many hosts are off",
 		"power a host on with `witnessctl fence on HOST`, or wait until `fence_window` has passed",
 	},
 	{
@@ -243,7 +245,8 @@ var Causes = []CauseInfo{
 		"a failed corosync node would keep the quorum device's vote until an operator fences the node. " +
 			"This happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
 		"use `fencing: proactive` with tested fence devices, or switch to the `ffsplit` algorithm. " +
-			"If wait_for_all is off in corosync.conf, you can instead set `wait_for_all: no` in Quorate",
+			"If `wait_for_all` is already off in corosync.conf, " +
+			"you can instead set `wait_for_all: no` in the cluster's Quorate configuration",
 	},
 	{
 		CauseUnconfiguredNode, Unprotected,
@@ -288,7 +291,7 @@ var Causes = []CauseInfo{
 		CauseFailoverBlocked,
 		Down,
 		"a safety rule blocks the failover",
-		"run `witnessctl cluster explain CLUSTER` to see which rule",
+		"run `witnessctl cluster explain CLUSTER` to see which rule blocks the failover",
 	},
 	{
 		CauseNoQuorum,

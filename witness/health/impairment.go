@@ -138,12 +138,12 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			{Text: "a VM generation ID can change without a rollback. " +
 				"If the changed ID is the only sign of a rollback, " +
 				"check whether the VM was restored from a snapshot. " +
-				"Only if it was not, set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, " +
+				"Only if the VM was not restored, set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, " +
 				"and start the witness"},
 			{
 				Text: "use this last resort only if the missing witnesses are permanently lost. " +
 					"Stop all surviving witnesses. " +
-					"Then recover on one survivor, preferably one that was not rolled back:",
+					"Then run the recovery on one of them, preferably a witness that was not rolled back:",
 				Host:    name,
 				Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME",
 			},
@@ -195,7 +195,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		return []api.Remedy{{Text: "skip the same Raft log entry on the other witnesses with `witnessd skip-entry`. " +
 			"Then start those witnesses (docs/guides/replace-witness.md)"}}
 	case ImpairedRefused:
-		return []api.Remedy{{Text: "follow the advice of this command:", Host: name, Command: "witnessctl doctor"}}
+		return []api.Remedy{{Text: "run this command, and follow the advice in its " +
+			"output:", Host: name, Command: "witnessctl doctor"}}
 	}
 	return UnreachableWitnessSteps(name)
 }

@@ -106,14 +106,15 @@ func (h *Host) FenceHypervisors(cfg Config) (names []string) {
 // DescribeHypervisorPowerOff returns the warning for an operator who is about to power off a VM that
 // has fencing levels for the given hypervisors.
 func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
-	return fmt.Sprintf("If the hypervisor of %s is unreachable, this can power off the whole hypervisor (%s) "+
+	return fmt.Sprintf("If the hypervisor of %s is unreachable, "+
+		"fencing the host can power off the whole hypervisor (%s) "+
 		"with all of its guests", hostName, strings.Join(hypervisors, " or "))
 }
 
 // checkHypervisorDevice rejects a device that names a hypervisor but cannot switch one.
 func (v *Validator) checkHypervisorDevice(path string, d *Device) {
 	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {
-		v.Add(path+".hypervisor", "device %q cannot power off a hypervisor with the driver %s. "+
+		v.Add(path+".hypervisor", "device %q cannot power off a hypervisor, because it uses the driver %s. "+
 			"Set `hypervisor` only on the BMC or the PDU outlets of a hypervisor", d.Name, d.Driver)
 	}
 }
@@ -135,15 +136,18 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 		}
 		switch {
 		case d.Hypervisor != hypervisor:
-			v.Add(at, "fencing level %d of host %q powers off hypervisor %s, but device %q does not. "+
+			v.Add(at, "fencing level %d of host %q powers off hypervisor %s, but also contains device %q, "+
+				"which does not. "+
 				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
 			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
-				"Only the drivers libvirt and proxmox can show that a VM runs on no other hypervisor. "+
-				"Add such a device as level 1, or use synchronous replication instead", h.Name, d.Name)
+				"Only the drivers libvirt and proxmox can verify that the VM is not running on another hypervisor. "+
+				"Add a device with one of these drivers as level 1, "+
+				"or use synchronous replication instead", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
 			v.Add(at, "Quorate would be unable to detect a failure of hypervisor %s. "+
-				"Use exactly this hypervisor name as a host name in the `url` of device %q", hypervisor, vm.Name)
+				"The `url` of device %q must contain a host name that exactly matches the hypervisor's "+
+				"name", hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
 			v.Add(at+".level", "device %q would power off hypervisor %s before the other devices of host %q "+
 				"are tried. Give it a higher level number", d.Name, hypervisor, h.Name)

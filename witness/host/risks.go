@@ -41,8 +41,9 @@ func Risks(deviceList []Device, hosts []Host, poweredWitnesses map[string][]stri
 						"device",
 						step.Device,
 						other,
-						fmt.Sprintf("%s is also a fence device of %s. Fencing one host could be mistaken for fencing "+
-							"the other. Give each host its own device", step.Device, other),
+						fmt.Sprintf("%s is also a fence device of %s. When the device powers off one host, "+
+							"the witnesses could wrongly consider the other host fenced. "+
+							"Give each host its own device", step.Device, other),
 					})
 			}
 		}
@@ -233,8 +234,8 @@ func AttemptTimeoutWarnings(devices []Device, hosts []Host) []ValidationError {
 			}
 			out = append(out, ValidationError{
 				Path: fmt.Sprintf("devices[%d].settings.attempt_timeout", i),
-				Msg: fmt.Sprintf("device %[1]s gets at most %[2]v to power off %[3]s, "+
-					"less than its `attempt_timeout`. The next fencing level is then tried. "+
+				Msg: fmt.Sprintf("device %[1]s gets at most %[2]v to power off %[3]s before the next fencing level "+
+					"is tried. This is less than the device's `attempt_timeout`. "+
 					"Set `attempt_timeout` to %[2]v or less, or move the device to the last fencing level",
 					step.Device, maxTimeBeforeNextLevel, h.Name),
 			})

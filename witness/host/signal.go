@@ -310,7 +310,8 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = host + " appears to be down, and there is no sign that overloaded witnesses caused this"
+		finding.Text = host + " appears to be down, and there is no sign that this is a false alarm caused by " +
+			"overloaded witnesses"
 	} else {
 		reasons := strings.Join(append(rejections, overloads...), ", ")
 		finding.Text = fmt.Sprintf("%s may still be healthy and only appear to be down. Cause: %s", host, reasons)

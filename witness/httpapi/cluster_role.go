@@ -109,7 +109,7 @@ func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error)
 	if n := a.backend.NodeInfo(); limit > 0 && !n.HasQuorum && n.ContactAge > limit {
 		out.HasRole = false
 		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. "+
-			"Its data must be at most %s old", formatAge(n.ContactAge), limit)
+			"The check requires data that is at most %s old", formatAge(n.ContactAge), limit)
 	}
 	code := http.StatusOK
 	if !out.HasRole {

@@ -34,7 +34,7 @@ type ChangeInput struct {
 	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. If the caller is authenticated, the authenticated name is recorded"`
 	Confirm     []string `query:"confirm" doc:"comma-separated names of the running services that the change may disrupt. A change that would disrupt an unlisted service is rejected (rule config.confirm), and the response lists its effects"`
 	DryRun      bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
-	Emergency   bool     `query:"emergency" doc:"skip the ticket, the approval and the freezes that change review requires. A reason is required, and a second user must review the change afterwards"`
+	Emergency   bool     `query:"emergency" doc:"bypass change review: the change needs no ticket or approval, and change freezes do not apply. A reason is required, and a second user must review the change afterwards"`
 	Precondition
 }
 
@@ -51,7 +51,7 @@ type removeConfigInput struct {
 type validateInput struct {
 	ConfigInput
 	Replace bool `query:"replace" doc:"validate the file as a replacement for the entire configuration, as with PUT"`
-	Devices bool `query:"devices" doc:"also test the file's fence devices and health checks once, from this witness. A failure that is not temporary counts as a validation error. Requires the permission to apply the configuration"`
+	Devices bool `query:"devices" doc:"also test the file's fence devices and health checks once, from this witness. A failed test counts as a validation error, unless the failure is temporary. Requires the permission to apply the configuration"`
 
 	Receivers bool `query:"receivers" doc:"also test the alert receivers in the file, without sending a notification"`
 }

@@ -31,7 +31,7 @@ document:
     - {name: fencing, description: "Fencing (STONITH) and power control of hosts"}
     - {name: hardware, description: "Hardware health of hosts, and warranties, licenses and support contracts"}
     - {name: leases, description: "Leases for services that must have at most one active instance"}
-    - {name: load balancers, description: "Health checks whose result is the HTTP status. They also accept HEAD and OPTIONS"}
+    - {name: load balancers, description: "Health checks that report their result in the HTTP status code. They also accept HEAD and OPTIONS"}
     - {name: plans, description: "Recovery plans and their executions"}
     - {name: requests, description: "Status, approval and cancellation of fencing and switchover requests"}
     - {name: routing, description: "Service addresses, BGP sessions, anycast and Sentinel names"}
@@ -111,7 +111,7 @@ document:
         properties:
           evidence: {$ref: "#/components/schemas/Evidence", description: "the commands sent to the fence devices and the power states that they reported; absent until the action has ended"}
           executor: {description: "the witness that was assigned to run the action; absent if the Raft leader runs it"}
-          outcome: {description: "result of the action. Only `confirmed` means success. With `refused`, no command was sent to a device. With `unknown`, treat the host as running"}
+          outcome: {description: "result of the action. Only `confirmed` means success. The value `refused` means that no command was sent to a device. If the value is `unknown`, treat the host as running"}
           grade: {description: "how the result was confirmed, such as `observed-off`"}
       Event:
         properties:
@@ -119,7 +119,7 @@ document:
           kind: {description: "a stable identifier for the type of event; later releases may add more"}
       Health:
         properties:
-          cause: {description: "a stable ID for the reason, which `witnessctl explain` describes. In a load balancer health check, it is empty unless the caller may read the cluster"}
+          cause: {description: "a stable ID for the cause of the health status. To look it up, run `witnessctl explain ID`. In a load balancer health check, this field is empty unless the caller has read permission for the cluster"}
       Request:
         properties:
           status: {description: "`approval` means that the request is waiting for a second user's approval. `done`, `refused` and `failed` are final"}
@@ -168,7 +168,7 @@ operations:
     description: Requires the same permissions as starting the recovery plan.
   abort-execution:
     responses:
-      "202": {description: "There is no Raft leader, so this witness will apply the abort after one is elected.", content: *execution}
+      "202": {description: "There is no Raft leader. This witness will apply the abort after a leader is elected.", content: *execution}
   cancel:
     description: Requires the same permission as the original request. A service account can cancel only its own requests.
     x-permission: null
@@ -178,7 +178,7 @@ operations:
       "200": {description: "The role check passed."}
       "503":
         $ref: null
-        description: "The role check failed, and the `text` field gives the reason. The body is an error only if this witness cannot determine the role."
+        description: "The role check failed, and the `text` field gives the reason. If this witness cannot determine the role, the body is an error object (Problem) instead."
         content:
           application/json: {schema: {$ref: "#/components/schemas/RoleCheckResponse"}}
           application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
@@ -224,7 +224,7 @@ operations:
         content: {application/json: null, text/html: {schema: {type: string}}, text/markdown: {schema: {type: string}}}
         headers: {Content-Type: null}
   sign-off-runbook:
-    description: Requires the approve permission for all clusters of the service, and the read permission for all clusters of the plans in the runbook. The request fails with the code `conflict` unless it names the current revision.
+    description: Requires the approve permission for all clusters of the service. It also requires the read permission for every cluster that the runbook's recovery plans include. The request fails with the code `conflict` unless it names the current revision of the runbook.
   get-report: &report
     responses:
       "200":
@@ -232,7 +232,7 @@ operations:
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}}
   get-year-report: *report
   get-service-report:
-    description: The report covers all services, so it requires a role without a scope. The report of the current month is marked as partial.
+    description: The report covers all services, so it requires a role that is not limited to a cluster, site or tier. The report of the current month is marked as partial.
     responses:
       "200":
         description: The signed report. Store it unmodified, or its signatures cannot be verified. The JSON contains the hashes of the HTML and CSV files.
@@ -242,7 +242,7 @@ operations:
     responses:
       "424": {$ref: "#/components/responses/NotKnown"}
   add-note:
-    description: Requires the switchover permission. Accepting a result requires the approve permission instead.
+    description: Requires the switchover permission. A note that accepts the report's result requires the approve permission instead.
     x-permission: null
     x-roles: [admin, approver, operator]
   create-backup:
@@ -256,7 +256,7 @@ operations:
       "200": {description: "One JSON object per line, or one CEF record per line with format=cef.", content: {application/jsonl: *bytes, <<: *text}}
   put-config: &config
     requestBody:
-      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. If a device is unchanged, you can leave its secrets masked to keep them."
+      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. To keep the stored secrets of a fence device, leave them masked. This works only if you change none of that device's settings."
       content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
   patch-config: *config
   validate-config: *config
@@ -332,25 +332,29 @@ units:
 # the Go struct that declares the field. A description also applies wherever that struct is embedded.
 descriptions:
   adminapi.ClusterView.Mode: >-
-    for a lease cluster: the replication mode that the last primary reported; absent if asynchronous
+    the replication mode that the most recent primary reported (only for lease clusters). Absent if replication is
+    asynchronous
   adminapi.ClusterView.PreparedChange: >-
     present while the cluster's DNS names have a low TTL because a switchover was announced
   adminapi.ConfigCheckResponse.Warnings: >-
-    for a valid configuration: single points of failure for fencing, and DNS records whose target does not exist
+    warnings about a valid configuration. They cover single points of failure for fencing, and DNS records whose target
+    does not exist
   adminapi.HostView.Evidence: >-
-    why Pacemaker may treat the host as fenced now. Absent if the host is not known to be off, or may have rejoined its
-    cluster
+    the evidence that the host is off, which allows Pacemaker to treat the host as fenced. Absent if the host is not
+    known to be off, or if it may have rejoined its cluster
   adminapi.HostView.Fenced: >-
-    a fence device or an operator has confirmed that the host is off, and it has not been seen running since
+    true if a fence device or an operator has confirmed that the host is off, and the host has not been seen running
+    since then
   adminapi.HostView.Trust: >-
-    for each fence device: whether the power state that it reports has matched the host's real state. Devices not yet
-    compared are omitted
+    shows for each fence device whether the power state that the device reported has matched the host's real state. A
+    device is omitted until the two states have been compared
   adminapi.HostView.Warnings: >-
     single points of failure for fencing this host, and warnings from this witness's latest device check
   adminapi.Overview.RoundTrips: >-
     the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission
   adminapi.PlacementCheckBody.RoundTrips: >-
-    the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness
+    the shortest round-trip times between witnesses in the last 30 seconds, in seconds. The outer key is the source
+    witness, and the inner key is the destination witness
   adminapi.ServiceSummary.LastDrill: >-
     the most recent drill. If that drill passed without measuring anything, an earlier drill with measurements is shown
     instead
@@ -359,17 +363,18 @@ descriptions:
   adminapi.SessionBody.Permissions: >-
     for each permission that the user has, the clusters to which it applies, or * for all
   adminapi.StatusBody.Conditions: >-
-    current problems from GET /v1/conditions: up to 100 about clusters, hosts and DNS names, and up to 100 others
+    the current problems, as in GET /v1/conditions. The list has at most 100 problems about clusters, hosts and DNS
+    names, and at most 100 other problems
   adminapi.StatusBody.Forecasts: >-
-    the predicted result of a host, host-and-BMC or site failure for the ten least protected running clusters. GET
-    /v1/clusters covers all clusters
+    the predicted results if the primary's host fails, if that host fails together with its BMC, or if its site fails.
+    Only the ten least protected running clusters are included. For all clusters, use GET /v1/clusters
   adminapi.WitnessesBody.PendingWitnesses: >-
     witnesses that may join but have not joined yet; requires unrestricted read permission
   api.AbortRequest.Rollback: >-
     also move the primaries back, and power on the hosts that the plan powered off. Requires the same permissions as
     starting the plan
   api.AccessBody.AccessControlDisabled: >-
-    no user or service account exists, so any client on an unencrypted port has all permissions
+    true if no user or service account exists. Any client on an unencrypted port then has all permissions
   api.AccessBody.UnenforcedClusters: >-
     clusters whose clients need no credentials on unencrypted ports, because they were running before access control was
     enabled
@@ -378,147 +383,163 @@ descriptions:
   api.Alert.NotificationType: >-
     the type of the latest notification
   api.ApprovalRequest.By: >-
-    the user who approves or denies, who must not be the author of the request. An authenticated caller's own name is
-    recorded instead
+    the user who approves or denies the request. This user must not be the author of the request. If the caller is
+    authenticated, the caller's own name is recorded instead of this value
   api.CertRequest.Kind: >-
-    set this to qdevice to issue a certificate for the nodes of a corosync cluster instead of an account
+    set this field to `qdevice` to issue the certificate for the nodes of a corosync cluster, and not for an account
   api.CertRequest.TTL: >-
     seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster
   api.CheckStatus.Verdict: >-
-    failing: the check fails on most witnesses. path: it fails on only some witnesses, which suggests a network problem
+    the overall result of the check. The value `failing` means that the check fails on most witnesses. The value `path`
+    means that it fails on only some witnesses, which suggests a network problem
   api.ChecksBody.Witnesses: >-
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    the problems that could have caused this one, with the most direct cause last. This problem is added to the alert of
-    the first listed problem that is active
+    other problems that could have caused this problem, with the most direct cause last. If any of them is active, this
+    problem is added to the alert of the first active problem in the list
   api.DrillTrend.Sparkline: >-
-    a text chart of the last 24 results, scaled from 0 to the worst; x means did not pass, ? means not measured, and .
-    means did not run
+    a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
+    pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
   api.ExecutionBody.Execution: >-
-    for a dry run, the execution has no ID, is pending, and contains the results of its initial checks
+    the execution (one run of a recovery plan). In a dry run, the execution has no ID, has the state `pending`, and
+    contains the results of its initial checks
   api.ExecutionBody.PreviousDurations: >-
     for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent
     waiting for operators
   api.ExecutionBody.Queued: >-
-    the abort is waiting for a Raft leader to be elected. Meanwhile, this witness resumes paused client traffic on its
-    own
+    true if the abort is waiting for a Raft leader to be elected. Meanwhile, this witness resumes paused client traffic
+    without waiting for a leader
   api.FailsafeReport.Active: >-
-    for the primary: its lease renewal is overdue, and it keeps running because the standbys have promised not to take
-    over
+    true if the primary's lease renewal is overdue, but the primary keeps running because the standbys have promised not
+    to take over. Only the primary sends this field
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    for a standby that no longer promises not to take over: seconds until its last promise has expired and the primary
-    has had time to stop itself
+    the seconds until the standby's last promise not to take over expires, plus the time that the primary needs to stop
+    itself. A standby sends this field after it has stopped making such promises
   api.FailsafeReport.Stopped: >-
-    for a standby: the generation value from the response that told it to stop promising not to take over
+    confirms that a standby has stopped promising the primary that it will not take over. The standby copies the value
+    from the field `generation` of the response that told it to stop
   api.FailsafeResponse.Key: >-
-    for a standby: the secret that authenticates the primary's failsafe requests. Without it, do not promise the primary
-    not to take over
+    the secret with which a standby authenticates the primary's failsafe requests. If this field is absent, the standby
+    must not give the primary a promise that it will not take over
   api.FailsafeResponse.Peers: >-
-    for the primary: it may keep running without the witnesses only while all of these standbys promise not to take over
+    the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
+    while all of these standbys promise not to take over. Only the primary receives this field
   api.FailsafeResponse.Stop: >-
-    for a standby: the primary's lease has expired. Stop promising not to take over, and confirm this in the field
-    stopped
+    true if the primary's lease has expired. The standby that receives this field must stop promising the primary that
+    it will not take over. The standby must then confirm this in the field `stopped` of its report
   api.FencePathView.Status: >-
-    passive: a manual procedure or a watchdog, which no witness can switch. wrong: the device reported off while the
-    host was running. none: the host has no fence device
+    the status of this way to fence the host. The value `passive` means a manual procedure or a watchdog, which the
+    witnesses cannot operate. The value `wrong` means that the device reported the host as off while the host was
+    running. The value `none` means that the host has no fence device
   api.FenceRequest.By: >-
     the author of the request. An authenticated caller is recorded under its own name. A service account can name the
     user for whom it acts
   api.FenceRequest.Failover: >-
-    for a power-off: the primary to replace. The request is refused if the host does not run this primary, also runs
-    another primary, or no replica can be promoted
+    the primary that a failover should replace (only for a power-off). The request is refused if the host does not run
+    this primary, if the host also runs another primary, or if no replica can be promoted
   api.FenceRequest.IdempotencyKey: >-
-    an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the
-    latest 500 requests
+    an idempotency key. Unlike keys in the Idempotency-Key header, keys in this field are shared by all clients of the
+    cluster, and are stored only for the latest 500 requests
   api.FenceRequest.Requester: >-
-    the host, address or member that asks for the fencing through a service account. The request is refused if that node
-    is on the losing side of a network partition
+    the cluster node on whose behalf a service account sends the request, given as a host name, an address or a member
+    name. The request is refused if that node is on the losing side of a network partition
   api.FenceRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.LastDrill.Result: >-
-    passed means that the RTO and RPO that applied at the time were measured and met
+    the result of the drill. The value `passed` means that the RTO and RPO were measured, and that they met the
+    objectives in effect at the time of the drill
   api.LeaseRequest.BootID: >-
-    identifies the current boot of the caller's machine. A session from before a reboot can only be released, and only
-    after it has expired
+    identifies the current boot of the caller's machine. After a reboot, the caller cannot continue its earlier session.
+    It can only release that session, and only after the session has expired
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
     a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required
     to release the lease
   api.LeaseRequest.Uptime: >-
-    the uptime of the caller's machine in seconds. The witnesses refuse a call with a lower uptime than the session's
-    latest call
+    the uptime of the caller's machine in seconds. The witnesses refuse a call if its uptime is lower than the uptime in
+    the latest call of the same session
   api.LeaseResponse.Action: >-
-    what the client must do. serve: run as the primary. release: stop accepting writes, then release the lease. follow:
-    replicate from the lease holder. acquire: the lease is free, so try to acquire it. wait: change nothing
+    what the client must do. If the value is `serve`, run as the primary. If it is `release`, stop accepting writes and
+    then release the lease. If it is `follow`, replicate from the lease holder. If it is `acquire`, try to acquire the
+    lease, which is free. If it is `wait`, change nothing
   api.LeaseResponse.Base: >-
     the replication position at which the current primary was promoted. A former primary's writes beyond this position
     are lost
   api.LeaseResponse.NextCallIn: >-
-    when to send the next call, in seconds after this call was sent. It is at most a third of ttl, and is shorter for a
-    standby or while the primary may change
+    how many seconds after sending this call the client should send the next call. The interval is at most a third of
+    `ttl`. It is shorter for a standby, and while the primary role may move to another member
   api.MemberReport.ApplyLag: >-
-    how many seconds received changes have been waiting to be applied. Any value prevents a switchover to this member,
-    so omit short delays and round down coarsely
+    how many seconds the changes that the member has received have been waiting to be applied. Any value in this field
+    prevents a switchover to this member, so omit the field for short delays. Round longer delays down to a coarse value
   api.MemberReport.CurrentHistory: >-
-    the key in the field position whose offset also accounts for all data under the other keys, such as the newest Redis
-    replication ID. Omit this field if the keys are independent of each other, as GTID domains are
+    names one key of the field `position`, such as the newest Redis replication ID. The offset of that key must also
+    cover all data under the other keys. Omit this field if the keys are independent of each other, as GTID domains are
   api.MemberReport.Failure: >-
-    in a release: the failure that made the primary step down. Absent if the release was planned
+    the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
+    release was planned
   api.MemberReport.HasAllWrites: >-
-    a restarted primary still has every write that it sent to replicas, although its reported position may be too low.
-    It can be promoted again if no replica is ahead of that position
+    true if a restarted primary still has every write that it sent to its replicas, even though the position that it
+    reports may be too low. This member can be promoted again if no replica is ahead of the reported position
   api.MemberReport.LostWrites: >-
-    describes the writes of this former primary that the new primary lacks; it is recorded as an event
+    a description of the writes that this former primary has and the new primary lacks. The witnesses record the
+    description as an event
   api.MemberReport.MayBePrimary: >-
-    the member has no lease, but its service may be accepting writes. While this is true, no other member can become the
-    cluster's first primary
+    true if the member does not hold the lease, but its service might be accepting writes. While this field is true, no
+    other member can become the cluster's first primary
   api.MemberReport.Mode: >-
-    the primary's replication mode; absent if asynchronous. sync: every acknowledged write is also on another member.
-    alone: commits no longer wait for replicas, so no replica may be promoted. Keep waiting for replicas until a
-    response confirms alone
+    the primary's replication mode. Omit this field if replication is asynchronous. The value `sync` means that every
+    acknowledged write is also on another member. The value `alone` means that the primary commits without waiting for
+    replicas, so the witnesses must not promote a replica. After the primary reports `alone`, it must keep replicating
+    synchronously until the field `mode` in a response also has the value `alone`
   api.MemberReport.Position: >-
-    how much data the member has received, applied or not, as one offset for each GTID domain or replication ID. Omit it
-    for a service without data
+    the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
+    that the member has received but not yet applied. Omit this field for a service without data
   api.MemberReport.SelfFencing: >-
-    what stops the service if the client hangs. watchdog: a hardware watchdog. software: a process, a kernel timer or
-    softdog
+    the mechanism that stops the service if the lease client hangs. The value `watchdog` means a hardware watchdog. The
+    value `software` means a process, a kernel timer or softdog
   api.MemberReport.SelfFencingTimeout: >-
     the longest time, in seconds, that self-fencing needs to stop the service after the lease expires
   api.MemberReport.Seq: >-
-    a sequence number. Increase it at least whenever mode changes. Within a session, a report with a lower number is
-    ignored as outdated
+    the sequence number of this report. You must increase it whenever the field `mode` changes, and may increase it more
+    often. The witnesses ignore a report whose number is lower than that of an earlier report in the same session
   api.MemberReport.StartsReadOnly: >-
-    after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on
+    true if, after a boot, the service accepts no writes until it acquires the lease. The witnesses power the host on
+    automatically only if this field is true
   api.MemberReport.Unchecked: >-
-    why the primary's health cannot be checked although it is running. This never causes a failover
+    the reason why the health of the running primary cannot be checked. Setting this field never causes a failover
   api.MemberReport.Unreachable: >-
     the members whose service the primary cannot connect to. A switchover to them is refused, but a failover is allowed
   api.MemberReport.Unreplicated: >-
     why the primary may have writes that its replicas lack, even if they appear up to date. While this is set, no
     replica is promoted
   api.MemberReport.WritesBlocked: >-
-    why the primary accepts no writes. Set it only if a failover would not help. It affects only the health status
+    the reason why the primary accepts no writes. Set this field only if a failover would not help. The field affects
+    only the cluster's health status
   api.PoolOverrideRequest.State: >-
-    up and down override the health of a target. primary makes DNS return only that target. prepare lowers the TTL
-    before a change. hold freezes the DNS responses, and release unfreezes them. clear removes an override
+    the override to apply. The values `up` and `down` override the health of a target. The value `primary` makes DNS
+    return only that target. The value `prepare` lowers the TTL before a change. The value `hold` freezes the DNS
+    responses, and `release` unfreezes them. The value `clear` removes an override
   api.PrimaryLease.SecondsLeft: >-
     seconds until the lease expires unless it is renewed; 0 if it has expired or was revoked. Only the Raft leader
     reports values above 0
   api.ReleaseRequest.Epoch: >-
-    the epoch (promotion number) of the lease to release. To release whichever lease the session holds, omit it and set
-    leave to true
+    the epoch (promotion number) of the lease to release. To release the session's lease regardless of its epoch, omit
+    this field and set the field `leave` to true
   api.ReportNoteRequest.Kind: >-
-    done records the result of an action item. accepted records that the author accepts the result of the report
+    the kind of note. A note of the kind `done` records the result of an action item. A note of the kind `accepted`
+    records that its author accepts the result of the report
   api.RequestOutcome.Effect: >-
-    none: nothing was changed, and nothing will be. pending: no command was sent to a device yet, and the request can be
-    canceled. started: the result is not known yet. done: the request succeeded. unknown: something may have changed, or
-    may still change until the deadline. Absent if the request was not evaluated
+    what the request has changed so far. The value `none` means that nothing was changed and nothing will be changed.
+    The value `pending` means that no command has been sent to a device yet, so the request can still be canceled. The
+    value `started` means that the result is not known yet. The value `done` means that the request succeeded. The value
+    `unknown` means that something may have changed, or may still change until the deadline. The field is absent if the
+    request was not evaluated
   api.RequestView.Effect: >-
-    what the request has changed so far; see effect in the response to POST /v1/fences
+    what the request has changed so far. For the values, see the field `effect` in the response to POST /v1/fences
   api.RoundTrip.RTT: >-
     the shortest round-trip time of the last half minute in either direction, in seconds, rounded to two significant
     digits and to 0.1 ms
@@ -529,62 +550,72 @@ descriptions:
   api.SettingsRequest.Settings: >-
     the settings to change; omitted settings keep their values, and an empty string restores the default
   api.StartExecutionRequest.Hash: >-
-    the hash from a dry run; the execution is refused if the plan, the primaries or the targets have changed since
+    the hash that a dry run returned. The execution is refused if the plan, the primaries or the targets have changed
+    since that dry run
   api.StartExecutionRequest.Mode: >-
-    with failover, the plan powers off each primary that is not already at the target. Writes that have not reached a
-    replica are lost
+    how the plan moves the primaries. If the value is `failover`, the plan powers off each primary that is not already
+    at the target. Writes that have not reached a replica are then lost
   api.StepApprovalRequest.By: >-
-    the user who approves or denies, who must not have started the plan. An authenticated caller's own name is recorded
-    instead
+    the user who approves or denies the step. This user must not be the one who started the plan. If the caller is
+    authenticated, the caller's own name is recorded instead of this value
   api.SwitchoverRequest.IdempotencyKey: >-
-    an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the
-    latest 500 requests
+    an idempotency key. Unlike keys in the Idempotency-Key header, keys in this field are shared by all clients of the
+    cluster, and are stored only for the latest 500 requests
   api.SwitchoverRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.ZoneKey.Signs: >-
-    keys: a key signing key (KSK). records: a zone signing key (ZSK). everything: a combined signing key
+    what the key signs. The value `keys` means that it is a key signing key (KSK). The value `records` means a zone
+    signing key (ZSK), and `everything` means a combined signing key
   api.ZoneKey.Stage: >-
-    ending: DNSSEC will be disabled when the parent zone deletes its DS record. idle: the zone is no longer configured
+    the stage of the key in its life cycle. The value `ending` means that DNSSEC will be disabled when the parent zone
+    deletes the DS record. The value `idle` means that the zone is no longer configured
   api.ZoneKeyRequest.DSPublished: >-
-    confirms that the parent zone has the DS record of the newest key. Without ds_published or disable, a new key is
-    generated
+    confirms that the parent zone has the DS record of the newest key. If the request sets neither `ds_published` nor
+    `disable`, the witnesses generate a new key
   api.ZoneKeyRequest.Disable: >-
-    start begins disabling DNSSEC for the zone. ds-withdrawn confirms that the parent zone has no DS record. cancel
-    keeps the zone signed
+    controls the removal of DNSSEC from the zone. The value `start` starts the removal. The value `ds-withdrawn`
+    confirms that the parent zone has no DS record. The value `cancel` cancels the removal and keeps the zone signed
   baseline.Report.UnreachableWitnesses: >-
-    witnesses that did not respond; the TTL analysis lacks the periods in which they were the Raft leader
+    the witnesses that did not respond. The TTL analysis does not cover the periods in which one of them was the Raft
+    leader
   forecast.Forecast.FailedMember: >-
-    the member that is assumed to fail. For a corosync cluster, the node whose failure has the greatest impact
+    the member whose failure the forecast assumes. For a corosync cluster, this is the node whose failure has the
+    greatest impact
   forecast.Forecast.MeasuredFailovers: >-
-    the number of past failovers on which the estimate is based; absent if it is based on the settings
+    the number of past failovers on which the estimate is based. Absent if the estimate is calculated from the settings
+    instead
   forecast.Forecast.Outcome: >-
-    failover: a replica is promoted automatically. down: no replica is promoted automatically. in-progress: a failover
-    or switchover is running. already-down: the cluster is down and needs an operator
+    the predicted outcome. The value `failover` means that a replica would be promoted automatically, and `down` means
+    that no replica would be promoted automatically. The value `in-progress` means that a failover or switchover is
+    running. The value `already-down` means that the cluster is down and needs an operator
   forecast.Scenario.ID: >-
-    host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence
-    devices and witnesses there
+    the failure scenario. The value `host` means that the primary's host fails. The value `host-and-bmc` means that this
+    host and its BMC fail together. The value `site` means that the primary's site fails, including all hosts, fence
+    devices and witnesses at that site
   forecast.Scenario.MeasuredFailovers: >-
-    the number of past failovers on which the estimate is based; absent if it is based on the settings
+    the number of past failovers on which the estimate is based. Absent if the estimate is calculated from the settings
+    instead
   forecast.Scenario.Outcome: >-
-    whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover
+    whether the failover needs an operator. The value is `unknown` if sites are not configured, or while a failover or
+    switchover is running
   health.Health.Status: >-
     the health status, which says how well the cluster is protected now
   health.ScenarioOutcomes.Host: >-
-    the outcome if the primary's host fails. The value untested means that failover is automatic but relies on an
-    untested fence device. The value assumed means that failover is automatic but risks split-brain
+    the outcome if the primary's host fails. The value `untested` means that failover is automatic but relies on an
+    untested fence device. The value `assumed` means that failover is automatic but risks split-brain
   hw.Disk.MinLifetimeYears: >-
     estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
   hw.Report.SecureBoot: >-
-    UEFI Secure Boot state. The value setup means that the firmware is waiting for keys to be enrolled
+    the UEFI Secure Boot state. The value `setup` means that the firmware is waiting for keys to be enrolled
   timeline.TransitionDetail.Events: >-
-    the events of the cluster and its hosts during the failover or switchover, oldest first. To find an event's phase,
-    match their index fields
+    the events of the cluster and its hosts during the failover or switchover, oldest first. To find the phase that an
+    event belongs to, compare the event's `index` field with the `index` fields of the phases
   timeline.TransitionDetail.Rules: >-
     the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last
     10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
-    up to 20 affected clusters, including dependent clusters if stops is service. Empty if stops is decisions, which
-    affects all clusters
+    up to 20 affected clusters. If the field `stops` has the value `service`, the list includes dependent clusters. If
+    `stops` has the value `decisions`, the list is empty, because all clusters are affected
   topology.SinglePoint.Stops: >-
-    what its failure stops. decisions: the witnesses lose quorum. service: a cluster loses all its members. fencing: a
-    host cannot be fenced
+    the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
+    means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

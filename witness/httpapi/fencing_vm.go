@@ -25,7 +25,7 @@ func (a *API) searchVMs(ctx context.Context, in *searchVMsInput) (adminapi.VMSea
 	for _, setting := range in.Body.Settings {
 		if _, isDuplicate := settings[setting.Name]; isDuplicate {
 			return adminapi.VMSearchResponse{}, errorf(entry.CodeInvalid,
-				"nothing was searched, because the setting %q is given more than once", setting.Name)
+				"the VM search was not started, because the setting %q is given more than once", setting.Name)
 		}
 		settings[setting.Name] = setting.Value
 	}

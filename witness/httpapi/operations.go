@@ -594,7 +594,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionRead,
 				urgent:     true,
 				register:   serveState(a.getFence),
-				summary:    "Get a power-off or power-on by action or request ID, with what the devices reported",
+				summary:    "Get a power-off or power-on and its device results, by action ID or request ID",
 			},
 			{
 				id:          "follow-fence",
@@ -709,7 +709,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionConfigure,
 				register:   serveJSON(a.putConfig),
 				maxBody:    manifest.MaxBytes,
-				summary:    "Replace the entire configuration, and remove all objects that it omits",
+				summary:    "Replace the entire configuration, and remove all objects that the request omits",
 			},
 			{
 				id:         "patch-config",
@@ -756,7 +756,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "GET /v1/changes/{id}",
 				permission: access.PermissionRead,
 				register:   serveState(getChange),
-				summary:    "Get a configuration change with its differences, with secrets masked",
+				summary:    "Get a configuration change and its diff (secrets are masked)",
 			},
 			{
 				id:         "approve-change",
@@ -852,7 +852,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:     true,
 				unwatchable: true, // An analysis after every change of the state would take too much CPU time.
 				register:    serveState(a.getWhatIf),
-				summary:     "Predict the impact of lost components on the services and clusters",
+				summary:     "Predict the impact of component failures on the services and clusters",
 			},
 			{
 				id:          "get-service-runbook",
@@ -1124,7 +1124,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "GET /v1/contracts",
 				permission: access.PermissionRead,
 				register:   serveState(listContracts),
-				summary:    "List the warranties, licenses and support contracts, with the cost of those that are due",
+				summary:    "List the warranties, licenses and support contracts, with the cost of upcoming renewals",
 			},
 		},
 		"audit": {

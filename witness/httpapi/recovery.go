@@ -71,7 +71,7 @@ func (a *API) checkPermissionForClusters(
 }
 
 type plansInput struct {
-	Configured bool `query:"configured" doc:"only the plans from the configuration, without the plan that Quorate generates for each cluster"`
+	Configured bool `query:"configured" doc:"return only the configured plans, and omit the plan that Quorate generates for each cluster"`
 	Pagination
 	ReadInput
 }

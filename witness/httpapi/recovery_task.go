@@ -121,7 +121,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 	case c == nil || !isAgentsStep:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound,
 			"the step result was rejected, because this agent was not asked to run the step. "+
-				"The result was for execution %d, step %q of cluster %s. It came from the agent on %q",
+				"The result was for execution %d, step %q, cluster %s. It came from the agent on %q",
 			in.Execution, textutil.TruncateName(in.Step), in.Cluster, result.Host)
 	case result.From != "" && c.Spec.Member(result.From) == nil:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid,

@@ -109,7 +109,7 @@ type Problem struct {
 	Title    string `json:"title" doc:"short description of the error code"`
 	Status   int    `json:"status" doc:"HTTP status code"`
 	Detail   string `json:"detail" doc:"same text as the message field"`
-	Instance string `json:"instance" format:"uri-reference" doc:"URI that identifies this failed request. It consists of the type field, a # and the X-Request-Id"`
+	Instance string `json:"instance" format:"uri-reference" doc:"URI that identifies this failed request. It has the form TYPE#ID, where TYPE is the type field and ID is the X-Request-Id header"`
 }
 
 // Error holds the fields that a [Problem] has in addition to those of RFC 9457.
@@ -117,13 +117,13 @@ type Error struct {
 	api.Meta
 	api.RequestOutcome
 	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error. Each code has a fixed HTTP status, but a response may use the more specific status 405, 412, 413 or 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
-	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. Some rules can be overridden by their ID"`
+	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. For some rules, you can pass this ID to override the rule"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`
 	Request uint64           `json:"request,omitempty" doc:"ID of the request that failed"`
 	Errors  api.ConfigErrors `json:"errors,omitempty" doc:"all errors in the configuration"`
 	Losses  []host.Loss      `json:"losses,omitempty" doc:"how the configuration change would disrupt running services"`
-	Key     string           `json:"key,omitempty" doc:"idempotency key of the request, if it is unknown whether the request took effect. Look the request up with GET /v1/requests?key=KEY"`
+	Key     string           `json:"key,omitempty" doc:"idempotency key of the request. It is present if the witness does not know whether the request took effect. Look the request up with GET /v1/requests?key=KEY"`
 
 	status int // status overrides the HTTP status of Code if it is not 0.
 }

@@ -58,7 +58,7 @@ func matchesFilter[W ~string](allowed []string, value W) bool {
 // Pagination holds the query parameters that select a page of a list.
 type Pagination struct {
 	Limit  int    `query:"limit" minimum:"1" maximum:"1000" doc:"maximum number of items to return"`
-	Cursor string `query:"cursor" maxLength:"200" pattern:"^after:." patternDescription:"the value of next from a previous response" doc:"where to continue the list: the value of the next field in the previous response"`
+	Cursor string `query:"cursor" maxLength:"200" pattern:"^after:." patternDescription:"the value of the field 'next' from a previous response" doc:"position at which to continue the list. Use the value of the field 'next' from the previous response"`
 }
 
 // lastKey returns the key of the last item that the client has received, or "" for the first page.

@@ -64,7 +64,7 @@ func TestUnknownOrAmbiguousInputIsRefused(t *testing.T) {
 		{`wait: "90" must be a duration`, "POST", "/v1/fences", off + `,"dry_run":true,"wait":"90"}`},
 		{`ds_ttl: "90" must be a duration`, "POST", "/v1/zone-keys/db.example.org", `{"ds_ttl":"90"}`},
 		{
-			"query.cursor: expected string to be the value of next from a previous response",
+			"query.cursor: expected string to be the value of the field 'next' from a previous response",
 			"GET",
 			"/v1/requests?cursor=zz",
 			"",

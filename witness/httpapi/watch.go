@@ -44,7 +44,7 @@ func watchParams(op *operation) []*huma.Param {
 			In:     "header",
 			Schema: &huma.Schema{Type: huma.TypeString},
 			Description: "ETag of an earlier response. " +
-				"The status is 304 if nothing has changed except timestamps and ages",
+				"The response has status 304 if nothing has changed except timestamps and ages",
 		},
 		{
 			Name:   "index",
@@ -233,7 +233,7 @@ func setVersionETag(ctx context.Context, v uint64) {
 
 // Precondition is embedded in the input of a change that can depend on the version of a resource.
 type Precondition struct {
-	IfMatch string `header:"If-Match" doc:"ETag that the change is based on, or its version in quotes. The status is 412 if the current version differs"`
+	IfMatch string `header:"If-Match" doc:"ETag of the resource when you read it, or the resource's version in quotes. The response has status 412 if the current version differs"`
 }
 
 // checkVersion returns an error with status 412 if If-Match is set and does not name the current

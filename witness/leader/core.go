@@ -207,7 +207,7 @@ func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
 			c.unknownResult(a, "the power action was abandoned, because it is no longer needed. "+
-				"The witness responsible for the action did not report a result in time"))
+				"Its result is unknown, because the responsible witness did not report back in time"))
 	}
 	return out
 }

@@ -19,7 +19,8 @@ var changeEffects = map[string]string{
 	"devices.settings":   "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
 	"devices.power_feed": "this setting is used only to find single points of failure",
 	"devices.site":       "this setting is used only to find single points of failure",
-	"devices.hypervisor": "a device with this setting powers off the whole hypervisor, with all its guests",
+	"devices.hypervisor": "this setting marks the device as one that powers off a whole hypervisor, " +
+		"including all its guests",
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
@@ -30,7 +31,7 @@ var changeEffects = map[string]string{
 	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
 	"hosts.uplinks":       "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.hypervisor": "this setting marks the host as a VM. " +
-		"A failover then relies on its watchdog only with `guest_watchdog: assume`",
+		"A failover relies on a VM's watchdog only if the cluster sets `guest_watchdog: assume`",
 	"hosts.depends_on": "the services that use this host also depend on these components",
 	"hosts.fence": "the host is fenced with these devices from now on. " +
 		"Test them with `witnessctl fence test HOST`",
@@ -50,14 +51,14 @@ var changeEffects = map[string]string{
 		"and the old names stop resolving",
 	"clusters.fencing": "`fencing` controls whether a failed primary must be fenced before a replica " +
 		"is promoted",
-	"clusters.fast_failover": "with `on`, a failed primary is fenced before its lease expires. " +
-		"With `observe`, the witnesses only record that they would have fenced it early",
+	"clusters.fast_failover": "if the value is `on`, a failed primary is fenced before its lease expires. " +
+		"If it is `observe`, the witnesses only record that they would have fenced it early",
 	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
-		"With `block`, the failover waits. " +
-		"With `lease-expiry`, the failover continues after the lease has expired, which risks split-brain",
-	"clusters.self_fencing_margin": "a failover that relies on a watchdog or on lease expiry waits this extra time " +
-		"before it promotes a replica",
-	"clusters.guest_watchdog": "with `assume`, a failover may rely on the watchdog of a VM. " +
+		"The value `block` makes the failover wait. The value `lease-expiry` lets the failover continue after the " +
+		"lease has expired, which risks split-brain",
+	"clusters.self_fencing_margin": "this extra delay applies before a replica is promoted, " +
+		"if the failover relies on a watchdog or on lease expiry",
+	"clusters.guest_watchdog": "the value `assume` allows a failover to rely on the watchdog of a VM. " +
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
 		"has no primary",
@@ -74,7 +75,7 @@ var changeEffects = map[string]string{
 	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
 	"clusters.wait_for_all": "`wait_for_all` must match corosync.conf. " +
 		"Otherwise the wrong partition can get the quorum device's vote at startup",
-	"clusters.strict_lms": "with `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
+	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
 		"corosync-qnetd, including the known defects of corosync-qnetd",
 	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
 		"The change applies when a member starts a new session",
@@ -89,10 +90,10 @@ var changeEffects = map[string]string{
 	"clusters.max_lag":         "a replica that is further behind than this is not promoted",
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
 	"clusters.sentinel_name":   "Sentinel clients find the cluster only under the new master name",
-	"clusters.service_addresses": "the witnesses announce the addresses with `method: bgp` to the routers. " +
+	"clusters.service_addresses": "addresses that have `method: bgp` are announced to the routers by the witnesses. " +
 		"A virtual IP must also be configured in agent.yaml",
-	"clusters.depends_on": "recovery plans switch over or fail over the clusters in `depends_on` " +
-		"before this cluster",
+	"clusters.depends_on": "in a recovery plan, the clusters in `depends_on` switch over or fail over before this " +
+		"cluster does",
 	"clusters.drift": "this setting controls the alerts about differences between the members, " +
 		"and does not affect failovers",
 	"clusters.primary_dns_policy": "this setting controls the TTL of the primary's DNS name, " +
@@ -122,8 +123,9 @@ var changeEffects = map[string]string{
 	"tiers.drill_interval":   "a service in this tier is shown as overdue if it has had no drill for this long",
 	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
 		"A check's own `max_age` takes precedence",
-	"tiers.backup_retention": "the backups in this tier must reach back at least this far",
-	"tiers.max_commit_delay": "the risk analysis reports a synchronous standby behind a slower link",
+	"tiers.backup_retention": "the backups of the clusters in this tier must cover at least this period",
+	"tiers.max_commit_delay": "the risk analysis reports a risk if the round trip to a synchronous standby takes " +
+		"longer than this",
 
 	"+third_parties":      "services and hosts can depend on this third party",
 	"-third_parties":      "services and hosts can no longer depend on this third party",
@@ -131,13 +133,13 @@ var changeEffects = map[string]string{
 	"third_parties.check": "this health check determines the status of the third party",
 
 	"+services": "the service appears in `witnessctl service list`. " +
-		"Its clusters inherit its tier, unless they have their own",
+		"Its clusters inherit the service's tier, unless they have their own tier",
 	"-services": "the service is no longer shown, and its clusters no longer inherit its tier",
 	"services":  "this setting describes the service, and does not affect failovers",
 	"services.tier": "the tier sets the default objectives of the service, such as RTO and RPO. " +
-		"The service's clusters inherit the tier, unless they have their own",
+		"The service's clusters inherit the tier, unless they have their own tier",
 	"services.depends_on": "the status of the service depends on these components. " +
-		"The listed clusters inherit the service's tier, unless they have their own",
+		"The listed clusters inherit the service's tier, unless they have their own tier",
 	"services.environment": "`environment` marks whether the service is in production",
 	"services.residency": "only members in the allowed jurisdictions can be promoted. " +
 		"A running primary is not stopped",
@@ -149,7 +151,7 @@ var changeEffects = map[string]string{
 	"zones.name":         "only the spelling of the zone name changes",
 	"zones.admin":        "this contact appears in the SOA record of the zone",
 	"zones.ttl":          "clients can cache a DNS response for this long",
-	"zones.negative_ttl": "clients can cache the response that a name does not exist (NXDOMAIN) for this long",
+	"zones.negative_ttl": "clients can cache a negative DNS response (NXDOMAIN) for this long",
 	"zones.ns":           "resolvers query these name servers. The parent zone must list the same servers",
 	"zones.parent_servers": "the witnesses ask these servers whether the parent zone has the DS record of a new " +
 		"DNSSEC key",
@@ -195,7 +197,7 @@ var changeEffects = map[string]string{
 	"providers.settings": "the external records of this provider are written again with the new settings",
 
 	"bgp":          "the BGP sessions may restart, which can interrupt the routes to the service addresses",
-	"bgp.local_as": "the BGP sessions stay down until the routers expect the new AS number",
+	"bgp.local_as": "the BGP sessions stay down until the routers are configured with the new AS number",
 	"bgp.without_quorum": "this setting controls whether a witness without a quorum keeps announcing its last " +
 		"routes",
 	"bgp.dns_anycast": "the witnesses announce these addresses. DNS clients can no longer reach a removed address",
@@ -216,7 +218,8 @@ var changeEffects = map[string]string{
 	"change_review":   "later configuration changes are reviewed under the new settings",
 	"hardware_health": "the witnesses read the hardware health from each BMC at this interval, unless it is 0s",
 
-	"+contracts": "the contract appears in `witnessctl hardware lifecycle`, and raises an alert before it ends",
+	"+contracts": "the contract appears in `witnessctl hardware lifecycle`, " +
+		"and an alert is raised before the contract ends",
 	"-contracts": "the end date of this contract is no longer tracked",
 	"contracts":  "`witnessctl hardware lifecycle` and the alerts about the contract use the new settings",
 

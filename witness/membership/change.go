@@ -45,7 +45,7 @@ type QuorumStatus struct {
 	Voters           int `json:"voters"`
 	Alive            int `json:"alive" doc:"number of voting witnesses that respond"`
 	Majority         int `json:"majority" doc:"number of voting witnesses needed for a quorum"`
-	FailureTolerance int `json:"spare" doc:"number of further voting witnesses that can fail; negative if there is no quorum"`
+	FailureTolerance int `json:"spare" doc:"number of voting witnesses that can still fail without a loss of quorum; negative if there is no quorum"`
 }
 
 // ChangeEvaluation is the predicted result of a membership change.
@@ -56,7 +56,7 @@ type ChangeEvaluation struct {
 	Warnings    []string     `json:"warnings,omitempty"`
 	Rule        string       `json:"rule,omitempty" doc:"ID of the rule that forbids the change"`
 	Reason      string       `json:"reason,omitempty" doc:"why the rule forbids the change"`
-	Overridable bool         `json:"overridable,omitempty" doc:"true if the rule can be overridden by its ID"`
+	Overridable bool         `json:"overridable,omitempty" doc:"true if you can override the rule by passing its ID"`
 }
 
 // QuorumOf counts the voters and the live voters in members, and derives the majority and the
@@ -105,9 +105,8 @@ func (s *Roster) EvaluateMembershipChange(members []Witness, leader string, chan
 	}
 	result.After = QuorumOf(evaluator.members)
 	if result.After.Voters%2 == 0 && result.After.Voters > 0 && result.After.Voters != result.Before.Voters {
-		result.Warnings = append(result.Warnings, fmt.Sprintf("%d voting witnesses tolerate the same number of "+
-			"failures as %d voting witnesses. "+
-			"Add or remove one witness to get an odd number", result.After.Voters, result.After.Voters-1))
+		result.Warnings = append(result.Warnings, fmt.Sprintf("%d voting witnesses tolerate no more failures than "+
+			"%d do. Add or remove one witness to get an odd number", result.After.Voters, result.After.Voters-1))
 	}
 	return result, err
 }
@@ -195,7 +194,8 @@ func (j *changeEvaluator) evaluateAdd(name, peer string) error {
 		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
 	case old != nil && old.Voter:
 		return entry.Errorf(entry.CodeConflict,
-			"witness %q is already a voting witness. If it has lost its disk, remove it and join it under a new name",
+			"witness %q is already a voting witness. If it has lost its disk, "+
+				"remove it and add it again under a new name",
 			name)
 	}
 	for _, m := range j.members {
@@ -278,7 +278,7 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. "+
-		"With a vote, a failure of %[2]s would cause a loss of quorum. "+
+		"If %[2]s had a vote and then failed, that would cause a loss of quorum. "+
 		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 

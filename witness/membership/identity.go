@@ -476,7 +476,7 @@ func (c *Certificate) RenewalRemedies() []api.Remedy {
 	}
 	return []api.Remedy{{
 		Text: "the witness automatically renews a certificate from the built-in CA. " +
-			"If you use your own CA, replace the certificate files and check them:",
+			"If you use your own CA, replace the certificate files and check them with this command:",
 		Host:    c.Name,
 		Command: "witnessd doctor",
 	}}

@@ -14,8 +14,8 @@ func NewAvailabilityCollector(state func() *witness.State) prometheus.Collector 
 		"month_seconds": newGauge("Time in the current month (UTC) that the service has spent in each state: "+
 			"available, down or unobserved (not measured).", "service", "state"),
 		"month_incidents": newGauge("Number of outages of the service in the current month (UTC).", "service"),
-		"availability_recorded_timestamp_seconds": newGauge("Unix timestamp of the end of the recorded " +
-			"service availability data. Absent until a service is configured."),
+		"availability_recorded_timestamp_seconds": newGauge("Time up to which service availability has been " +
+			"recorded, as a Unix timestamp. Absent until a service is configured."),
 	}, func(put sink) {
 		s := state()
 		until := s.Availability.Until

@@ -33,10 +33,11 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"check", "driver", "cluster",
 		),
 		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
-			"The real lag may be higher. For a cluster of kind lease, "+
-			"the value is not in bytes but in the unit in which its members report their replication position.",
+			"The real lag may be higher. If the cluster's kind is 'lease', "+
+			"the unit is not bytes but whatever the members use for their replication position.",
 			"cluster", "member"),
-		"replication_lag_seconds": newGauge("Age of the oldest write that the replica is missing. "+
+		"replication_lag_seconds": newGauge("Replication lag of the replica, "+
+			"measured as the age of the oldest write that it is missing. "+
 			"The real lag may be higher.", "cluster", "member"),
 	}, func(put sink) {
 		for _, c := range checker.Statuses(node.View()) {

@@ -71,8 +71,9 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 // connections of each limiter. The key of limiters is the name of the port.
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"quota_used_ratio": newGauge("Usage of the fullest quota for this resource, from 0 to 1 (exhausted). "+
-			"Both the per-client quotas and the quota for all clients together are considered.", "port", "resource"),
+		"quota_used_ratio": newGauge("Highest quota usage for this resource, from 0 to 1 (exhausted). "+
+			"The value is the maximum over the per-client quotas and the total quota for all "+
+			"clients.", "port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
 		"connections_authenticated": newGauge("Number of open connections whose client has been identified.", "port"),
@@ -96,7 +97,7 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of problems that this witness found when it compared the witnesses. "+
+		"drift_findings": newGauge("Number of problems that this witness found in its check of all witnesses. "+
 			"A problem is a difference between the witnesses, or a certificate that expires soon.", "id"),
 	}, func(put sink) {
 		count := map[string]float64{}

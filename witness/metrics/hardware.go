@@ -15,9 +15,10 @@ var hardwareMetrics = map[string]metric{
 	"undervoltage": newGauge("1 while the supply voltage is too low. " +
 		"Present only on boards that measure it."),
 	"disk_written_bytes_total": newCounter(
-		"Bytes that all processes have written to the disk of the data directory since the machine started.", "disk",
+		"Bytes written to the disk that holds the data directory, by all processes since the machine started.", "disk",
 	),
-	"disk_wear_ratio": newGauge("Fraction of its rated life that the disk reports as used.", "disk"),
+	"disk_wear_ratio": newGauge("Fraction of the disk's rated life that has been used, "+
+		"as reported by the disk.", "disk"),
 	"disk_lifetime_seconds": newGauge(
 		"Estimated minimum remaining life of the flash storage at the current write rate.", "disk",
 	),

@@ -19,10 +19,11 @@ var hostHardwareMetrics = map[string]metric{
 	"host_hardware_read_timestamp_seconds": newGauge(
 		"Time of the last attempt to read the host's BMC, as a Unix timestamp.", "host"),
 	"contract_end_timestamp_seconds": newGauge(
-		"End of the last valid day of the warranty, license or support contract, as a Unix timestamp.",
+		"Expiry time of the warranty, license or support contract (the end of its last valid day), "+
+			"as a Unix timestamp.",
 		"contract", "kind"),
 	"contract_cost": newGauge(
-		"Cost of renewing a warranty, license or support contract, in the currency of the label. "+
+		"Cost of renewing a warranty, license or support contract, in the currency given by the currency label. "+
 			"Absent if the cost is unknown.", "contract", "currency"),
 }
 

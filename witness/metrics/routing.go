@@ -7,7 +7,8 @@ import (
 )
 
 var routingMetrics = map[string]metric{
-	"bgp_speaker_up": newGauge("1 if the BGP speaker of this witness works. Absent if the witness has no router."),
+	"bgp_speaker_up": newGauge("1 if the BGP speaker of this witness works. " +
+		"Absent if no router is configured for the witness."),
 	"bgp_session_up": newGauge("1 if the BGP session of this witness with the router is established.",
 		"router", "address"),
 	"bgp_session_announced_routes": newGauge("Number of routes that this witness has sent to the router.",
@@ -16,7 +17,7 @@ var routingMetrics = map[string]metric{
 		"to at least one router.", "address", "cluster"),
 	"dns_anycast_member": newGauge("1 if this witness serves DNS queries at the anycast address.", "address"),
 	"service_address_check": newGauge("Result of this witness's last check of the service address. "+
-		"The series is 1 for the current result: passed, not-verified, failed or unknown.",
+		"The series with the value 1 has the current result in its label: passed, not-verified, failed or unknown.",
 		"address", "cluster", "method", "result"),
 }
 

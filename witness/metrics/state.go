@@ -18,8 +18,9 @@ var stateMetrics = map[string]metric{
 	"witness_cluster_health": newGauge(
 		"Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause",
 	),
-	"witness_healthy": newGauge("1 if the witness responds and stores the Raft log, "+
-		"as seen by the scraped witness. If it is 0, the cause label gives the reason.", "witness", "cause"),
+	"witness_healthy": newGauge("1 if the witness named in the label responds and stores the Raft log, "+
+		"as seen by the witness that exports this metric. If the value is 0, "+
+		"the cause label gives the reason.", "witness", "cause"),
 	"cluster_health": newGauge("Health status of the cluster: 0 protected, 1 partial, "+
 		"2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
 	"cluster_quota_used_ratio": newGauge(
@@ -48,8 +49,8 @@ var stateMetrics = map[string]metric{
 	),
 	"config_changes_pending":    newGauge("Number of configuration changes that are waiting for approval."),
 	"config_changes_unreviewed": newGauge("Number of emergency changes that no second user has reviewed yet."),
-	"host_fenceable": newGauge("1 if at least one witness can fence the host, "+
-		"and 0 if all witnesses that have checked cannot. Absent while this is unknown.", "host"),
+	"host_fenceable": newGauge("1 if at least one witness can fence the host. "+
+		"0 if the fencing check failed on every witness that ran it. Absent while this is unknown.", "host"),
 	"fence_device_ready": newGauge(
 		"1 if the witness could use the fence device of the host at its last check.", "host", "device", "witness",
 	),
@@ -88,19 +89,19 @@ var stateMetrics = map[string]metric{
 
 	"cluster_failover_automatic": newGauge("1 if the running cluster would fail over automatically. "+
 		"The scenario label names what fails: host, host-and-bmc or site. "+
-		"The outcome label gives the detail: automatic, untested or assumed for the value 1, "+
-		"and manual or unknown for the value 0.",
+		"If the value is 1, the outcome label is 'automatic', 'untested' or 'assumed'. If the value is 0, "+
+		"the label is 'manual' or 'unknown'.",
 		"cluster", "scenario", "outcome"),
 	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover in the scenario. "+
 		"The evidence label shows how the failover would prove that the old primary has stopped. "+
 		"With thousands of clusters, each scrape updates only some of the estimates.",
 		"cluster", "scenario", "evidence"),
 	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in the scenario, in "+
-		"bytes of WAL. For a cluster of kind lease, the value is not in bytes but in the unit in which its members "+
-		"report their replication position. "+
+		"bytes of WAL. If the cluster's kind is 'lease', the unit is not bytes but whatever the members use for "+
+		"their replication position. "+
 		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),
 	"cluster_residency_violations": newGauge("Number of members that violate data residency. "+
-		"Absent for a cluster whose services set no residency.", "cluster"),
+		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),
 	"cluster_evidence_lost": newGauge("1 if a change of the cluster's settings has removed one way to prove that a "+
 		"failed primary has stopped. The evidence label names the kind of proof.", "cluster", "evidence"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",

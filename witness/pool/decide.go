@@ -212,7 +212,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
-		return best, fmt.Sprintf(" (priority %d). This is the most preferred priority that has healthy targets", best)
+		return best, fmt.Sprintf(" (priority %d). No target with a more preferred priority is healthy", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:

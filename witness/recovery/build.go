@@ -147,8 +147,8 @@ func (v View) resolveTargets(execution *Execution, request StartRequest) (PlanSp
 		}
 		execution.Target(name).To = v.chooseTarget(execution, c, "")
 		if target.Destination != "" && len(MembersAt(state.config, c.Spec, target.Destination)) == 0 {
-			problems = append(problems, fmt.Sprintf("target %q is not a member of %s or a site with such a member. "+
-				"Choose one of these members or their sites: %s",
+			problems = append(problems, fmt.Sprintf("target %q is neither a member of %s nor the site of one of its "+
+				"members. Choose one of these members or their sites: %s",
 				target.Destination, name, state.describeMembers(c.Spec)))
 		}
 	}

@@ -96,14 +96,15 @@ func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 	case execution.Mode == ModeAfterFailover:
 		tx.Err = entry.Refusedf("pause.needed",
 			"cannot pause execution %d, because the primary has just changed. "+
-				"Its steps redirect clients and protect the data, and must not be delayed. %s",
+				"The steps of this execution redirect clients and protect the data, and must not be delayed. %s",
 			execution.ID, advice)
 	case len(execution.blockedByPause()) == 0:
 		tx.Err = entry.Refusedf("pause.needed",
 			"cannot pause execution %d, because none of its remaining steps can safely be delayed. %s",
 			execution.ID, advice)
 	case left <= 0:
-		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has used all of its pause time. %s",
+		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. "+
+			"It has reached the limit on the total duration of pauses. %s",
 			execution.ID, advice)
 	case len(execution.Pauses) >= maxPauses:
 		tx.Err = entry.Refusedf("pause.limit",

@@ -155,7 +155,7 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 		ConditionSynchronous)
 	if count := len(rule.evaluatedClusters()); rule.AtLeast < 0 || rule.AtLeast > count {
 		c.Add(path+".at_least", "rule %q checks %s, so at_least cannot be %d. "+
-			"`at_least` is the number of checked clusters that must meet the rule",
+			"The setting `at_least` specifies how many of these clusters must meet the rule",
 			rule.Name, textutil.FormatCount(count, "cluster"), rule.AtLeast)
 	}
 	switch {

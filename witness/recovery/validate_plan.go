@@ -147,7 +147,8 @@ func (c checker) checkReferences(path string, step *StepSpec, kind stepKind, spe
 	namesMemberOrSite := step.To != "" && step.To != ToOrigin
 	if spec != nil && namesMemberOrSite && len(MembersAt(c.config, spec, step.To)) == 0 {
 		c.Add(path+".to",
-			"target %q must be a member of cluster %q, a site with such a member, or %q (the original primary)",
+			"target %q must be a member of cluster %q, a site where that cluster has a member, "+
+				"or %q (the original primary)",
 			step.To, spec.Name, ToOrigin)
 	}
 	allowedChecks := []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin}
@@ -188,7 +189,7 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
 			c.addRequirement(path, step, "a corosync cluster, and must not set `endpoint`. "+
-				"The step's `agent` check queries Pacemaker through witness-agent")
+				"This is because the step uses the check `agent`, which queries Pacemaker through witness-agent")
 		}
 	case StepVerify:
 		c.checkVerifyStep(path, step, spec)
@@ -215,7 +216,8 @@ func (c checker) checkHookStep(path string, s *StepSpec) {
 			"`host` is allowed only with `command`")
 	}
 	if s.Command != "" && !textutil.IsValidName(s.Command) {
-		c.addRequirement(path, s, "the name of a command from agent.yaml, not a command line")
+		c.addRequirement(path, s, "the name of a command from agent.yaml. "+
+			"The setting `command` does not accept a command line")
 	}
 }
 
@@ -241,7 +243,7 @@ func (c checker) checkVerifyStep(path string, s *StepSpec, spec *cluster.Cluster
 	}
 	needsPostgres := slices.ContainsFunc(s.Checks, func(check string) bool { return check != CheckLoss })
 	if needsPostgres && len(clients) > 0 && clients[0].Driver != DriverPostgres {
-		c.addRequirement(path, s, "a postgres endpoint for any check other than `loss`")
+		c.addRequirement(path, s, "a postgres endpoint. Other endpoints support only the check `loss`")
 	}
 }
 
@@ -249,7 +251,7 @@ func (c checker) checkVerifyStep(path string, s *StepSpec, spec *cluster.Cluster
 // completed whichever users are configured.
 func (c checker) checkApprovalStep(path string, step *StepSpec) {
 	if step.OnFailure == OnFailureContinue {
-		c.Add(path+".on_failure", "approval step %q cannot use `continue`, "+
+		c.Add(path+".on_failure", "approval step %q cannot use the value `continue`, "+
 			"because the plan would proceed without approval. Use `stop` or `rollback`", step.ID)
 	}
 	for i, name := range step.Approvers {

@@ -31,9 +31,10 @@ var reservedAS = []uint32{23456, math.MaxUint16, math.MaxUint32}
 
 // OneASAdvice explains why an AS number for each witness is not supported.
 const OneASAdvice = "all witnesses must use the same AS number. " +
-	"Routers find the current route by its MED, which they compare only between routes from the same AS. " +
-	"With an AS number for each witness, a stale witness could keep sending clients to the old primary. " +
-	"Set `bgp.local_as` to one number"
+	"Routers use the MED to select the route to the current primary, " +
+	"but they compare MEDs only between routes from the same AS. " +
+	"If the witnesses had different AS numbers, " +
+	"a witness with outdated data could keep sending clients to the old primary. Set `bgp.local_as` to one number"
 
 // Config has the parts of the configuration that concern routing.
 type Config struct {
@@ -205,8 +206,9 @@ func Warnings(config Config) (warnings []host.ValidationError) {
 		warnings = append(warnings, host.ValidationError{
 			Path: fmt.Sprintf("routers[%d].witnesses", i),
 			Msg: fmt.Sprintf("router %q can miss a failover, because it has no session with %s. "+
-				"If the listed witnesses are cut off from the others, the router keeps the route to the old primary. "+
-				"Remove `witnesses` from the router, so that all witnesses connect to it",
+				"If the router's witnesses are cut off from the other witnesses, "+
+				"the router keeps the route to the old primary. "+
+				"Remove the router's `witnesses` setting, so that all witnesses connect to the router",
 				router.Name, strings.Join(omitted, ", ")),
 		})
 	}

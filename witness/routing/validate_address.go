@@ -60,7 +60,7 @@ func (v validator) checkRouterExists(path string, address netip.Addr) {
 			"Add your routers to `routers`, and set `bgp.local_as`", address)
 	case !v.routerFamilies[family]:
 		v.AddMissing("setting", "routers", path, "%[1]s cannot be announced, because no router has an %[2]s address. "+
-			"Add an %[2]s address to `addresses` of each router", address, family)
+			"Add an %[2]s address to each router's `addresses`", address, family)
 	}
 }
 
@@ -69,7 +69,7 @@ func (v validator) checkNextHops(path string, address netip.Addr, spec *cluster.
 	for _, member := range spec.Members {
 		if h := v.Config.Host(member.Host); h != nil && !findNextHop(h.Addresses, address).IsValid() {
 			v.Add(path, "%[1]s cannot be routed to host %[2]q. The host has no %[3]s address to use as the next hop. "+
-				"Add an %[3]s address that is not link-local to `addresses` of the host",
+				"Add an %[3]s address to the host's `addresses`. The address must not be link-local",
 				address, h.Name, familyOf(address))
 		}
 	}

@@ -165,7 +165,7 @@ func (c *residencyValidator) checkPrimaryIsAllowedAsReplica(index int) {
 	for i, name := range s.Residency.Primary {
 		if !slices.Contains(s.Residency.Replicas, name) {
 			c.Add(fmt.Sprintf("services[%d].residency.primary[%d]", index, i),
-				"service %q allows a primary in %s, but no replica there. "+
+				"service %q allows primaries in the jurisdiction %s, but does not allow replicas there. "+
 					"A primary becomes a replica after a switchover, so add %[2]s to `replicas`", s.Name, name)
 		}
 	}
@@ -200,7 +200,7 @@ func (c *residencyValidator) checkCluster(
 	isPreferred := func(site host.Site) bool { return site.Name == spec.PreferredSite }
 	if at := slices.IndexFunc(c.specs.Sites, isPreferred); at >= 0 {
 		if name := c.excludedBy(c.primaries[spec.Name], c.specs.Sites[at].Jurisdiction); name != "" {
-			c.Add(path+".preferred_site", "cluster %q prefers site %q, where service %q allows no primary. "+
+			c.Add(path+".preferred_site", "cluster %q prefers site %q, where service %q does not allow a primary. "+
 				"Set `preferred_site` to a site in %s",
 				spec.Name, spec.PreferredSite, name, strings.Join(r.Allowed, " or "))
 		}
@@ -234,14 +234,15 @@ func (c *residencyValidator) checkMember(
 	forbidsPrimary := c.excludedBy(c.primaries[spec.Name], jurisdiction)
 	switch {
 	case jurisdiction == "":
-		c.Add(path, "member %q of cluster %q has no jurisdiction, but service %q needs one to enforce `residency`. "+
+		c.Add(path, "member %q of cluster %q has no jurisdiction. "+
+			"The `residency` rules of service %q cannot be enforced without one. "+
 			"Assign host %q to a site that has a `jurisdiction`", m.Name, spec.Name, forbidsPrimary, m.Host)
 	case forbidsReplica != "":
-		c.Add(path, "member %q of cluster %q is in %s, where service %q allows no replica. "+
+		c.Add(path, "member %q of cluster %q is in %s, where service %q does not allow replicas. "+
 			"Remove the member and its data, or add %[3]s to `residency.replicas`",
 			m.Name, spec.Name, jurisdiction, forbidsReplica)
 	case forbidsPrimary != "" && !traits.SinglePrimary:
-		c.Add(path, "node %q of cluster %q is in %s, where service %q allows no primary. "+
+		c.Add(path, "node %q of cluster %q is in %s, where service %q does not allow a primary. "+
 			"The witnesses cannot keep Pacemaker from running the service on that node. "+
 			"Remove the node, or add %[3]s to `residency.primary`", m.Name, spec.Name, jurisdiction, forbidsPrimary)
 	}
@@ -266,7 +267,7 @@ func (c *residencyValidator) checkColocationGroups(residencies map[string]*clust
 		}
 		if len(hosts) == 0 {
 			c.Add(fmt.Sprintf("clusters[%d].colocation_group", i),
-				"data residency allows no host to run all primaries of colocation group %q. "+
+				"the data residency rules allow no host to run all primaries of colocation group %q. "+
 					"The primaries of a group must share one host. "+
 					"Cluster %q needs a host in %s, but the other clusters of the group can use only %s",
 				spec.ColocationGroup, spec.Name, strings.Join(r.Allowed, " or "), textutil.JoinFirst(earlier, 5))

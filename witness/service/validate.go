@@ -97,7 +97,7 @@ func (c *validator) checkService(path string, s *Spec) {
 
 // checkObjectives rejects an RTO or RPO that is negative, or weaker than that of the service's tier.
 func (c *validator) checkObjectives(path string, s *Spec) {
-	const weaker = "the %s of service %q (%s) is longer than its tier %q allows (%s). " +
+	const weaker = "the %s of service %q (%s) is longer than its tier %q allows (at most %s). " +
 		"Shorten the %[1]s, or assign the service to another tier"
 	tier := c.specs.Tiers[s.Tier]
 	switch rto := time.Duration(s.RTO); {
@@ -143,7 +143,7 @@ func (c *validator) checkAgreement(path string, a Agreement) {
 	}
 	c.checkRequiredText(path+".by", a.By, "`by`")
 	if _, err := time.Parse(time.DateOnly, a.On); err != nil {
-		c.Add(path+".on", "`on` must be the date on which the objectives were agreed, such as 2026-11-02")
+		c.Add(path+".on", "the setting `on` must be the date on which the objectives were agreed, such as 2026-11-02")
 	}
 }
 
@@ -154,7 +154,8 @@ func (c *validator) checkImpact(path string, impact *Impact) {
 	}
 	needsCurrency := impact.CostPerHour != 0 || impact.Currency != ""
 	if needsCurrency && !IsCurrency(impact.Currency) {
-		c.Add(path+".currency", "`currency` must be the three-letter code for `cost_per_hour`, such as EUR or USD")
+		c.Add(path+".currency", "`currency` must be a three-letter code, such as EUR or USD. "+
+			"It specifies the currency of `cost_per_hour`")
 	}
 	c.checkText(path+".operational", impact.Operational)
 	c.checkText(path+".regulatory", impact.Regulatory)
@@ -171,7 +172,8 @@ func (c *validator) checkEscalation(path string, steps []EscalationStep) {
 			c.Add(stepPath+".after", "`after` must not be negative")
 		case i > 0 && step.After < steps[i-1].After:
 			c.Add(stepPath+".after", "this escalation step is due before the previous step. "+
-				"`after` counts from the start of the outage, so sort the steps by `after`, shortest first")
+				"The setting `after` is the time since the start of the outage. "+
+				"Sort the steps by this time, shortest first")
 		}
 	}
 }

@@ -211,7 +211,7 @@ func (sc *scene) completePoint(p *SinglePoint, hosts []string) {
 	slices.Sort(p.Clusters)
 	p.Clusters = slices.Compact(p.Clusters)
 	if own := len(p.Clusters); p.Stops == StopsService {
-		p.Text = fmt.Sprintf("all members of %s depend on %s. If it fails, no member is left to take over",
+		p.Text = fmt.Sprintf("all members of %s depend on %s. If that component fails, no member is left to take over",
 			textutil.JoinFirst(p.Clusters, 5), component{p.Kind, p.Name})
 		p.Clusters = sc.reachableClusters(p.Clusters, sc.dependents)
 		if len(p.Clusters) > own {

@@ -110,8 +110,8 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		}
 		switch {
 		case (spec.Cluster == "") == (spec.Pool == ""):
-			v.Add(path, "external record %q must set exactly one of `cluster` and `pool`, "+
-				"to define whose addresses the record gets", spec.Name)
+			v.Add(path, "external record %q must set exactly one of `cluster` and `pool`. "+
+				"The record gets the addresses of that cluster or pool", spec.Name)
 		case spec.Cluster != "" && !v.DefinedNames("cluster")[spec.Cluster]:
 			v.AddMissing("cluster", spec.Cluster, path+".cluster", "cluster %q is not configured", spec.Cluster)
 		case spec.Pool != "" && !v.DefinedNames("pool")[spec.Pool]:

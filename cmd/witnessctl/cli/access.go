@@ -46,9 +46,9 @@ as Patroni. Give each node its own account, and pass the node's name with --memb
 example, an account with --member pg1 can connect to the witnesses as pg1, but not as pg2.
 A compromised node then cannot impersonate the other nodes.
 
-You can omit --member if the account has the same name as the node. Otherwise, an account
-without --member can connect as any node of the cluster. To let an account connect as any
-node even though it is named after one node, pass --shared.
+If you omit --member and the account has the same name as a node, the account can connect
+only as that node, unless you pass --shared. If you omit --member and the account has any
+other name, it can connect as any node of the cluster.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -62,7 +62,7 @@ access control and prints the admin's token. From then on, requests must be auth
 				args:    cobra.ExactArgs(2),
 				changes: reasonCheckedLater,
 				flags:   a.revokeRole,
-				short:   "Revoke a role (repeat any limits from the grant, such as --cluster or --site)",
+				short:   "Revoke a role (pass the same limits as in the grant, such as --cluster)",
 				example: "  witnessctl access revoke bob fencer --site north --reason 'moved to another team'",
 			},
 			{
@@ -96,8 +96,8 @@ access control and prints the admin's token. From then on, requests must be auth
 				flags:   a.reviewAccess,
 				short:   "Review who has access, and find unused or expiring credentials",
 				long: `Lists each principal (user or service account) with its roles and the time of its last
-activity, rounded down to the hour. The review points out unused accounts and tokens,
-tokens that expire soon or never, and unrestricted admin roles.
+activity, rounded down to the hour. The review points out unused accounts, unused tokens,
+tokens that expire soon or never expire, and unrestricted admin roles.
 
 If you give no NAME, the review also lists the other credentials that grant access: witness
 invitations, break-glass codes, backup keys, and certificates that belong to no account.
@@ -242,11 +242,12 @@ func (a *app) grantRole(c *cobra.Command) action {
 	var certificates, logins []string
 	var shared bool
 	addScopeFlags(c, &grant)
-	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. The default is user. It "+
-		"changes to service-account if you pass --as or --owner, or grant the role cluster:NAME or etcd-reader")
+	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. "+
+		"The default is service-account with --as or --owner, and for the roles cluster:NAME and etcd-reader. "+
+		"Otherwise, the default is user")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"let all nodes of the cluster share this account, even if it has the name of one node (only for the role "+
-			"cluster:NAME)")
+		"let all nodes of the cluster share this account, even if the account is named after one node (only for the "+
+			"role cluster:NAME)")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
 		"user who is responsible for this service account (this user cannot approve the account's requests)")
@@ -322,8 +323,8 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"host that uses this account to fence other hosts. The account can then send fencing requests only in that "+
-			"host's name (only for the role fencer; see fence off --requester)")
+		"restrict the account to sending fencing requests on behalf of this host (only for the role fencer; see "+
+			"'witnessctl fence off --requester')")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
 		"cannot act as another node (only for the role cluster:NAME)")
 }

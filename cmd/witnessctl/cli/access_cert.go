@@ -43,9 +43,9 @@ of that file.`,
 				run:     a.listCerts,
 				short:   "List all certificates and their expiry dates",
 				long: `Lists the certificates that the witnesses use and those that they have issued, in the
-order in which they expire. A witness renews its own certificate after two thirds of
-its lifetime. For other certificates, the witnesses warn 30, 14 and 7 days before
-expiry.`,
+order in which they expire. A witness renews its own certificate when two thirds of the
+certificate's lifetime have passed. For other certificates, the witnesses warn 30, 14 and 7
+days before expiry.`,
 				example: "  witnessctl cert list\n  witnessctl cert status -o json",
 			},
 		},

@@ -56,21 +56,21 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 	c.Flags().StringToStringVar(&o.sites, "site", nil,
 		"site of a host, as HOST=SITE (prompts on a terminal if missing)")
 	c.Flags().StringVar(&o.siteFailover, "site-failover", "",
-		"Patroni: how to fail over after a site failure: sync, watchdog, lease-expiry or manual")
+		"how to fail over after a site failure: sync, watchdog, lease-expiry or manual (only for Patroni)")
 	c.Flags().StringVar(&o.fencing, "fencing", "",
 		"how a failed primary is stopped. With 'required' (the default), the witnesses power it off. With 'self', "+
-			"the primary must stop itself. Use 'self' for hosts without a BMC, except with --corosync")
+			"the primary must stop itself. Use 'self' for hosts without a BMC. Do not use 'self' with --corosync")
 	c.Flags().StringVar(&o.namespace, "namespace", "",
-		"Patroni: value of 'namespace' in patroni.yml; set it if you adopt through the REST API, which does not "+
-			"report it (default: service)")
+		"value of 'namespace' in patroni.yml. Set this flag if you adopt the cluster through Patroni's REST API, "+
+			"because the API does not report the namespace (default: service)")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false,
 		"print the configuration and the planned changes, and change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "path to the corosync.conf of a node, or - for standard input")
 	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit",
-		"corosync quorum device algorithm: ffsplit (fifty-fifty split), or lms (last man standing) to survive the "+
-			"failure of more than half of the nodes")
+		"algorithm of the corosync quorum device: ffsplit (fifty-fifty split) or lms (last man standing). With lms, "+
+			"the cluster can survive the failure of more than half of its nodes")
 	c.Flags().StringToStringVar(&o.addresses, "host-address", nil,
-		"Patroni: IP address of a host, as HOST=IP (default: resolve the host name)")
+		"IP address of a Patroni host, as HOST=IP (default: resolve the host name)")
 	o.patroniAPI.addFlags(c)
 	o.pair.addFlags(c)
 	o.vm.addFlags(c)

@@ -12,16 +12,17 @@ import (
 	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
-const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode (recommended). The failover is
-                the fastest and loses no acknowledged commit. Every commit waits
-                for one round trip to the standby.
+const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode (recommended). This option
+                has the fastest failover and loses no acknowledged commit.
+                Every commit waits for one round trip to the standby.
   watchdog      Use a hardware watchdog on every host, which resets a primary that
-                is cut off. The failover takes about Patroni's ttl, and commits
-                that the standby has not received are lost.
+                is cut off. The failover takes about as long as Patroni's ttl
+                setting. Commits that the standby has not received are lost.
   lease-expiry  Assume that the primary has stepped down when its lease expires,
                 as etcd does. If Patroni hangs during a network partition, there
                 are two primaries (split-brain).
-  manual        Stay down until an operator confirms that the primary is off.`
+  manual        Do not fail over until an operator confirms that the old
+                primary is off.`
 
 // noEvidenceMessage explains why a cluster needs a choice of site failover. Its format argument is
 // the name of the cluster.

@@ -23,10 +23,10 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-const adoptPairHelp = `With --mariadb, --redis or --valkey, adopt takes over a running primary and its
-replica without interrupting writes. Install witness-agent on both hosts first.
-The command logs in to the hosts with ssh and checks both servers. If the checks find
-problems, adopt lists them, changes nothing and exits with 2.
+const adoptPairHelp = `With --mariadb, --redis or --valkey, the command adopts a running primary and its replica
+without interrupting writes. Install witness-agent on both hosts first. The command logs in
+to the hosts with ssh and checks both servers. If the checks find problems, adopt lists
+them, changes nothing and exits with 2.
 
 If both servers pass the checks, adopt lists the planned changes and asks for confirmation. It then
 configures the servers, removes the pair from every Sentinel, and starts the agents.
@@ -57,21 +57,23 @@ func (o *pairOptions) addFlags(c *cobra.Command) {
 	f.StringSliceVar(&o.mariadb, "mariadb", nil, "the two hosts of a MariaDB pair, as [USER@]HOST (USER needs sudo)")
 	f.StringSliceVar(&o.redis, "redis", nil, "the two hosts of a Redis pair, as [USER@]HOST (USER needs sudo)")
 	f.StringSliceVar(&o.valkey, "valkey", nil, "the two hosts of a Valkey pair, as [USER@]HOST (USER needs sudo)")
-	f.StringVar(&o.name, "name", "", "MariaDB, Redis, Valkey: name of the new cluster")
+	f.StringVar(&o.name, "name", "", "name of the new cluster (only for MariaDB, Redis and Valkey)")
 	f.StringVar(&o.unit, "unit", "",
-		"MariaDB, Redis, Valkey: the server's systemd unit, if it differs from the packaged unit")
-	f.StringVar(&o.ssh, "ssh", "ssh", "MariaDB, Redis, Valkey: ssh command for reaching the hosts, with its options")
-	f.StringVar(&o.login, "login", "", "MariaDB, Redis, Valkey: database user for the agent (prompts for the password)")
+		"systemd unit of the MariaDB, Redis or Valkey server, if it differs from the packaged unit")
+	f.StringVar(&o.ssh, "ssh", "ssh", "ssh command and options for reaching the MariaDB, Redis or Valkey hosts")
+	f.StringVar(&o.login, "login", "", "user with which the agent logs in to MariaDB, "+
+		"Redis or Valkey (prompts for the password)")
 	f.StringVar(&o.sentinelLogin, "sentinel-login", "",
-		"Redis, Valkey: user for logging in to the Sentinels (prompts for the password)")
+		"user for logging in to the Redis or Valkey Sentinels (prompts for the password)")
 	f.StringVar(&o.replication, "replication", "",
-		"MariaDB, Redis, Valkey: replication mode, sync or async (default: the current mode)")
+		"replication mode of a MariaDB, Redis or Valkey pair: sync or async (default: the current mode)")
 	f.StringSliceVar(&o.replicaClients, "replica-clients", nil,
-		"MariaDB: the addresses and networks that may connect to the replica")
-	f.BoolVar(&o.yes, "yes", false, "MariaDB, Redis, Valkey: accept the changes and the warnings without a prompt")
-	f.BoolVar(&o.rollback, "rollback", false, "MariaDB, Redis, Valkey: undo an adoption that was interrupted")
+		"addresses and networks that may connect to the replica (only for MariaDB)")
+	f.BoolVar(&o.yes, "yes", false, "accept the changes and the warnings without a prompt (only for MariaDB, "+
+		"Redis and Valkey)")
+	f.BoolVar(&o.rollback, "rollback", false, "undo an interrupted adoption (only for MariaDB, Redis and Valkey)")
 	f.DurationVar(&o.timeout, "timeout", 2*time.Minute,
-		"MariaDB, Redis, Valkey: how long to wait for each agent before rolling back")
+		"how long to wait for each agent before rolling back the adoption (only for MariaDB, Redis and Valkey)")
 	c.MarkFlagsMutuallyExclusive("corosync", "mariadb", "redis", "valkey")
 	c.MarkFlagsMutuallyExclusive("dry-run", "rollback")
 }
@@ -294,16 +296,17 @@ func (p *pairAdoption) keepSentinelName() {
 	name, spec := p.sentinelNames[0], &p.found.Config.Clusters[0]
 	if !textutil.IsValidName(name) {
 		p.report.Warnf("Sentinel clients will not find this pair on the witnesses. "+
-			"The master name %q is not a valid `sentinel_name`, "+
-			"which has at most 63 letters, digits, '-', '_' and '.'. "+
-			"Give the clients of this pair another master name, and set it as `sentinel_name` of %s.", name, spec.Name)
+			"The master name %q is not a valid `sentinel_name`. A valid name has at most 63 characters, "+
+			"and contains only letters, digits, '-', '_' and '.'. Choose another master name, "+
+			"set it as the `sentinel_name` of %s, and configure the clients to use it.", name, spec.Name)
 		return
 	}
 	for _, other := range p.before.Clusters {
 		if other.SentinelName == name && other.Name != spec.Name {
 			p.report.Warnf("Sentinel clients will not find this pair on the witnesses. "+
 				"The cluster %s already has the master name %s, so clients that use this name would reach the wrong "+
-				"servers. Give the clients of this pair another master name, and set it as `sentinel_name` of %s.",
+				"servers. Choose another master name, set it as the `sentinel_name` of %s, "+
+				"and configure the clients to use it.",
 				other.Name, name, spec.Name)
 			return
 		}
@@ -312,7 +315,8 @@ func (p *pairAdoption) keepSentinelName() {
 	p.report.Changes = append(p.report.Changes,
 		fmt.Sprintf("Publish the pair as %s on the Sentinel ports of the witnesses.", name))
 	for _, other := range p.sentinelNames[1:] {
-		p.report.Warnf("Clients that use the master name %s must change to %s. A cluster has only one master name.",
+		p.report.Warnf("Clients that use the master name %s must switch to the name %s. "+
+			"A cluster has only one master name.",
 			other, name)
 	}
 }
@@ -342,8 +346,8 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
 		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. Choose another --name. "+
-			"With this name, witness-agent would demote your running primary, because the witnesses still remember "+
-			"the primary of the removed cluster.", name)
+			"The witnesses still have a record of the removed cluster's primary. If you reused the name, "+
+			"witness-agent would therefore demote your running primary.", name)
 	}
 	return p.app.requireCA(ctx)
 }

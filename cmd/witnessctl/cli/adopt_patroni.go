@@ -108,8 +108,8 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
 		return nil, errors.New("nothing was changed, because no failover would be automatic. With --fencing self, " +
-			"the witnesses cannot power off a failed primary. They need another way to be sure that it has stopped " +
-			"accepting writes. Set --site-failover to sync, watchdog or lease-expiry")
+			"the witnesses cannot power off a failed primary. The witnesses need another way to be sure that the " +
+			"primary has stopped accepting writes. Set --site-failover to sync, watchdog or lease-expiry")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
 		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use BMCs. To use --bmc, also "+
@@ -186,10 +186,11 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 		o.Cluster, o.Script)
 	fmt.Fprintf(w, "Failover after the loss of the primary's site will be "+
 		"%s.\n\n", siteFailoverOutcomes[o.SiteFailover])
-	fmt.Fprintln(w, "If the cluster already runs, programs that read its old DCS will stop working after the move.")
+	fmt.Fprintln(w, "If the cluster is running, programs that read its old DCS will stop working "+
+		"once Patroni uses the witnesses.")
 	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
-	fmt.Fprintln(w, "- Stop every such program outside the database hosts, such as confd on a load balancer.")
-	fmt.Fprintln(w, "- Stop such programs on the database hosts too, or the script will refuse to run.")
+	fmt.Fprintln(w, "- Stop these programs outside the database hosts (for example, confd on a load balancer).")
+	fmt.Fprintln(w, "- Stop these programs on the database hosts too, or the script will refuse to run.")
 	fmt.Fprintln(w, "  The exception is vip-manager, which the script reconfigures.")
 	fmt.Fprintln(w)
 	fmt.Fprintln(w,

@@ -23,10 +23,10 @@ import (
 )
 
 const adoptVMHelp = `If the hosts are virtual machines (VMs) or cloud instances, use --vm-platform instead of --bmc.
-Its file lists the driver, the address and the credentials of each platform under "devices".
-A witness finds the VM of each host by its IP address, or by its name if the platform
-does not know the address. If a VM is unknown or ambiguous, adopt changes nothing.
-See docs/guides/adopt-vms.md.
+The flag takes a YAML file that lists the driver, address and credentials of each platform
+under the key "devices". A witness finds each host's VM by the host's IP address. If the
+platform does not know that address, the witness searches by name. If no VM or more than one
+VM matches a host, adopt changes nothing. See docs/guides/adopt-vms.md.
 
 `
 
@@ -38,10 +38,10 @@ type vmOptions struct {
 
 func (o *vmOptions) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.platformFile, "vm-platform", "",
-		"YAML file with the virtualization platforms or clouds on which to find the VM of each host")
+		"YAML file that lists the virtualization platforms or clouds to search for each host's VM")
 	c.Flags().StringToStringVar(&o.selectors, "vm", nil,
 		"VM to use for a host if it is not found automatically, as HOST=MAC or HOST=NAME. "+
-			"To choose among the VMs that an error lists, use HOST=ID")
+			"If an error message lists several matching VMs, select one with HOST=ID")
 }
 
 // checkVMFlags rejects flags that contradict --vm-platform or --vm.

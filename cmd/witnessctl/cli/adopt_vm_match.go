@@ -96,12 +96,13 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	switch {
 	case len(candidates) == 0 && method == matchedBySelector:
 		related := filterVMs(vms, func(vm platformVM) bool { return h.hasAddressOf(vm) || h.hasNameOf(vm) })
-		return vmMatch{}, fmt.Errorf("no VM matches --vm %s=%s. "+
-			"Check the value, and that the platform's account may see the VM.%s",
+		return vmMatch{}, fmt.Errorf("no VM matches --vm %s=%s. Check the value. "+
+			"Also check that the platform's account has permission to see the VM.%s",
 			h.name, h.selector, listVMs(related...))
 	case len(candidates) == 0:
 		return vmMatch{}, fmt.Errorf("no VM has the address or the name of %s (%s). "+
-			"Check that the platform's account may see the VM. %s", h.name, strings.Join(h.addresses, ", "), fix)
+			"Check that the platform's account has permission to see the VM. "+
+			"%s", h.name, strings.Join(h.addresses, ", "), fix)
 	case len(candidates) > 1:
 		return vmMatch{}, fmt.Errorf("%d VMs match %s by %s. Select one with --vm %[2]s=MAC or --vm %[2]s=ID.%[4]s",
 			len(candidates), h.name, method, listVMs(candidates...))
@@ -109,7 +110,7 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	vm := candidates[0]
 	switch {
 	case method == matchedByName && hasIPAddressLike(vm, h.addresses):
-		return vmMatch{}, fmt.Errorf("a VM is named like host %s, but does not have the host's IP address (%s). "+
+		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s, but does not have the host's IP address (%s). "+
 			"It may be another machine. %s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
 	case method != matchedBySelector && vm.State != string(fencing.PowerOn):
 		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. It may be a copy. %s%s",

@@ -34,10 +34,11 @@ The main columns are:
 In the chart, each bar covers six hours, and a taller bar means a higher value (on a
 logarithmic scale). A dot means that there is no data yet.
 
-The output also helps you choose a cluster's lease TTL (its failover timeout). A primary must
-check in with the witnesses (renew its lease) within that time, or the cluster fails over.
-If the TTL is too short, a brief delay causes an unnecessary failover. For several TTLs, the
-output shows how many such failovers the delays measured so far would have caused.`,
+The output also helps you choose a cluster's lease TTL (its failover timeout). If the
+primary does not renew its lease with the witnesses within that time, the cluster fails
+over. If the TTL is too short, a brief delay causes an unnecessary failover. The output
+lists several possible TTLs. For each TTL, it shows how many unnecessary failovers would
+have occurred, based on the delays measured so far.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
 			params := buildQuery("name", strings.Join(args, ""))

@@ -31,8 +31,8 @@ func (a *app) changeCommand() command {
 		use:   "change",
 		short: "List, approve and review configuration changes",
 		long: `The change_review section of the configuration can require a ticket and the approval of a
-second user for each change. "witnessctl apply" then submits the change instead of applying
-it. A change that was applied with --emergency must be reviewed afterwards.`,
+second user for each change. "witnessctl apply" then submits the change for approval instead
+of applying it. A change that was applied with --emergency must be reviewed afterwards.`,
 		example: "  witnessctl change list\n  witnessctl change approve 4711 --reason 'matches the ticket'",
 		sub: []command{
 			{
@@ -57,8 +57,9 @@ it. A change that was applied with --emergency must be reviewed afterwards.`,
 				run:      a.decideChange("approve"),
 				short:    "Approve another user's change, and apply it",
 				long: `Apply exactly the change that "witnessctl change show ID" prints. You cannot approve your
-own change, a change by a user whose credential you issued, or a change by the user who issued
-your credential. A change freeze blocks the approval until the freeze ends.`,
+own change. You also cannot approve a change if you issued its author's credential, or if
+its author issued your credential. A change freeze blocks the approval until the freeze
+ends.`,
 				example: "  witnessctl change approve 4711 --reason 'matches the ticket'",
 			},
 			{

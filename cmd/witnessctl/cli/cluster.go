@@ -73,7 +73,8 @@ rules. With -o json, the predictions are in the field forecast.scenarios.`,
 				run:      showPath(a, "/v1/clusters/%s/explain", writeExplanation),
 				short:    "Explain why a cluster is or is not failing over",
 				long: `Print the current decision of the witnesses about a cluster, followed by every rule that
-was evaluated, with its ID, result and inputs. You can also run it for a healthy cluster.`,
+was evaluated, with its ID, result and inputs. You can also run the command for a healthy
+cluster.`,
 				example: "  witnessctl cluster explain demo",
 			},
 			{
@@ -99,8 +100,9 @@ and the related events.`,
 				flags:    a.prepareDNS,
 				short:    "Lower the DNS TTL of a cluster's names before a planned switchover",
 				long: `Lower the TTL of the cluster's primary and replica DNS names, so that resolvers follow a
-planned switchover quickly. Wait for the old TTL to pass before you switch over. The
-normal TTL is restored after the time given with --for, or when you use --clear.
+planned switchover quickly. Before you switch over, wait until responses cached with the old
+TTL have expired. The normal TTL is restored after the time given with --for, or when you
+use --clear.
 
 ` + exitHelp,
 				example: "  witnessctl cluster prepare demo --for 30m --reason 'switchover tonight'\n" +
@@ -133,9 +135,9 @@ Without a terminal, give your choice with --site-failover:
 
 To adopt a corosync cluster, pass its corosync.conf with --corosync. If Pacemaker already
 has a fence agent for a node, you can omit that node's BMC. The command signs the
-cluster's certificate and writes a script to run once on each node. The script makes the
-witnesses the quorum device, and removes settings that conflict with a quorum device, such
-as two_node.
+cluster's certificate and writes a script to run once on each node. The script configures
+the witnesses as the quorum device, and removes settings that conflict with a quorum device,
+such as two_node.
 
 ` + adoptPairHelp + adoptVMHelp + exitHelp,
 				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n" +

@@ -25,14 +25,14 @@ func (a *app) clusterDriftCommand() command {
 		},
 		short: "Show configuration differences between the members of a cluster",
 		long: `Show how the members of a cluster differ in their database settings and versions, corosync
-configuration, firewall rules and selected files. Without a cluster, list the status of all
-clusters. The status is one of:
-  in-sync   everything was compared, and all differences are declared as expected
-  drifted   at least one difference is not declared as expected
-  unknown   no unexpected difference was found, but something was not compared
-  disabled  the cluster does not set drift.enabled
+configuration, firewall rules and selected files. If you do not name a cluster, the command
+lists the status of all clusters. The status is one of:
+  in-sync   everything was compared, and the configuration lists every difference as expected
+  drifted   the configuration does not list one or more of the differences as expected
+  unknown   no unexpected difference was found, but the comparison is incomplete
+  disabled  the comparison is not turned on (the cluster's setting drift.enabled)
 
-A value that starts with hmac: is the hash of a value that may contain a secret.
+If a value may contain a secret, the output shows its hash instead, with the prefix "hmac:".
 See docs/guides/drift.md for the setup.`,
 		example: "  witnessctl cluster drift\n  witnessctl cluster drift demo\n" +
 			"  witnessctl cluster drift demo -o json | jq .differences",
@@ -47,8 +47,8 @@ func (a *app) clusterSlotsCommand() command {
 		run:      showPath(a, "/v1/clusters/%s/slots", writeLogicalSlots),
 		short:    "Show whether PostgreSQL's logical replication slots would survive a failover",
 		long: `List the logical replication slots of the primary. A slot survives a failover if every
-replica that can be promoted has a usable copy. The slots are reported by witness-agent,
-which needs drift.postgresql in its configuration. See docs/guides/drift.md.`,
+replica that can be promoted has a usable copy of the slot. witness-agent reports the slots
+only if its configuration has the setting drift.postgresql. See docs/guides/drift.md.`,
 		example: "  witnessctl cluster slots demo",
 	}
 }

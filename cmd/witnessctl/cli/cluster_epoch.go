@@ -37,8 +37,8 @@ func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
 		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
-		"file that stores the latest promotion number (epoch) seen for each cluster. The command uses it to reject "+
-			"the tokens of former primaries")
+		"file in which the command records the highest epoch (promotion counter) that it has seen for each cluster. "+
+			"The command uses this file to reject the tokens of former primaries")
 }
 
 // tokenPath returns the path of the token file for a cluster.
@@ -94,13 +94,14 @@ seconds, or when the machine reboots.`,
 				use:   "admit CLUSTER TOKEN",
 				args:  cobra.ExactArgs(2),
 				flags: a.admitEpoch,
-				short: "Check the token that a writer sent, to reject writes from a former primary",
+				short: "Check a node's signed token, so that you can reject writes from a former primary",
 				long: `Use this command to protect a shared system, such as a backup server, from a former primary
 that keeps writing after a failover. Run it on that system before you accept a write.
 
-TOKEN is the writer's proof, signed by a witness, that it was promoted to primary of CLUSTER.
-witness-agent passes the token to your commands and hooks on the primary, in the environment
-variable QUORATE_EPOCH_TOKEN. Send the token along with each write.
+TOKEN comes from the node that wants to write. It is a statement, signed by a witness, that
+this node was promoted to primary of CLUSTER. witness-agent passes the token to your
+commands and hooks on the primary, in the environment variable QUORATE_EPOCH_TOKEN. Make
+those commands and hooks send the token with each write.
 
 Each token contains an epoch, a number that increases with every promotion. This command
 remembers the highest epoch that it has accepted, and rejects tokens with a lower epoch. A
@@ -129,8 +130,9 @@ First run "witnessctl epoch get". It asks a witness for a token, which is a sign
 that this machine is the primary, and saves the token in a file. "epoch verify" then checks
 that file without contacting the witnesses. The check passes if all of these are true:
   - A witness signed the token for this cluster and for the node named in --member.
-  - This machine fetched the token in the last few seconds, and has not rebooted since.
-  - This machine has not seen the token of a primary that was promoted later.
+  - The token has not expired. A token expires a few seconds after "epoch get" requests it.
+  - The token was requested on this machine, and after the machine's last reboot.
+  - This machine has not already seen a token from a newer primary.
 
 Exit codes of this command:
   0  this machine is the primary
@@ -228,9 +230,9 @@ func (a *app) admitEpoch(c *cobra.Command) action {
 			return err
 		}
 		return a.print(t, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is admitted as the primary of %s, so you can accept its write. Its token is from "+
-				"promotion number (epoch) %d, and this machine has seen no later "+
-				"promotion\n", t.Primary, t.Cluster, t.Epoch)
+			fmt.Fprintf(w, "%s is admitted as the primary of %s, so you can accept its write. "+
+				"Its token was issued for epoch %d, and this machine has seen no later epoch. "+
+				"The epoch increases with each promotion\n", t.Primary, t.Cluster, t.Epoch)
 		})
 	}
 }

@@ -38,25 +38,25 @@ What happens depends on the state of the cluster:
   failover blocked      the command prints the cause and the next step
 
 The command is refused if no replica can be promoted, or if the cluster is in maintenance
-mode. The command does not power off a host that has no working fence device, or that also
-runs another cluster's primary.
+mode. The command does not power off the host if the host has no working fence device, or if
+the host also runs another cluster's primary.
 
 The command overrides one safety rule, fence.primary, which forbids powering off a running
 primary. The audit log records the override. The command treats the host as off only when
 a fence device confirms the power-off. To confirm the power-off yourself, use
 "witnessctl fence confirm-off".
 
-If the fence device is untested, the witnesses may not trust its report that the host is
-off. In that case, the command also waits until the primary's lease (its time-limited right
-to be the primary) expires. The command fails if the primary keeps renewing its lease, or
-if the failover is blocked.
+If the fence device is untested, the witnesses might not trust the device when it reports
+that the host is off. In that case, the command also waits until the primary's lease (its
+time-limited right to be the primary) expires. The command fails if the primary keeps
+renewing its lease, or if the failover is blocked.
 
 To choose the new primary, or to fail over a corosync cluster, use
 "witnessctl plan run CLUSTER --failover --to TARGET".
 
 Exit codes:
   0  a new primary was promoted, or --dry-run found no obstacle
-  1  error, not confirmed, timeout, or the old primary recovered
+  1  an error or a timeout occurred, you did not confirm the failover, or the old primary recovered
   2  refused, or blocked by a safety rule
   3  the power-off needs approval from a second user
   4  the witnesses have no quorum
@@ -116,7 +116,7 @@ func (a *app) runFailover(c *cobra.Command) action {
 	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would happen, and change nothing")
 	c.Flags().DurationVar(&f.options.timeout, "timeout", 5*time.Minute,
-		"how long to wait for the power-off, and then for the promotion")
+		"how long to wait for the power-off, and how long to wait for the promotion that follows")
 	f.options.addKeyFlag(c)
 	return func(ctx context.Context, args []string) error {
 		a.consistent = true // A witness without a quorum may name a former primary.
@@ -158,8 +158,8 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text: "to preview a failover, which powers off the active node (replace TARGET with the member or site " +
-				"that should take over):",
+			Text: "a failover powers off the active node. To preview one, replace TARGET with the member or site " +
+				"that should take over, and run:",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
 		return failoverRefusal("cannot fail over %s. It is a corosync cluster, "+

@@ -35,10 +35,10 @@ Run the test in a maintenance window. Each switchover interrupts writes, and com
 while a synchronous standby is off. If a fence device is misconfigured, the test can power
 off the wrong machine.
 
-Hosts that are already tested are skipped, so an interrupted test can be resumed.
-For safety, the witnesses limit how many hosts of a cluster are powered off in a short time
-(the setting fence_window, 10 minutes by default). If that limit is reached, the command
-waits until another power-off is allowed.
+The command skips hosts that are already tested, so you can run it again to continue an
+interrupted test. For safety, the witnesses limit how many hosts of a cluster are powered
+off in a short time (the setting fence_window, 10 minutes by default). If that limit is
+reached, the command waits until another power-off is allowed.
 
 ` + exitHelp,
 		example: "  witnessctl cluster test-fencing demo --dry-run\n  witnessctl cluster test-fencing demo --yes",
@@ -88,8 +88,8 @@ func (a *app) testFencing(c *cobra.Command) action {
 	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
 		"switch over to the original primary again after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"safety limits to ignore, so that the test does not wait for them: fence.blast-radius (limits how many hosts "+
-			"are powered off) or fence.rate (limits how often one host is powered off)")
+		"safety limits to ignore, so that they do not delay the test. fence.blast-radius limits how many hosts are "+
+			"powered off, and fence.rate limits how often one host is powered off")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")

@@ -44,8 +44,8 @@ func (a *app) resumeCommand() command {
 		flags: a.setMaintenance("resume"), short: "Resume automatic failover after maintenance (clusters managed by " +
 			"witness-agent)",
 		long: `Allow automatic failover again. On each host, the agent starts the database server if it
-is stopped. The primary must then start within the cluster's lease TTL (the ttl value in
-"witnessctl cluster show"). If it does not, a replica is promoted.
+is stopped. If the primary's database server does not start within the cluster's lease TTL
+(the ttl value in "witnessctl cluster show"), a replica is promoted.
 
 ` + exitHelp,
 		example: "  witnessctl cluster resume shop --reason 'the upgrade is finished'",

@@ -12,11 +12,12 @@ func (a *app) clusterTrafficCommand() command {
 		use:   "traffic",
 		run:   showPath(a, "/v1/replication-traffic", writeReplicationTraffic),
 		short: "Show the replication volume between sites and its egress cost",
-		long: `Show how much WAL the replicas at each site have received from other sites. The witness
-that responds counts the volume from its own last start. Only Patroni clusters are measured.
+		long: `Show how much WAL the replicas at each site have received from other sites. The volume is
+measured by the witness that you contact, and covers the time since that witness last
+started. Only Patroni clusters are measured.
 
-A cost is shown if the sending site has an egress_price. After one hour, the cost of 30 days
-is projected from the average rate.`,
+A cost is shown if the sending site has the setting egress_price. After one hour of
+measurements, the output also estimates the cost for 30 days from the average rate.`,
 		example: "  witnessctl cluster traffic\n  witnessctl cluster traffic -o json | jq .links",
 	}
 }

@@ -87,8 +87,8 @@ const confirmHelp = `Disruptive changes need confirmation. A change is disruptiv
 - The change removes a cluster that is in use, or a member that is connected.
 - The change turns off fencing for a cluster that is in use, or leaves one of the cluster's hosts
   with fewer ways to be fenced (fencing levels).
-- The change gives a running Patroni cluster a name that differs from Patroni's "scope" setting,
-  and Patroni would lose access to its etcd keys as a result.
+- The change would cut a running Patroni cluster off from its etcd keys, because the cluster's
+  name in Quorate would differ from Patroni's "scope" setting.
 - The change removes or changes the DNS name of a cluster or pool that is in use.
 - The change removes static DNS records, or a zone that has records or is signed with DNSSEC.
 - The change removes an external record (a record at a DNS provider) that points to an address.
@@ -96,11 +96,12 @@ const confirmHelp = `Disruptive changes need confirmation. A change is disruptiv
 To confirm, type the name of each affected cluster, zone, pool or external record when
 prompted. In a script, pass each name with --yes NAME.
 
-A dry run (--dry-run) lists the changes and prints a command that applies them. That
-command is refused if the configuration has changed since the dry run.
+A dry run (--dry-run) lists the changes and prints the command that you can run to apply
+them. The printed command is refused if the configuration has changed since the dry run.
 
-If change review is on, a change may need --ticket, or may wait for a second user's
-approval (exit code 3). See "witnessctl change --help".
+If change review is enabled, you may need to give a ticket number with --ticket. The change
+may also have to wait for a second user's approval (exit code 3).
+See "witnessctl change --help".
 `
 
 func (a *app) applyCommand() command {
@@ -109,15 +110,15 @@ func (a *app) applyCommand() command {
 		changes: reasonOptional,
 		flags:   a.applyConfig,
 		short:   "Create or update configuration from YAML files",
-		long: `Apply the configuration in the given files and directories. Each item in the files, such
-as a host or a cluster, completely replaces the existing item of the same name. Items that
-are not in the files are kept, unless you pass --prune.
+		long: `Apply the configuration in the given files and directories. Each object in the files, such
+as a host or a cluster, completely replaces the existing object of the same name. Objects
+that are not in the files are kept, unless you pass --prune.
 
 ` + confirmHelp + `
 All errors are reported at once, with file and line. If there is an error, nothing is
 applied. You can edit and apply the output of "witnessctl config show". That output shows
 each secret as asterisks. To keep a device's stored secret, leave the asterisks in place.
-This works only if you change nothing else in that device's entry.
+If you change any other setting of that device, you must enter the secret again.
 
 ` + exitHelp,
 		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'
@@ -138,7 +139,7 @@ func (a *app) applyConfig(c *cobra.Command) action {
 	addFileFlag(c, &files)
 	options.addFlags(c)
 	a.addEmergencyFlag(c)
-	c.Flags().BoolVar(&prune, "prune", false, "remove all items that are not in the files")
+	c.Flags().BoolVar(&prune, "prune", false, "remove everything from the configuration that the files do not define")
 	c.SuggestFor = []string{"diff"}
 	return func(ctx context.Context, _ []string) error {
 		source, err := a.readManifest(files)
@@ -329,10 +330,10 @@ func (a *app) configCommand() command {
 				args:    cobra.MinimumNArgs(1),
 				changes: reasonOptional,
 				flags:   a.removeConfig,
-				short:   "Remove items from the configuration by name",
-				long: `Remove items from the configuration. Name each item as KIND/NAME, where KIND is one of:
+				short:   "Remove hosts, clusters or other objects from the configuration by name",
+				long: `Remove objects from the configuration. Name each object as KIND/NAME, where KIND is one of:
 ` + strings.Join(manifest.ObjectKinds(), ", ") + `.
-If other items refer to an item, you must remove them in the same command.
+To remove an object that other objects refer to, remove those objects in the same command.
 
 ` + confirmHelp + "\n" + exitHelp,
 				example: "  witnessctl config remove host/db4 device/bmc4\n" +

@@ -108,8 +108,8 @@ func (a *app) validateCommand() command {
 		short: "Check configuration files for errors without applying them",
 		long: `Check the syntax of configuration files, the settings of fence devices and DNS providers,
 and the DNS records. All errors are printed as file:line: message. By default, no witness
-is contacted, so the command cannot look up items that you applied earlier. The files must
-therefore contain the whole configuration.
+is contacted, so the command cannot look up the hosts, clusters and other objects that you
+applied earlier. The files must therefore contain the whole configuration.
 
 With --online, a witness also checks the files against the current configuration and the
 running clusters. The witness queries the fence devices without powering anything on or
@@ -119,7 +119,8 @@ connects to the alert receivers without sending a message. To send a test messag
 "witnessctl alert test".
 
 The command warns if a single failure would make it impossible to fence a host. It also
-warns about DNS records that point to a nonexistent name. Warnings do not prevent an apply.`,
+warns about DNS records that point to a nonexistent name. You can apply a configuration that
+has warnings.`,
 		example: "  witnessctl config validate -f quorate.yaml\n" +
 			"  witnessctl config validate -f common.yaml -f clusters/ --online",
 	}

@@ -61,7 +61,7 @@ numbers, and imports nothing.
 				use:     "pool [POOL]",
 				args:    cobra.MaximumNArgs(1),
 				run:     a.showPools,
-				short:   "Show the servers behind each health-checked DNS name (pool)",
+				short:   "Show the servers of each pool (a DNS name with health checks)",
 				example: "  witnessctl dns pool\n  witnessctl dns pool web",
 			},
 			{
@@ -83,9 +83,9 @@ An override takes precedence over health checks until it expires or is cleared.
   release   End a hold.
   clear     Remove overrides.
 
-Marking a target as down needs --force if too few healthy targets would remain (fewer than
-the pool's min_up setting). Even with an override, DNS never returns a target whose host is
-confirmed off.
+If marking a target as down would leave fewer healthy targets than the pool's min_up setting
+requires, you must add --force. Even with an override, DNS never returns a target whose host
+is confirmed off.
 
 ` + exitHelp,
 				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n" +
@@ -117,12 +117,13 @@ the TTL, or serves a record after its TTL has expired, keeps clients on the old 
 after a failover. If the name points to a cluster's primary, the test also reports resolvers
 that still return an outdated address when the test ends.
 
---local resolves the name as applications do (with getent), including nscd and /etc/hosts.
-It also lists connections that stay open to a member other than the primary throughout the
-test. If you run the test on a former primary, the listed connections come from clients
-that have not moved to the new primary. On a client or a proxy, a listed connection is not
-always a problem, because an application may read from a replica on purpose. Run the
-command as root to see which process owns each connection.
+With --local, the command resolves the name as applications do (with getent), so nscd and
+/etc/hosts affect the result. It also lists the connections that lead to a cluster member
+other than the primary and stay open for the whole test. If you run the test on a former
+primary, the listed connections come from clients that have not moved to the new primary. On
+a client or a proxy, a listed connection is not always a problem, because an application may
+read from a replica on purpose. Run the command as root to see which process owns each
+connection.
 
 The command exits with 1 unless all tests pass.`,
 				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n" +

@@ -52,8 +52,8 @@ func (a *app) dnsKeyCommand() command {
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags: a.confirmDSChange(api.ZoneKeyRequest{DSPublished: true},
-					"how long to keep the old DNSSEC key. Use at least the TTL of the old DS record, and at least "+
-						"the longest TTL in your zone"),
+					"how long to keep the old DNSSEC key. Use the TTL of the old DS record or the longest TTL in your "+
+						"zone, whichever is longer"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
 every five minutes. Use this command if they cannot query the parent zone. The witnesses remove
@@ -107,7 +107,8 @@ witness has restarted.
 
 By default, the generated key signs all records of the zone, including the DNSKEY set.
 With --zsk, the key is a zone signing key (ZSK), which has no DS record. A zone with a ZSK
-also needs a key signing key (KSK). Set "ksk: true" on the KSK's entry in the dns.keys setting.`,
+also needs a key signing key (KSK). To mark a key as the KSK, set "ksk: true" for that key
+under dns.keys.`,
 				example: "  witnessctl dns key generate db.example.org --out db.example.org.key",
 			},
 			{

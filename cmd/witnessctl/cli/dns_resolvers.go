@@ -194,9 +194,8 @@ func testResolver(
 	case len(stale) == 0:
 		return resolverReport{Resolver: resolver, HonorsTTL: ok, Result: result}
 	case ok:
-		result = "the resolver honors the TTL, so caching is not the cause. " +
-			"Look for a local record for this name on the resolver or its upstream server. " +
-			"Such a record overrides the witnesses' record"
+		result = "the resolver honors the TTL, so caching is not the cause. Look for a local record with this name " +
+			"on the resolver or its upstream server. A local record overrides the record that the witnesses serve"
 	}
 	return resolverReport{Resolver: resolver, Result: answer.describeStale(stale) + "; " + result, Stale: stale}
 }

@@ -53,15 +53,15 @@ with the keys in the exported file itself. A forger could have replaced those ke
 command exits with 5 (not fully verified) instead of 0.
 
 The command also verifies the HTML or JSON report of an execution (one run of a recovery plan
-or drill). A report is valid if two witnesses have signed it, and the text that it displays
-matches the signed data embedded in it. The same applies to a service level report. To verify
-its CSV file too, pass that file with --csv.
+or drill). A report is valid if two witnesses have signed it and its visible text matches
+the signed data in the file. You can verify a service level report in the same way. To
+verify the CSV file of that report too, pass the file with --csv.
 
 Exit codes of this command:
   0  the whole file is verified
   1  the file or the keys cannot be read
   2  an event was changed, removed, reordered or forged
-  5  no tampering was found, but a part is missing or not verified`,
+  5  no tampering was found, but part of the data is missing or could not be verified`,
 				example: "  witnessctl audit verify history.jsonl\n" +
 					"  witnessctl audit verify history.jsonl --keys keys.json -o json",
 			},

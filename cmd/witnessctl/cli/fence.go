@@ -142,8 +142,8 @@ The outcome "unconfirmed" means that the host may be on or off. The words "not c
 mean that no fence device has executed the command, for example because the devices were
 unreachable or the request was canceled.
 
-JSON and YAML output shows "refused" for every action that was not carried out, and
-"unknown" for any other unconfirmed action.`,
+JSON and YAML output uses different values. An action that was not carried out has the
+outcome "refused". Any other unconfirmed action has the outcome "unknown".`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{
@@ -154,8 +154,8 @@ JSON and YAML output shows "refused" for every action that was not carried out, 
 				short:    "Check that the witnesses can fence a host, without powering it off",
 				long: `Run every step of a power-off except the power command. The test connects to each fence
 device, logs in, verifies the machine's identity, reads the power state, and checks the
-user's privileges. It runs on every witness in --server, because each witness has its
-own network path to the devices. Nothing is changed.
+privileges of the device's user account. The test runs on every witness in --server, because
+each witness has its own network path to the devices. Nothing is changed.
 
 The witnesses also run this test every few minutes. "fence status" shows the results.
 The exit code is 5 if the test shows that no witness would be able to power off the host.

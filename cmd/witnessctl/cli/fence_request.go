@@ -37,7 +37,7 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
 			"cluster node on whose behalf you send the request. The request is accepted only if that node is the "+
-				"primary. In a corosync cluster, the node must have the quorum device's vote instead")
+				"primary or, in a corosync cluster, has the vote of the quorum device")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within this time (default 30s)")
 		var yes bool
@@ -196,7 +196,8 @@ func addRequestFlags(c *cobra.Command, timeout time.Duration) *requestOptions {
 	o.addKeyFlag(c)
 	o.addWaitFlags(c, timeout)
 	c.Flags().StringSliceVar(&o.override, "override", nil,
-		"safety rules to override, by the IDs shown when a request is refused (recorded in the audit log)")
+		"IDs of the safety rules to override. A refused request shows these IDs. "+
+			"The override is recorded in the audit log")
 	return o
 }
 

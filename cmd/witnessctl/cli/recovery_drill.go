@@ -69,7 +69,7 @@ the drill passes.
 				args:     cobra.MaximumNArgs(1),
 				complete: names,
 				flags:    a.showDrillHistory,
-				short:    "Show drill results, trends, and what has not been tested this year",
+				short:    "Show drill results and trends, and list what has not been tested this year",
 				example:  "  witnessctl drill history\n  witnessctl drill history shop-move --year 2027",
 			},
 		},

@@ -68,9 +68,9 @@ func (a *app) executionCommand() command {
 				short:   "Pause a running recovery plan or drill for up to one hour",
 				long: executionHelp + `
 
-Running steps finish, but no new steps start. There is one exception, to avoid leaving
-clients waiting. If the execution has begun a switchover or paused client connections at a
-proxy, it first continues until clients can reach the primary again.
+Running steps finish, but no new steps start. However, if the execution has already started
+a switchover or paused client connections at a proxy, it pauses only after clients can reach
+the primary again.
 
 The execution is aborted if it has been paused for a total of one hour. It is also aborted
 if one of its clusters fails over during the pause.`,
@@ -104,7 +104,7 @@ recorded once the quorum is back.`,
 				args:    one,
 				changes: reasonCheckedLater,
 				flags:   a.failBack,
-				short:   "Move clusters back to the primaries they had before a recovery plan or drill",
+				short:   "Move clusters back to their original primaries after a recovery plan or drill",
 				long:    executionHelp + "\n\n" + runHelp,
 				example: "  witnessctl execution failback 412 --reason 'Cork has power again'",
 			},
@@ -161,7 +161,7 @@ func formatExecutionState(e *api.Execution) string {
 // execution or follows it until it ends.
 func (a *app) showExecution(c *cobra.Command) action {
 	follow := c.Flags().Bool("follow", false,
-		"print each step as it finishes, and wait until the run ends, even while a step needs approval")
+		"print each step as it finishes, until the run ends. The command keeps waiting if a step needs approval")
 	return func(ctx context.Context, args []string) error {
 		if !*follow {
 			return sendAndPrint(ctx, a, getCall(apiPath("executions", args[0]), nil), writeExecution)

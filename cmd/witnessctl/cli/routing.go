@@ -35,10 +35,11 @@ func (a *app) routingCommand() command {
 				complete: a.clusterNames,
 				run:      a.showRouting,
 				short:    "Show the service addresses, their routes and the BGP sessions of all witnesses",
-				long: `Show each service address with its primary, the route that each witness announces, and the
-latest result of its check. A service address is an IP address that follows the primary. If you
-omit CLUSTER, the output also shows the BGP sessions and the DNS anycast addresses. The state
-of a witness that does not respond is "unknown". The command also works without a quorum.`,
+				long: `A service address is an IP address that always leads to a cluster's current primary. For
+each service address, the command shows the primary, the route that each witness announces,
+and the result of the latest connection check. If you omit CLUSTER, the output also shows
+the BGP sessions and the DNS anycast addresses. The state of a witness that does not respond
+is "unknown". The command also works without a quorum.`,
 				example: "  witnessctl routing status\n  witnessctl routing status demo -o json",
 			},
 			{
@@ -46,15 +47,15 @@ of a witness that does not respond is "unknown". The command also works without 
 				args:     cobra.MaximumNArgs(1),
 				complete: a.clusterNames,
 				run:      a.checkRouting,
-				short:    "Check now that the primary answers at each service address",
-				long: `Make every witness connect to the service addresses now, and compare the server that answers
-with the primary. The check writes nothing to the database.
+				short:    "Check that each service address currently leads to the cluster's primary",
+				long: `Make every witness connect to the service addresses now, and check that the server at each
+address is the primary. The check writes nothing to the database.
 
 Exit codes:
   0   the primary was identified at every address
   1   error, such as no reachable witness or no service address
   20  the check of an address has failed on at least one witness
-  21  no check has failed, but the server at an address was not identified or not checked`,
+  21  no check has failed, but an address was not checked or its server was not identified`,
 				example: "  witnessctl routing check\n  witnessctl routing check demo",
 			},
 		},

@@ -30,7 +30,8 @@ func (a *app) serviceCommand() command {
 				run:   showPath(a, "/v1/services", writeServices),
 				short: "List the services with their status",
 				long: `Lists the business services that you may view. The status of a service is the worst
-status of its dependencies. A third party without a health check has the status unknown.`,
+status of its dependencies. A third-party dependency that has no health check has the status
+"unknown".`,
 			},
 			{
 				use:      "show NAME",

@@ -22,8 +22,8 @@ func (a *app) serviceReportCommand() command {
 every business service, and the drills and risks of the month. The report of the current
 month is marked as partial.
 
-With --format zip, you get the HTML, JSON and CSV files with the same data. To check the
-signatures offline, run ` + "`witnessctl audit verify FILE`" + `.`,
+With --format zip, the output is a ZIP archive that contains the report as HTML, JSON and
+CSV. To check the signatures offline, run ` + "`witnessctl audit verify FILE`" + `.`,
 		example: "  witnessctl service report --month 2027-03 > report.html\n" +
 			"  witnessctl service report --month 2027-03 -o json > report.json\n" +
 			"  witnessctl service report --format zip > report.zip",

@@ -26,8 +26,9 @@ func (a *app) riskCommand() command {
 		short: "Find what could stop a service or make it miss its objectives",
 		long: `Finds the risks to the business services that you may view, such as single points of
 failure, slow dependencies and untested backups. Each root cause is listed once, with a
-remedy. The risks are ranked by tier, then by the cost of downtime, and then by the number
-of services. Checks that lack data are listed under "Unknown".
+remedy. The risks are ranked by the tier of the affected services, then by the cost of
+downtime, and then by the number of affected services. Checks that could not run because
+data is missing are listed under "Unknown".
 
 To see which risks a change would add or remove, run "witnessctl apply --dry-run".`,
 		example: "  witnessctl risk\n  witnessctl risk --service checkout -o json\n  witnessctl risk history",

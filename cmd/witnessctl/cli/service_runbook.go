@@ -19,11 +19,11 @@ func (a *app) serviceRunbookCommand() command {
 		flags:    a.writeServiceRunbook,
 		short:    "Print the runbook of a service as Markdown or HTML",
 		long: `Generates the runbook of a service from the current configuration. The runbook contains the
-contacts, the objectives, a diagram, the automatic behavior, the manual steps with their
-commands, the rollback and the last drill. It also lists what has changed since its last
-sign-off.
+contacts, the objectives, a diagram and the last drill. It describes what Quorate does
+automatically, the manual steps with their commands, and how to roll back. It also lists
+what has changed since the runbook was last signed off.
 
-Markdown that is printed to a terminal omits the diagram. With -o json or -o yaml, the
+The diagram is omitted if you print Markdown to a terminal. With -o json or -o yaml, the
 command prints the runbook as structured data. See docs/guides/service-runbooks.md.`,
 		example: `  witnessctl service runbook checkout
   witnessctl service runbook checkout --format html > checkout.html

@@ -23,14 +23,14 @@ func (a *app) whatIfCommand() command {
 	return command{
 		use:   "whatif",
 		flags: a.showWhatIf,
-		short: "Predict what the loss of a site, host or other component would do",
+		short: "Predict the impact of losing a site, host or other component",
 		long: `Shows which services and clusters would stop or fail over, in which order they would
 recover, how much data they would lose, and whether they would meet their RTO and RPO.
 The witnesses simulate the failure with their real failover rules. Nothing is changed.
 
 Write each component as KIND:NAME. KIND is site, host, feed, uplink, hypervisor, witness,
 cluster, service or third-party. A feed is a power feed, and an uplink is a network link.
-A host that loses its uplinks keeps running.`,
+The simulation assumes that a host keeps running when it loses its uplinks.`,
 		example: "  witnessctl whatif --lose site:dublin\n  witnessctl whatif --lose feed:dublin-a --lose witness:w3",
 	}
 }

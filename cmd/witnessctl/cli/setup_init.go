@@ -63,8 +63,8 @@ To prepare all witnesses at once, give --witness once for each of them. The comm
 writes one directory per witness. Copy each directory to /etc/quorate on its machine.
 
 The command writes the CA's private key to a file. When the first witness becomes the Raft
-leader, it encrypts the key, stores it in the data that the witnesses replicate, and deletes
-the file. Use --ca-key-out to keep a copy of the key, so that you can recover if all
+leader, it stores an encrypted copy of the key in the witnesses' replicated data, and
+deletes the file. Use --ca-key-out to keep a copy of the key, so that you can recover if all
 witnesses are lost.`,
 		example: `  witnessctl init --name w1 --address 10.0.1.11 --site north
   witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --dir out`,
@@ -84,12 +84,13 @@ func (a *app) initCluster(c *cobra.Command) action {
 	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
 
 	f.StringArrayVar(&o.witnesses, "witness", nil,
-		"witness to prepare a directory for, as NAME=ADDRESS[=SITE] (repeatable)")
+		"prepare a configuration directory for this witness, given as NAME=ADDRESS[=SITE] (repeatable)")
 	f.StringVar(&o.clientDir, "client", "",
 		"directory for the admin certificate (default: ~/.config/quorate, or DIR/client with --witness)")
 	f.StringVar(&o.caKeyOut, "ca-key-out", "", "file to write a copy of the CA key to (store it offline)")
 	f.StringVar(&o.caKeyIn, "ca-key", "",
-		"key file of an existing CA, saved earlier with --ca-key-out (to rebuild after all witnesses are lost)")
+		"key file of an existing CA, saved earlier with --ca-key-out. Use it to rebuild the witness cluster after "+
+			"losing all witnesses")
 	f.StringSliceVar(&o.permitted, "permit", nil,
 		"DNS domains and IP ranges for which the CA may issue certificates "+
 			"(default: the domains of the given addresses, and all IP addresses)")
@@ -342,7 +343,8 @@ func (o *initOptions) writeNextSteps(w io.Writer, report *initReport) {
 		return
 	}
 	fmt.Fprintln(w,
-		"Copy each directory to /etc/quorate on its machine, delete the local copy, and start witnessd there:")
+		"Copy each directory to /etc/quorate on its machine, and delete the local copy. "+
+			"Then start witnessd on each machine:")
 	fmt.Fprintln(w)
 	for _, n := range report.Witnesses {
 		fmt.Fprintf(w, "  %s → %s (%s)\n", n.Dir, n.Name, n.Address)

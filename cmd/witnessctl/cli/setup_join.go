@@ -110,8 +110,8 @@ func (j *joinReport) writeNextSteps(out io.Writer) {
 	}
 	if j.Client != "" {
 		fmt.Fprintf(out, "witnessctl on this machine authenticates as the witness (%s). "+
-			"That allows read access, and removing this witness.\n"+
-			"For other changes, use your own certificate or token.\n", j.Client)
+			"This identity has read access, and can remove this witness from the witness cluster.\nFor other changes, "+
+			"use your own certificate or token.\n", j.Client)
 	}
 }
 

@@ -26,21 +26,22 @@ func (a *app) statusCommand() command {
 		long: `The first line shows the worst health status among the witnesses and the clusters:
 ` + healthStatusHelp + `
 
-The output then lists the witnesses and any problems that need an operator. For each of
-the ten least protected clusters, it forecasts whether failover would be automatic, how
-long it would take, and how much data would be lost. The forecast covers three scenarios:
-the primary's host fails, that host and its BMC fail together, or the primary's site fails.
+The output then lists the witnesses and any problems that need an operator. For the ten
+clusters with the worst protection, the output forecasts whether a failover would be
+automatic, how long the failover would take, and how much data would be lost. The forecast
+covers three scenarios: the primary's host fails, that host and its BMC fail together, or
+the primary's site fails.
 
 With --watch, the command shows a live overview until you press q or Ctrl-C. The overview
 lists required actions, running operations, clusters, and the latest events. If the
 output is not a terminal, the overview is printed after each change. If a witness fails
 or loses its quorum, the command connects to another witness and keeps watching.
 
-With --exit-code, the exit code reports the worst health status. It is 0 for "protected",
-"partial" and "unfenced", 10 for "unprotected", 11 for "switchover", 12 for "suspect", 13
-for "failover" and 14 for "down". The flag --strict works like --exit-code, but returns 15
-for "partial" and "unfenced". Without these flags, the exit code is 0 whenever a witness
-responds.`,
+With --exit-code, the exit code reports the worst health status. The code is 0 for
+"protected", "partial" and "unfenced", 10 for "unprotected", 11 for "switchover", 12 for
+"suspect", 13 for "failover" and 14 for "down". The flag --strict works like --exit-code,
+but returns 15 for "partial" and "unfenced". Without these flags, the exit code is 0
+whenever a witness responds.`,
 		example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code\n" +
 			"  witnessctl status --watch\n  witnessctl status --watch --name shop --status down,failover",
 	}

@@ -69,10 +69,10 @@ Run this on another machine every few months, to be sure that you can restore.`,
 					{
 						use:   "create --out FILE",
 						flags: a.createBackupKey,
-						short: "Create a key for encrypting backups, and print the settings that enable it",
+						short: "Create a key for encrypting backups, and print the configuration for using it",
 						long: `Creates a key pair in the age format. Backups cannot be decrypted without the private
-key file, so store it in two safe places away from the witnesses. Add the public key to
-backup.recipients, which can list several keys.`,
+key file, so store it in two safe places away from the witnesses. Add the public key to the
+setting backup.recipients, which can list several keys.`,
 						example: "  witnessctl backup key create --out backup.key",
 					},
 				},
@@ -237,9 +237,8 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 				"It contains %s, %s, %s, %s and %s. All secrets can be decrypted.\n", out.StateHash,
 				clusters, hosts, storedKeys, events, secrets)
 			if !out.Trusted {
-				fmt.Fprintln(w, "The origin of the backup was not verified. Anyone who has the public key that "+
-					"encrypts backups could have created this file.\n"+
-					"To verify that a witness signed the backup, "+
+				fmt.Fprintln(w, "The origin of the backup was not verified. Anyone who knows the public backup key "+
+					"could have created this file.\nTo verify that a witness signed the backup, "+
 					"save the output of `witnessctl audit keys -o json` and pass that file to --keys.")
 			}
 		})

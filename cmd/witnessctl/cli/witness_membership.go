@@ -46,10 +46,10 @@ Each NAME gets its own token. With -o json, each token is printed as a separate 
 			},
 			{
 				use: "check", run: a.checkPlacement, short: "Check whether a single failure could break the quorum",
-				long: `Looks for single points of failure that several witnesses share. The check uses the
-configured site, uplink, hypervisor, power_feed and depends_on of each witness, and the
-measured round-trip times. Risks that would break the quorum are marked with "!!", and
-cause the command to exit with 2.`,
+				long: `Looks for single points of failure that several witnesses share. The check uses the measured
+round-trip times and these settings of each witness: site, uplink, hypervisor, power_feed
+and depends_on. Risks that would break the quorum are marked with "!!", and cause the
+command to exit with 2.`,
 			},
 			{
 				use:     "add NAME PEER-ADDRESS",
@@ -62,8 +62,7 @@ once it has copied the Raft log. You can safely repeat the command while the log
 copied.
 
 While another witness is down, the new witness may be added as a non-voter instead. This
-happens if the witnesses would otherwise need the vote of the new, untested witness to keep
-their quorum.
+happens if making it a voter would make the quorum depend on the new, untested witness.
 
 A witness that has lost its disk must join under a new name, so that it cannot vote
 twice in the same election.`,
@@ -80,9 +79,10 @@ twice in the same election.`,
 witness, and makes it a voter once it has copied the Raft log. The command then removes
 the old witness. The new witness needs a name that has never been used.
 
-The order differs in two cases. If the old witness is down, it is removed before the new
-witness becomes a voter. This keeps the quorum from depending on the new witness. If both
-witnesses have the same address, the old witness is removed before the new one is added.
+The steps run in a different order in two cases. If the old witness is down, it is removed
+before the new witness becomes a voter. This keeps the quorum from depending on the new
+witness. If both witnesses have the same address, the old witness is removed before the new
+one is added.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
@@ -106,10 +106,11 @@ witnessd.yaml, the other witnesses learn it automatically.`,
 				flags:   a.changeMembership(removeWitnessCall),
 				short:   "Remove a witness permanently",
 				long: `Removes a witness from the witness cluster. If that witness is the Raft leader, it first
-hands over the leadership. Its name can never be used again.
+hands over the leadership. The name of a removed witness can never be used again.
 
-The removal is refused if it would break the quorum. It is also refused if the remaining
-witnesses could not tolerate a failure, unless you add --override witness.spare.`,
+The removal is refused if it would break the quorum. It is also refused if one more witness
+failure after the removal would break the quorum. To accept that risk, add --override
+witness.spare.`,
 				example: "  witnessctl witness remove w3 --reason 'moved to another site'",
 			},
 			{
@@ -125,7 +126,7 @@ witnesses could not tolerate a failure, unless you add --override witness.spare.
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags:   a.changeMembership(setVoteCall(false)),
-				short:   "Make a witness a non-voter, which keeps its data but does not count for quorum",
+				short:   "Make a witness a non-voter (it keeps its data but does not count toward quorum)",
 				example: "  witnessctl witness demote w4 --reason 'unreliable network link'",
 			},
 			{
@@ -152,8 +153,8 @@ func (a *app) changeMembership(
 	return func(c *cobra.Command) action {
 		var request api.MembershipRequest
 		c.Flags().StringSliceVar(&request.Override, "override", nil,
-			"safety rules to override, by the IDs shown when a change is refused (rules that protect the quorum "+
-				"cannot be overridden)")
+			"IDs of the safety rules to override. A refused change shows these IDs. "+
+				"Rules that protect the quorum cannot be overridden")
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false,
 			"show the steps and their effect on the quorum without changing anything")
 		return func(ctx context.Context, args []string) error {

@@ -77,7 +77,7 @@ func (a *app) upgradeAll(c *cobra.Command) action {
 	u := &rollingUpgrade{app: a, pollInterval: upgradePollInterval}
 	c.Flags().StringVar(&file, "image", "", "signed update file, as built by 'make image'")
 	c.Flags().DurationVar(&u.witnessTimeout, "timeout", 40*time.Minute,
-		"time limit for upgrading one witness. Allow enough time for the appliance to try the new version three times")
+		"time limit for upgrading one witness. Allow enough time for three attempts to boot the new version")
 	c.Flags().DurationVar(&u.retryTimeout, "wait", 5*time.Minute,
 		"maximum time to wait until it is safe to restart the next witness (without losing the quorum)")
 	_ = c.MarkFlagRequired("image")
@@ -152,9 +152,9 @@ func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
 			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. "+
-				"It may not have rejoined the quorum with version %s, or another witness may be unhealthy. "+
-				"The remaining witnesses were not upgraded. "+
-				"Check `witnessctl status` and the witness's console, and then run the command again",
+				"That witness may not have rejoined the quorum with version %s, or another witness may be unhealthy. "+
+				"The remaining witnesses were not upgraded. Check `witnessctl status` and the witness's console, "+
+				"and then run the command again",
 				u.witnessTimeout, name, u.version)
 		}
 	}

@@ -21,10 +21,9 @@ func newDoctorCommand() *cobra.Command {
 		Long: `Check the configuration, disk, ports and clock of this witness, and its connections to
 the other witnesses. Problems are listed with their fixes, the most severe first.
 
-The witness does not need to be running. If you run the command as root, it uses the
-permissions of the owner of the data directory. The exit code is 1 if a check fails,
-and 0 if there is only advice.
-"witnessctl doctor" also runs these checks.`,
+The witness does not need to be running. If you run the command as root, the checks run with
+the permissions of the user who owns the data directory. The exit code is 1 if a check
+fails, and 0 if there is only advice. "witnessctl doctor" also runs these checks.`,
 		Example: "  witnessd doctor --config /etc/quorate/witnessd.yaml\n  witnessd doctor -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -64,8 +64,8 @@ they reject the original witness and any other copy of it.`,
 			"  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
 	}
 	operatorName := c.Flags().String("by", "", "name of the operator, for the audit log (default: the current user)")
-	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not noticed that it was moved. "+
-		"The confirmation takes effect at the witness's next start")
+	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not detected that it runs on a "+
+		"different machine. The confirmation takes effect at the witness's next start")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		operator := *operatorName
 		if operator == "" {
@@ -89,8 +89,8 @@ func newSkipEntryCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "skip-entry --index INDEX --term TERM",
 		Short: "Skip a Raft log entry that crashes every witness",
-		Long: `Run skip-entry on every witness, with the index and the term from the crash message.
-Then start the witness, unless a service manager such as systemd restarts it.
+		Long: `Run skip-entry on every witness, with the Raft index and term from the crash message. Then
+start the witness, unless a service manager such as systemd restarts it.
 
 On a witness that has not crashed, add --force. That witness then exits. It does not vote or
 serve clients until the entry is skipped or you run skip-entry --cancel.
@@ -104,8 +104,8 @@ ensures that no client has seen a result of the entry.`,
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"names of permanently lost witnesses, so that the entry is skipped without their agreement. This is safe "+
-			"only if they always ran the same Quorate version as the other witnesses")
+		"names of permanently lost witnesses. The Raft log entry is then skipped without their agreement. "+
+			"This is safe only if the lost witnesses always ran the same Quorate version as the other witnesses")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command (possible only until the witnesses have agreed to skip the entry)")
 	force := c.Flags().Bool("force", false,

@@ -27,11 +27,12 @@ Use this command only if all witnesses are lost. The old witnesses must never ru
 The new witness cluster rejects them, but a quorum of old witnesses could still serve
 clients and cause split-brain.
 
-After the restore, the witnesses recognize no primary for a database cluster until its
-primary reconnects. Pending requests are discarded.
+After the restore, the witnesses treat each database cluster as having no primary until that
+cluster's primary reconnects. Pending requests are discarded.
 
-Make sure that this machine's clock is correct. Counters that must never go backward are
-set from the current time: epochs (promotion numbers), etcd revisions and DNS serials.`,
+Make sure that this machine's clock is correct. The restore uses the current time to set the
+counters that must never decrease. These counters are epochs (promotion numbers), etcd
+revisions and DNS serials.`,
 		Example: "  witnessd restore --config /etc/quorate/witnessd.yaml --backup quorate-20261217T050000Z.backup " +
 			"--key backup.key",
 		Args: cobra.NoArgs,
@@ -59,7 +60,8 @@ set from the current time: epochs (promotion numbers), etcd revisions and DNS se
 	c.Flags().StringVar(&backupPath, "backup", "", "path of the backup file")
 	c.Flags().StringVar(&keyPath, "key", "", "path of the file with the private key that decrypts the backup")
 	c.Flags().StringVar(&witnessKeysPath, "keys", "",
-		"file with trusted witness keys (from \"witnessctl audit keys -o json\") to verify the backup")
+		"file with the witnesses' public keys, used to verify the backup (create it with \"witnessctl "+
+			"audit keys -o json\")")
 	c.Flags().StringVar(&operatorName, "by", "", "name of the operator, for the audit log")
 	return c
 }
@@ -76,13 +78,12 @@ func newRecoverCommand() *cobra.Command {
 		Short: "Continue with a single witness after the quorum is permanently lost",
 		Long: `Turn this witness into a single-witness cluster. Stop the witness first.
 
-You must list every other witness as lost, and those witnesses must never run again.
-If they returned, they could form a quorum of the old witness cluster and cause
-split-brain.
+You must list all other witnesses with --i-have-lost, and you must never start them again.
+If they returned, they could form a quorum of the old witness cluster and cause split-brain.
 
-Changes that only this witness has stored take effect, even if the other witnesses never
-confirmed them. After the recovery, the witness recognizes no primary for a database cluster
-until its primary reconnects.`,
+All changes stored on this witness take effect, including changes that the other witnesses
+never confirmed. After the recovery, the witness treats each database cluster as having no
+primary until that cluster's primary reconnects.`,
 		Example: "  witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost w2,w3",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -126,7 +127,7 @@ until its primary reconnects.`,
 // that time.
 func addClockFlag(c *cobra.Command) *string {
 	return c.Flags().String("clock", "",
-		"current time, such as 2026-12-24T18:00:00Z, if the clock of this machine is wrong")
+		"current time, such as 2026-12-24T18:00:00Z. Use this flag if the clock of this machine is wrong")
 }
 
 // parseClockFlag returns the RFC 3339 time in the value of --clock, or the current time if the

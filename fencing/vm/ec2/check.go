@@ -22,7 +22,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready := fencing.Readiness{Reading: d.readingOf(instance), Placement: placementOf(instance)}
 	if stateOf(instance) == types.InstanceStateNameTerminated {
 		ready.AddWarning("%s is terminated. Fencing will fail when EC2 stops listing the instance. "+
-			"Set `instance_id` to its replacement, or remove the host", d.config.InstanceID)
+			"Set `instance_id` to the ID of the replacement instance, or remove the host from the "+
+			"configuration", d.config.InstanceID)
 		return ready, nil
 	}
 	d.warnAboutRestarts(&ready, instance)
@@ -73,8 +74,8 @@ func (d *Device) checkNotSuspended(instance *types.Instance) error {
 	switch stopReasonOf(instance) {
 	case reasonHibernated:
 		return newPermanentError("%s is hibernated, so Quorate can neither fence it nor boot it. "+
-			"A start would resume the old database process. Terminate the instance, or block its network "+
-			"access and then start and stop it", d.config.InstanceID)
+			"Starting the instance would resume the old database process. Either terminate the instance, or block "+
+			"its network access, start it and stop it again", d.config.InstanceID)
 	case reasonSpotInterruption:
 		return newPermanentError("%s is an interrupted Spot Instance, so Quorate can neither fence it nor boot it. "+
 			"EC2 can restart it at any time. Wait for the restart, or terminate the instance", d.config.InstanceID)
@@ -89,7 +90,7 @@ func (d *Device) checkAutoScaling(instance *types.Instance) error {
 	if group == "" {
 		return nil
 	}
-	return newPermanentError("%s cannot be fenced, because its Auto Scaling group would terminate it. "+
+	return newPermanentError("%s cannot be fenced, because its Auto Scaling group would then terminate it. "+
 		"Detach the instance from the group %q", d.config.InstanceID, group)
 }
 
@@ -115,7 +116,8 @@ func (d *Device) checkInstanceStore(ctx context.Context, instance *types.Instanc
 	}
 	if *output.InstanceTypes[0].InstanceStorageSupported {
 		return newPermanentError("%s cannot be fenced, because a stop would erase its instance store. "+
-			"The type %s has local disks. If they hold no data that you need, set `allow_instance_store_loss`",
+			"The instance type %s has local disks. If you do not need the data on these disks, set "+
+			"`allow_instance_store_loss`",
 			d.config.InstanceID, instance.InstanceType)
 	}
 	return nil

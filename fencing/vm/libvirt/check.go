@@ -91,8 +91,8 @@ func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
 	readiness.Unverified = append(readiness.Unverified, fmt.Sprintf(
 		"the privileges to stop and start the VM were not verified, so fencing may be denied. "+
 			"libvirt checks them only when it executes a command. If the hypervisors restrict libvirt with polkit, "+
-			"allow the actions org.libvirt.api.domain.stop, start and hibernate for the VM %s on each of them. "+
-			"Then test a real power-off with `witnessctl cluster test-fencing`", d.vmName))
+			"allow the actions `stop`, `start` and `hibernate` (org.libvirt.api.domain.*) for the VM %s on every "+
+			"hypervisor. Then test a real power-off with `witnessctl cluster test-fencing`", d.vmName))
 }
 
 // findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,
@@ -177,11 +177,12 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 		if status.isActive() && !details[i].persistent {
 			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. "+
 				"Quorate could not start it there again, and may be unable to confirm an interrupted power-off. "+
-				"Define %s on %s, and migrate it with `--persistent`", name, h.Label)
+				"Make %s persistent on %s with `virsh define`, and use `--persistent` whenever you migrate "+
+				"it", name, h.Label)
 		}
 	}
 	if len(runningOn) > 1 {
-		readiness.AddWarning("the VM is running on several hypervisors (%s), and fencing would stop all of them. "+
-			"If one is a copy, give it a new UUID", strings.Join(runningOn, ", "))
+		readiness.AddWarning("the VM is running on several hypervisors (%s), and fencing would stop it on all of "+
+			"them. If one of these VMs is a copy, give the copy a new UUID", strings.Join(runningOn, ", "))
 	}
 }

@@ -49,7 +49,7 @@ func (d *Device) connect(ctx context.Context, h *hypervisor) error {
 		h.disconnect()
 	}
 	if hasCode(err, golibvirt.ErrAuthFailed, golibvirt.ErrAuthCancelled, golibvirt.ErrAuthUnavailable) {
-		return newPermanentError("libvirt rejected the login. Allow the account the polkit action "+
+		return newPermanentError("libvirt rejected the login. Grant the account permission for the polkit action "+
 			"org.libvirt.unix.manage. SASL is not supported.\n%w", err)
 	}
 	return err

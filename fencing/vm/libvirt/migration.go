@@ -57,8 +57,8 @@ func (d *Device) checkMigration(ctx context.Context, s survey) error {
 	}
 	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. "+
 		"It has migrated away from %s, and no listed hypervisor is known to have received it. "+
-		"Add its hypervisor to `url`. If the VM is not running anywhere, start it with `virsh start %s`, "+
-		"or run `witnessctl fence confirm-off`", d.hypervisors[source].Label, d.vmName)
+		"Add the hypervisor that now runs the VM to `url`. If the VM is not running anywhere, start it with "+
+		"`virsh start %s`, or run `witnessctl fence confirm-off`", d.hypervisors[source].Label, d.vmName)
 }
 
 // wasLastSeenOnTarget reports whether a device check has last found the VM on a listed hypervisor

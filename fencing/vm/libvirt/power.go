@@ -62,7 +62,7 @@ func (d *Device) stopOn(ctx context.Context, h *hypervisor) (changed bool, err e
 	}
 
 	ctx, cancel = context.WithTimeoutCause(ctx, vm.LibvirtDestroyLimit, fmt.Errorf(
-		"the VM did not stop within %v, so its storage may be blocked", vm.LibvirtDestroyLimit))
+		"the VM did not stop within %v, possibly because I/O to its storage is blocked", vm.LibvirtDestroyLimit))
 	defer cancel()
 	err = h.sendCommand(ctx, func() (err error) {
 		if changed, err = h.destroyDomain(domain); err != nil {

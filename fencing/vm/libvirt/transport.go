@@ -30,7 +30,7 @@ func (d *Device) dialHost(ctx context.Context, host vm.LibvirtHost) (net.Conn, e
 		return d.Dial(ctx, "tcp", host.Address)
 	}
 	if err := fencing.ResolveAndCheckAddress(ctx, "localhost"); err != nil {
-		return nil, newPermanentError("a socket on the witness is not allowed as a fence device. " +
+		return nil, newPermanentError("fencing through a local libvirt socket on the witness is not allowed. " +
 			"To allow it, set `fencing: {allow_local: true}` in witnessd.yaml")
 	}
 	return d.Dial(ctx, "unix", host.Socket)
@@ -140,8 +140,8 @@ func openTLSStream(conn net.Conn, config *vm.LibvirtConfig, host vm.LibvirtHost)
 	// as it also does when it stops, so that failure is not permanent.
 	var verdict [1]byte
 	if _, err := io.ReadFull(stream, verdict[:]); err != nil || verdict[0] != 1 {
-		return nil, errors.New("libvirt did not accept the client certificate. Check that its CA has signed " +
-			"`client_cert`, and that `tls_allowed_dn_list` in libvirtd.conf allows the certificate")
+		return nil, errors.New("libvirt did not accept the client certificate. Check that `client_cert` is signed by " +
+			"a CA that libvirt trusts, and that `tls_allowed_dn_list` in libvirtd.conf allows the certificate")
 	}
 	return stream, nil
 }

@@ -42,7 +42,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	// While HA is disarmed, the status reports no HA resource, but the list of guests still does.
 	if haState := d.location.HAState; o.status.isHAResource() || (haState != "" && haState != "ignored") {
 		ready.AddWarning("VM %d is an HA resource, so Proxmox VE restarts it on another node if its node fails. "+
-			"Fencing can also take 30 s. Run `ha-manager remove vm:%[1]d`", vmid)
+			"In addition, fencing an HA resource can take 30 s. To remove the VM from HA, "+
+			"run `ha-manager remove vm:%[1]d`", vmid)
 	}
 	if config.textOf("onboot") == "1" {
 		ready.AddWarning("VM %d starts whenever its node boots, even if it was fenced. "+
@@ -154,8 +155,8 @@ func (d *Device) checkBackupJobs(ctx context.Context, ready *fencing.Readiness) 
 		if isUncertain(job) {
 			condition = ", if the VM is in the pool " + job.Pool
 		}
-		ready.AddWarning("VM %d cannot be fenced while it is being backed up. The job %s (schedule %q) locks it%s. "+
-			"Exclude the VM from the job, and back up the database instead",
+		ready.AddWarning("VM %d cannot be fenced while it is being backed up. The backup job %s (schedule %q) locks "+
+			"the VM%s. Exclude the VM from the job, and back up the database instead",
 			guest.VMID, job.ID, job.Schedule, condition)
 	}
 	return nil

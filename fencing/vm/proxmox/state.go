@@ -173,21 +173,21 @@ func (o observation) checkStoppable(vmid int) error {
 		return hibernationError(vmid)
 	case o.status.Lock != "":
 		// The stop task would fail, and that would leave an HA resource in the state "error".
-		return fmt.Errorf("VM %d cannot be fenced while it is locked (%s). Wait for the operation, or cancel it. "+
-			"If no task is running, run `qm unlock %[1]d`", vmid, o.status.Lock)
+		return fmt.Errorf("VM %d cannot be fenced while it is locked (%s). Wait for the task that holds the lock, or "+
+			"cancel that task. If no task is running, run `qm unlock %[1]d`", vmid, o.status.Lock)
 	case o.wasKilled:
 		// More stop tasks would push the evidence out of the node's task list.
 		return fmt.Errorf("VM %d may still be writing to its disk. Proxmox VE sent SIGKILL to QEMU, but does not "+
-			"check that it exits. Verify on the node that the process is gone, "+
+			"check that the process exits. Verify on the node that the process is gone, "+
 			"and then run `witnessctl fence confirm-off`", vmid)
 	case o.status.HA.State == "error":
-		return fmt.Errorf("VM %d cannot be fenced because its HA resource is in the state error. "+
+		return fmt.Errorf("VM %d cannot be fenced because its HA resource is in the state `error`. "+
 			"To clear the error and stop the VM, run `ha-manager set vm:%[1]d --state disabled`", vmid)
 	}
 	return nil
 }
 
 func hibernationError(vmid int) error {
-	return fmt.Errorf("VM %d is hibernated, so it is not off and a start would resume its memory. To discard "+
-		"the memory, run `qm unlock %[1]d` and `qm set %[1]d --delete vmstate`", vmid)
+	return fmt.Errorf("VM %d is hibernated, so it is not off and would resume from its saved memory when started. To "+
+		"discard the saved memory, run `qm unlock %[1]d` and `qm set %[1]d --delete vmstate`", vmid)
 }

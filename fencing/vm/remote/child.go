@@ -121,7 +121,7 @@ func (c *child) readResponses(path string, output io.Reader) error {
 	var hello greeting
 	if json.Unmarshal(lines.Bytes(), &hello) != nil || hello.Protocol != protocolVersion {
 		return fmt.Errorf("%w: VMs cannot be fenced, because %s has an incompatible version (%.40q). "+
-			"Replace %s with the version that belongs to witnessd. If you have just upgraded, restart witnessd",
+			"Replace %s with the version that matches witnessd. If you have just upgraded, restart witnessd",
 			fencing.ErrPermanent, ProgramName, hello.Release, path)
 	}
 	timer.Stop()

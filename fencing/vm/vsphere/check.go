@@ -187,7 +187,7 @@ func (c *readinessCheck) checkHA(ctx context.Context) error {
 	restarts, err := c.session.wouldHARestart(ctx, c.vm)
 	if restarts {
 		c.result.AddWarning("vSphere HA restarts the VM if its host fails, even after a replica has been promoted. " +
-			"Add a VM override with the restart priority Disabled, " +
+			"Add a VM override that sets the restart priority to Disabled, " +
 			"or make sure that the database does not start as a primary at boot")
 	}
 	return err

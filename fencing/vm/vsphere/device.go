@@ -106,7 +106,8 @@ func (d *Device) On(ctx context.Context) error {
 	if err := d.switchPower(ctx, current.ref, poweredOff); err != nil && !errors.Is(err, fencing.ErrAlreadyInState) {
 		return err
 	}
-	return errors.New("the VM is not powered on yet. It was suspended, so its saved memory was discarded first")
+	return errors.New("the VM is not powered on yet. The VM was suspended, so Quorate first had to discard its saved " +
+		"memory")
 }
 
 // prepareCommand returns the status of a VM to which a command can be sent.

@@ -20,7 +20,7 @@ var (
 	errFreeLicense = errors.New("the VM cannot be fenced, because the license of its ESXi host refuses API commands. " +
 		"Assign a license that includes the vSphere API")
 	errMethodDisabled = errors.New("vCenter has disabled the power command for this VM. " +
-		"A backup or replication product can do that. Wait for its job to end, or remove its lock from the VM")
+		"A backup or replication job may have locked the VM. Wait for the job to end, or remove the lock")
 )
 
 // reportedFault is a fault that the server reports for a task or for a single property.

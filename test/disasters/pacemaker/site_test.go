@@ -163,7 +163,7 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 		t.Error("status advises to power off a node that is unreachable")
 	}
 	events := d.witnesses.Ctl(t, "events")
-	must.Contain(t, events, "so SBD must have reset it")
+	must.Contain(t, events, "conclude that SBD has reset it")
 	if strings.Contains(events, "power-off of n1 was confirmed") {
 		t.Errorf("a power-off was recorded:\n%s", events)
 	}

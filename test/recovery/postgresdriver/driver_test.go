@@ -119,7 +119,7 @@ func TestDivergedTimelines(t *testing.T) {
 		s.runScript("pg_ctl -w -t 120 stop; rm -r data; pg_basebackup -N -c fast -D data -h " + pg2.dir)
 		s.startAsStandbyOf(pg2)
 	}
-	g.expectVerify("rejoin", "", "all replicas follow pg2. Each has the same timeline history")
+	g.expectVerify("rejoin", "", "all replicas follow pg2. Each replica has the same timeline history")
 }
 
 // TestRowCountsAndChecksums switches over and back, and checks that each switchover has its own

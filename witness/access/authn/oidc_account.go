@@ -171,7 +171,8 @@ func (p *Provider) callerForAccount(account oidcAccount, s *witness.State) (acce
 
 // newUnknownAccountError explains why an account with a valid ID token has no access.
 func newUnknownAccountError(account oidcAccount, s *witness.State) error {
-	text := fmt.Sprintf("%s is not the login of any Quorate user, and none of the user's groups has a role", account)
+	text := fmt.Sprintf("%s is not the login of any Quorate user, and none of the account's SSO groups has a "+
+		"role", account)
 	if s.PrincipalByLogin(account.Name) != nil {
 		text = fmt.Sprintf("the login %s is linked to another account at the identity provider", account)
 	}

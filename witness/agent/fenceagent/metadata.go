@@ -109,7 +109,7 @@ var allActions = []action{
 	{"off", "", "power the node off and confirm that it is off"},
 	{"reboot", "", "power the node off, confirm that it is off, and power it on"},
 	{"status", "", "exit with 2 if the node is confirmed off, and with 0 otherwise"},
-	{"list", "", "list the nodes that can be fenced, as name,alias"},
+	{"list", "", "list the nodes that can be fenced, in the format NAME,ALIAS"},
 	{"list-status", "", "list the nodes with their power state: on, off or unknown"},
 	{"monitor", "", "check that the witnesses have a quorum and a way to fence every node"},
 	{"metadata", "", "print the agent's metadata as XML"},

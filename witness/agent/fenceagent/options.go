@@ -140,8 +140,8 @@ func (o *options) validate() error {
 		add("unknown action %q. Use one of: %s", o.action, strings.Join(actionNames(), ", "))
 	}
 	if len(o.urls) == 0 {
-		add("url is missing. Set it to the URLs of the witnesses, " +
-			"such as url=http://10.0.1.11:8080,http://10.0.2.11:8080")
+		add("the option url is missing. Set it to the URLs of the witnesses, such as " +
+			"url=http://10.0.1.11:8080,http://10.0.2.11:8080")
 	}
 	for _, u := range o.urls {
 		if !isHTTPURL(u) {
@@ -149,7 +149,7 @@ func (o *options) validate() error {
 		}
 	}
 	if o.plug == "" && slices.Contains(nodeActions, o.action) {
-		add("plug is missing. The action %s requires the name of a node in the option `plug`", o.action)
+		add("the option plug is missing. The action %s requires it. Set `plug` to the name of the node", o.action)
 	}
 	if (o.certFile == "") != (o.keyFile == "") {
 		add("cert_file and key_file must be set together")

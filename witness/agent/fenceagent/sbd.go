@@ -205,8 +205,8 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 					"the node could boot and start its resources again. Choose another policy",
 			)
 		case p.Name == "maintenance-mode" && enabled:
-			return errors.New("maintenance-mode is on. In this mode, " +
-				"stopping Pacemaker and SBD leaves the resources running, with no watchdog to reset the node")
+			return errors.New("maintenance-mode is on. If Pacemaker and SBD are stopped in this mode, the resources " +
+				"keep running, and no watchdog can reset the node")
 		case (p.Name == "stonith-enabled" || p.Name == "fencing-enabled") && !enabled:
 			return errors.New(p.Name + " is off, so Pacemaker does not wait for fencing")
 		}

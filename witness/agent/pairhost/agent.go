@@ -77,8 +77,8 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	}
 	if _, err := os.Lstat(agentConfigPath); err == nil || agentService.isRunning() {
 		p.Problemf("The agent is already configured in %s. Adopting this pair would restart the agent, which would "+
-			"move every primary on this host to another host. Add the pair to that file manually. If the file "+
-			"is not in use, remove it instead.", agentConfigPath)
+			"move every primary on this host to another host. If the agent is in use, add the pair to its "+
+			"configuration file manually. If the agent is not in use, remove that file.", agentConfigPath)
 	}
 	config := agentConfig{
 		Witnesses: request.Witnesses,

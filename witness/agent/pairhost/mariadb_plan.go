@@ -166,8 +166,8 @@ func (s *mariadbServer) planPrimary(p *plan) {
 func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string) {
 	link := s.links[0]
 	if name := link["Connection_name"]; name != "" {
-		p.Problemf("The replica uses the named connection '%s'. Replace it with the default connection: run "+
-			"STOP SLAVE '%[1]s' and RESET SLAVE '%[1]s' ALL, and then CHANGE MASTER without a name.", name)
+		p.Problemf("The replica uses the named connection '%s'. To replace it with the default connection, run STOP "+
+			"SLAVE '%[1]s' and RESET SLAVE '%[1]s' ALL. Then run CHANGE MASTER without a connection name.", name)
 	} else if _, err := s.readLinkPassword(); err != nil {
 		p.Problemf("Cannot read the current replication password. The adoption must save this password for a "+
 			"rollback. Cause: %s.", err)
@@ -304,8 +304,8 @@ func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 		user := account["User"]
 		if user == replicationUser {
 			p.Problemf("The account %s already exists. The adoption creates its own replication account with that "+
-				"name. Drop the existing account. Run SET sql_log_bin = 0 first in the same session, so that the "+
-				"change is not replicated.", user)
+				"name. Run SET sql_log_bin = 0 so that your change is not replicated, and then drop the existing "+
+				"account in the same session.", user)
 		}
 		for prefix, product := range managerAccounts {
 			if strings.HasPrefix(strings.ToLower(user), prefix) {

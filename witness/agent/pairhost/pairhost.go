@@ -285,7 +285,7 @@ func (h *host) buildPlan(ctx context.Context, e engine, u *unit) (*plan, error) 
 	}
 	if u.isEnabled {
 		p.addChange(func(ctx context.Context) error { return systemctl(ctx, "disable", u.name) },
-			"Disable the start of %s at boot. The agent will start the server instead.", u.name)
+			"Disable %s so that it does not start at boot. The agent will start the server instead.", u.name)
 	}
 	warnOfOtherManagers(p)
 	return p, planAgent(ctx, h.request, u, p)

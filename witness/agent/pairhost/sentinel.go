@@ -103,10 +103,10 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])
 		if err != nil {
-			f.Problemf("The Sentinel at %s cannot be queried. It must be told to stop managing this pair, or it "+
-				"could start a failover. If it is stopped, start it. If it requires a password, use "+
-				"`--sentinel-login default`. If it no longer exists, run SENTINEL RESET %s on the other "+
-				"Sentinels. The error is: %s", found[i].Address, found[i].Name, err)
+			f.Problemf("The Sentinel at %s cannot be queried. The adoption must remove this pair from that Sentinel, "+
+				"which could otherwise start a failover. If the Sentinel is stopped, start it. If it requires a "+
+				"password, use `--sentinel-login default`. If it no longer exists, run SENTINEL RESET %s on the "+
+				"other Sentinels. The error is: %s", found[i].Address, found[i].Name, err)
 		}
 		for _, address := range peers {
 			found = addSentinel(found, address, found[i].Name)
@@ -189,9 +189,9 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	p.sentinelNames = slices.Compact(names)
 	name := strings.Join(p.sentinelNames, " and ")
 	p.addChange(nil, "Remove %s from the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients that ask Sentinel for the address of %s will no longer get it from these Sentinels. "+
-		"First set `sentinel.listen` on the witnesses, and add the witnesses to the Sentinel addresses of those "+
-		"clients (docs/guides/client-routing.md).", name)
+	p.Warnf("Clients that ask Sentinel for the address of %s will no longer get it from these Sentinels. The "+
+		"witnesses can answer these queries instead. Before you continue, set `sentinel.listen` on the witnesses, "+
+		"and add the witnesses to each client's list of Sentinels (docs/guides/client-routing.md).", name)
 	return nil
 }
 

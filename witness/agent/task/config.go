@@ -97,8 +97,8 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 	}
 	for _, name := range textutil.SortedKeys(c.Confirm) {
 		if c.Commands[name] == nil {
-			errs = append(errs, fmt.Sprintf("confirm: %q is not listed in commands. "+
-				"Each `confirm` entry checks the command of the same name", name))
+			errs = append(errs, fmt.Sprintf("confirm: %q is not listed in `commands`. Each name under `confirm` must "+
+				"match the name of the command whose effect it checks", name))
 		}
 		if argv := c.Confirm[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
 			errs = append(errs, "confirm: "+name+" requires the absolute path of a program, followed by its arguments")

@@ -70,7 +70,8 @@ func (c *Config) checkSettings(leaseMembers map[string]string) (problems []strin
 		problems = append(problems,
 			"member: the setting is missing. Set it to this host's member name from the Quorate configuration")
 	} else if isLease && c.Member != leaseMember {
-		problems = append(problems, fmt.Sprintf("member: must be %q, as for %s in `leases`", leaseMember, c.Cluster))
+		problems = append(problems, fmt.Sprintf("member: must be %q, which is this host's member name for %s in "+
+			"`leases`", leaseMember, c.Cluster))
 	}
 	if len(c.Interface) > maxInterfaceName || strings.ContainsAny(c.Interface, "/: \t") {
 		problems = append(problems,
@@ -81,7 +82,8 @@ func (c *Config) checkSettings(leaseMembers map[string]string) (problems []strin
 	}
 	if isLease {
 		problems = append(problems,
-			"patroni: "+c.Cluster+" is listed in `leases`, so it is not a Patroni cluster. Remove this section")
+			"patroni: "+c.Cluster+" is listed in `leases`, so it is not a Patroni cluster. Remove the `patroni` "+
+				"section")
 	}
 	if !isBaseURL(c.Patroni.URL) {
 		problems = append(problems, "patroni: url: must be the URL of this host's Patroni, without a path or a "+
@@ -116,7 +118,8 @@ func (c *Config) checkAddresses(seen map[netip.Addr]bool) (problems []string) {
 			problems = append(problems,
 				"addresses: "+text+" is a reserved address. Choose an unused address in the hosts' subnet")
 		case seen[ip]:
-			problems = append(problems, "addresses: "+text+" is listed twice. Each address can follow only one cluster")
+			problems = append(problems, "addresses: "+text+" is listed twice. Each virtual IP can belong to only one "+
+				"cluster")
 		}
 		seen[ip] = true
 	}

@@ -123,8 +123,8 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 		if err != nil {
 			s.answeredAt = 0 // The lease must be known before a restarted Patroni responds again.
 			s.patroniProblem = newProblem("the virtual IP would be removed if the witnesses became unreachable. "+
-				"The agent cannot query Patroni's REST API. Check that Patroni is running, and check `patroni` in "+
-				"agent.yaml", err)
+				"Without them, the agent relies on Patroni, but it cannot query Patroni's REST API. Check that "+
+				"Patroni is running, and check `patroni` in agent.yaml", err)
 			return
 		}
 		s.patroniProblem = Problem{}
@@ -222,8 +222,8 @@ func (t patroniTimeouts) findProblem() Problem {
 	if ttl >= least {
 		return Problem{}
 	}
-	return Problem{Message: fmt.Sprintf("two hosts can have the virtual IP if the primary's host hangs. "+
-		"Patroni's lease is too short. Raise Patroni's `ttl` from %g to at least %g", ttl, least)}
+	return Problem{Message: fmt.Sprintf("two hosts could have the virtual IP at once if the primary's host hangs. "+
+		"The cause is that Patroni's lease is too short. Raise Patroni's `ttl` from %g to at least %g", ttl, least)}
 }
 
 // watchWitness follows the cluster on one witness with long polls, until a request fails.

@@ -78,9 +78,9 @@ func (b *clusterBody) findMismatch(config Config, kind string) Problem {
 		fix := "Add the cluster to `leases` in agent.yaml"
 		switch b.Cluster.Kind {
 		case "patroni":
-			fix = "Add a `patroni` section to its entry in `virtual_ips`"
+			fix = "Add a `patroni` section to the cluster's entry under `virtual_ips` in agent.yaml"
 		case "corosync":
-			fix = "Remove the `patroni` section from its entry in `virtual_ips`"
+			fix = "Remove the `patroni` section from the cluster's entry under `virtual_ips` in agent.yaml"
 		}
 		return Problem{Message: impact + config.Cluster + " is a " + b.Cluster.Kind + " cluster. " + fix}
 	}

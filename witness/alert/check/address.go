@@ -61,7 +61,8 @@ func (c *Checker) CheckAddress(
 	ownAddress, err := p.findOwnAddress(ctx)
 	if err != nil {
 		return newAddressResult(api.AddressUnknown, err,
-			"the check was skipped, because the witness cannot reach the primary %s even at its host's address", member)
+			"the check was skipped, because the witness cannot reach the primary %s directly at its host's IP "+
+				"address", member)
 	}
 	if err := p.tryConnect(ctx, address.String()); err != nil {
 		return p.describeConnectFailure(err)
@@ -180,10 +181,11 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 				"Redis requires a password. Add an entry with `driver: redis`, `cluster: %s` and a password "+
 				"to `endpoints` (see docs/guides/measuring.md)", p.port, p.cluster.Name)
 	}
-	fix := "To identify it, configure an endpoint or a health check with the database's credentials"
+	fix := "To let the witness identify the server, configure an endpoint or a health check with the database's " +
+		"credentials"
 	if p.cluster.Traits().PatroniAPI {
-		fix = "To identify it, make Patroni's REST API listen on this address, " +
-			"or configure a PostgreSQL endpoint or health check"
+		fix = "To let the witness identify the server, make Patroni's REST API listen on this address, or configure " +
+			"a PostgreSQL endpoint or health check"
 	}
 	return newAddressResult(api.AddressNotVerified, lastErr,
 		"port %s accepts connections, but the server could not be identified. %s", p.port, fix)

@@ -67,8 +67,9 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 			want = c.Resolver.Addresses(name)
 		}
 		if len(want) == 0 {
-			return fmt.Errorf("the DNS check has no expected address for %s. Quorate's DNS server has no address for "+
-				"that name. Correct the name, or set `expect` in the check's settings to the expected addresses",
+			return fmt.Errorf("the DNS check has no expected address for %s. By default, the check expects the "+
+				"addresses from Quorate's DNS server, which has none for that name. Correct the name, or set "+
+				"`expect` in the check's settings to the expected addresses",
 				strings.TrimSuffix(name, "."))
 		}
 		if len(resolvers) == 0 {

@@ -50,7 +50,7 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		for _, w := range s.DynamicRecordsByKey(name) {
 			if text := w.QuotaWarning().String(); text != "" {
 				remedy := api.Remedy{
-					Text: "delete obsolete records through the client that uses this DNS update key. Alternatively, " +
+					Text: "delete obsolete records by using the client that has this DNS update key. Alternatively, " +
 						"move permanent records into the Quorate configuration. To see the records, run:",
 					Command: "witnessctl dns show " + name,
 				}

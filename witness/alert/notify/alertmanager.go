@@ -54,13 +54,14 @@ func openAlertmanagers(o *receiverBuilder) (out []target) {
 	}
 	urls := splitList(addresses)
 	if len(urls) == 0 || len(urls) > maxInstances {
-		o.Add("url: must list every Alertmanager instance (at most %d), such as http://am1:9093, http://am2:9093",
+		o.Add("url: this setting must list every Alertmanager instance (at most %d), such as http://am1:9093, "+
+			"http://am2:9093",
 			maxInstances)
 	}
 	for _, text := range urls {
 		u := o.parseURL("url", text)
 		if strings.Contains(u.Path, "/api/v") {
-			o.Add("url: must not include the API path (/api/v2). Use the base URL, such as http://am1:9093")
+			o.Add("url: the URL must not include the API path (/api/v2). Use the base URL, such as http://am1:9093")
 		}
 		out = append(out, &alertmanager{
 			client:         &o.client,

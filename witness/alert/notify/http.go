@@ -112,7 +112,7 @@ func openPagerDuty(o *receiverBuilder) []target {
 	p, address := &pagerDuty{}, "https://events.pagerduty.com/v2/enqueue"
 	o.parseSettings(options.Fields{"url": &address, "token": &p.routingKey})
 	if len(p.routingKey) != 32 && !entry.IsSealed(p.routingKey) {
-		o.Add("token: must be the 32-character integration key for the PagerDuty Events API v2")
+		o.Add("token: the token must be the 32-character integration key for the PagerDuty Events API v2")
 	}
 	p.httpTarget = o.newHTTPTarget(o.parseURL("url", address), func(m *message) (out []webhook.Request) {
 		// A new stage in the last slot reuses the key of the stage that it replaced. That key must
@@ -192,8 +192,8 @@ func openChat(format func(*message) jsonObject) func(*receiverBuilder) []target 
 	return func(o *receiverBuilder) []target {
 		var address string
 		o.parseSettings(options.Fields{"secret": &address, "url": func(string) error {
-			return errors.New("put the webhook URL in the `secret` setting instead, which is stored encrypted. " +
-				"The URL must stay secret, because anyone who knows it can post messages")
+			return errors.New("put the webhook URL in the `secret` setting instead, because that setting is stored " +
+				"encrypted. The URL must stay secret, because anyone who knows it can post messages")
 		}})
 		u := o.parseURL("secret", address)
 		return []target{
@@ -279,11 +279,12 @@ func openNtfy(o *receiverBuilder) []target {
 	u := o.parseURL(setting, cmp.Or(secret, address))
 	topic := strings.Trim(u.Path, "/")
 	if u.Host != "" && !ntfyTopic().MatchString(topic) {
-		o.Add("%s: must end with a topic of up to 64 letters, digits, - and _, such as https://ntfy.example.org/ops",
+		o.Add("%s: the URL must end with a topic of up to 64 letters, digits, '-' and '_', as in "+
+			"https://ntfy.example.org/ops",
 			setting)
 	}
 	if address != "" && secret != "" {
-		o.Add("set either url or secret, not both. " +
+		o.Add("set either `url` or `secret`, not both. " +
 			"Each contains the URL of the ntfy topic, but `secret` is stored encrypted")
 	}
 	u.Path = "/" // The server accepts JSON only at its root path.

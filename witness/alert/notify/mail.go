@@ -47,22 +47,23 @@ func openMail(o *receiverBuilder) []target {
 	})
 	var err error
 	if s.server, err = url.Parse(address); err != nil || !isMailServer(s.server) {
-		o.Add("url: must be smtp://HOST:PORT for STARTTLS or smtps://HOST:PORT for implicit TLS, without credentials")
+		o.Add("url: the URL must be smtp://HOST:PORT for STARTTLS or smtps://HOST:PORT for implicit TLS, without " +
+			"credentials")
 	}
 	if s.from, err = mail.ParseAddress(from); err != nil {
-		o.Add("from: must be an email address, such as quorate@example.org or Quorate <quorate@example.org>")
+		o.Add("from: the sender must be an email address, such as quorate@example.org or Quorate <quorate@example.org>")
 	}
 	if s.to, err = mail.ParseAddressList(to); err != nil || len(s.to) == 0 {
-		o.Add("to: must be a comma-separated list of email addresses")
+		o.Add("to: the recipients must be a comma-separated list of email addresses")
 	}
 	if s.ehlo != "" && !ehloName().MatchString(s.ehlo) {
-		o.Add("ehlo: must be a host name such as witness.example.org, or an address such as [192.0.2.1]")
+		o.Add("ehlo: the EHLO name must be a host name such as witness.example.org, or an address such as [192.0.2.1]")
 	}
 	if (o.client.User == "") != (o.client.Password == "") {
-		o.Add("set both user and password, or neither")
+		o.Add("set both `user` and `password`, or neither")
 	}
 	if s.cleartext && (o.client.User != "" || strings.HasPrefix(address, "smtps:")) {
-		o.Add("plaintext: turns TLS off, so it cannot be combined with smtps:// or with a password")
+		o.Add("plaintext: this setting turns TLS off, so it cannot be combined with smtps:// or with a password")
 	}
 	return []target{s}
 }

@@ -84,7 +84,8 @@ func (o *receiverBuilder) parseSettingsWithLogin(fields options.Fields) {
 	fields["password"] = &c.Password
 	o.parseSettings(fields)
 	if (c.User == "") != (c.Password == "") || c.User != "" && c.Token != "" {
-		o.Add("set either token, or both user and password. If the receiver needs no authentication, set none of them")
+		o.Add("set either `token`, or both `user` and `password`. If the receiver needs no authentication, set none " +
+			"of them")
 	}
 }
 

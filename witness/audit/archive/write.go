@@ -80,8 +80,8 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 			before, ok := state.HashBefore(seq)
 			if !ok {
 				return nil, false, errors.New(
-					"cannot start a new audit archive. A new archive must be linked to the hash of the last audit " +
-						"event before it, and this witness no longer has that hash",
+					"cannot start a new audit archive. Its hash chain must continue from the preceding audit event, " +
+						"but this witness no longer has the hash of that event",
 				)
 			}
 			next.header = &Header{

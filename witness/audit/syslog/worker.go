@@ -226,7 +226,7 @@ func (w *worker) awaitDelivery(ctx context.Context, conn *syslog.Conn) error {
 			return err
 		case unacknowledged > 0 && time.Now().After(deadline):
 			return fmt.Errorf("the audit collector has stopped reading from the connection. "+
-				"It has not acknowledged %d bytes after %s",
+				"%d bytes are still unacknowledged after %s",
 				unacknowledged, writeTimeout)
 		case unacknowledged > 0:
 			acknowledgedAt = time.Time{}

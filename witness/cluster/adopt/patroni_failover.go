@@ -125,7 +125,7 @@ func (c *dynamicConfig) configWarnings() []string {
 			"Run `patronictl -c /etc/patroni/config.yml edit-config -s ttl=%d`", least))
 	}
 	if isTurnedOff(c.FailsafeMode) {
-		notes = append(notes, "failsafe_mode is off, so the primary stops if it loses all witnesses. "+
+		notes = append(notes, "failsafe_mode is off, so the primary stops if it loses contact with all witnesses. "+
 			"Run `patronictl -c /etc/patroni/config.yml edit-config -s failsafe_mode=true`")
 	}
 	if isTurnedOff(c.PostgreSQL.UsePgRewind) {

@@ -182,7 +182,7 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected but keeps the vote. "+
 				"With the algorithm %s and wait_for_all, a vote never expires. "+
-				"The node may still be running, so it must be confirmed off first. "+
+				"The node may still be running, so it must be confirmed off before the vote can move. "+
 				"Run `witnessctl fence off %s`. "+
 				"If wait_for_all is off in corosync.conf, set `wait_for_all: no` in Quorate instead",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
@@ -211,7 +211,7 @@ func evaluateProactiveFencing(eval *cluster.Evaluator) {
 		return
 	case cluster.FencingOnRequest:
 		eval.AddFinding("fence.policy", health.No, "fencing=on-request",
-			"a node of "+c.Name+" is fenced only when the partition that has the quorum device's vote requests it")
+			"a node of "+c.Name+" is fenced only at the request of the partition that has the quorum device's vote")
 		return
 	}
 	eval.AddFinding("fence.policy", health.Yes, "fencing=proactive",
@@ -262,9 +262,9 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
-		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. "+
-			"Node %[1]s is disconnected, but may still count the quorum device's vote until its host is off. "+
-			"The quorum device then gives its vote to %[3]s",
+		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. Node %[1]s is "+
+			"disconnected, but may still count the quorum device's vote. Once the host is off, the quorum device "+
+			"gives its vote to %[3]s",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)
@@ -431,8 +431,8 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 	text := fmt.Sprintf("%s does not have the quorum device's vote in cluster %s", member, c.Name)
 	switch {
 	case isProtected && hasVote:
-		text = fmt.Sprintf("powering off %[1]s could cause an outage. That node is in the active partition of %[3]s "+
-			"(%[2]s), which has the quorum device's vote",
+		text = fmt.Sprintf("powering off %[1]s could cause an outage. That node is in the active partition of "+
+			"cluster %[3]s. This partition (%[2]s) has the quorum device's vote",
 			member, c.Primary, c.Name)
 	case isProtected:
 		text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. "+

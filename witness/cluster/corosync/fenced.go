@@ -203,8 +203,8 @@ func evaluateSelfFencing(eval *cluster.Evaluator) {
 			eval.AddFinding(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
 				member.Name+" has lost quorum, and the witnesses are waiting for SBD to reset it")
 		default:
-			why := fmt.Sprintf("%s is considered self-fenced. "+
-				"It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",
+			why := fmt.Sprintf("%s is considered self-fenced. It has had no quorum for %s, so the witnesses conclude "+
+				"that SBD has reset it (no power-off was confirmed)",
 				member.Name, textutil.FormatAge(node.SBD.Status.SelfFencingTime()))
 			eval.AddFinding(ruleSelfFenced, health.Yes, "", why)
 			eval.Propose(ruleSelfFenced, why, cluster.PlannedAction{

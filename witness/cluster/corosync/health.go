@@ -201,7 +201,7 @@ func DescribeNoVote(s *cluster.Registry, c *cluster.Cluster) string {
 	for i := range c.Spec.Members {
 		if m := &c.Spec.Members[i]; isRunningOutsideCluster(s, c, m) {
 			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. "+
-				"If it was fenced, its resources may be running on two nodes",
+				"If Pacemaker considers the node fenced, its resources may be running on two nodes",
 				m.Name)
 		}
 	}
@@ -229,9 +229,9 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			}
 		case isRunningOutsideCluster(builder.State, builder.Cluster, spec):
 			builder.AddIneligible(spec, "has left the cluster, but its host is still reachable")
-			builder.AddStep(fmt.Sprintf("if %s was only restarted, start Pacemaker there. "+
-				"If it was fenced but kept running, a virtual IP or a database may be "+
-				"active on two nodes. Stop those resources there, or power the host off:", spec.Name), "",
+			builder.AddStep(fmt.Sprintf("if %s was only restarted, start Pacemaker there. If the node was reported "+
+				"as fenced but kept running, a virtual IP or a database may be active on two nodes. In that case, "+
+				"stop those resources on this node, or power the host off:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
 			builder.AddIneligible(spec, "is not connected")
@@ -242,7 +242,7 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	if disconnectedHost != "" {
 		builder.AddStep("if corosync-qdevice stops again, check every node for `two_node: 1`, "+
 			"which disables the quorum device. "+
-			"Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To check, run:",
+			"Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To look for the line, run:",
 			disconnectedHost, "grep two_node /etc/corosync/corosync.conf")
 	}
 }

@@ -88,13 +88,13 @@ const (
 // DataLoss describes the acknowledged writes that would be lost.
 type DataLoss struct {
 	Kind string `json:"kind" enum:"none,possible,unknown" doc:"whether the failure would lose committed writes. 'possible' means that it could, because replication is asynchronous"`
-	Text string `json:"text" doc:"the expected data loss in words"`
+	Text string `json:"text" doc:"a text description of the expected data loss"`
 	// The remaining fields are set only for LossPossible.
 	Seconds *float64 `json:"seconds,omitempty" doc:"how many seconds of recent writes would probably be lost; present only if the replication lag is measured"`
 	Lag     *int64   `json:"lag,omitempty" doc:"the current replication lag. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 	// IsolatedSeconds is included in Seconds and in MaxSeconds.
-	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"the maximum number of seconds for which a primary that is cut off from the network would keep accepting writes. Those writes would be lost in the failover"`
-	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the worst-case data loss, in seconds of writes. It follows from how far a replica may lag and still be promoted, and is absent if there is no such limit"`
+	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"the longest time, in seconds, for which the primary would keep accepting writes after being cut off from the network. Those writes would be lost in the failover"`
+	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the worst-case data loss, in seconds of writes. The value is derived from the maximum lag that is allowed for a promotion. The field is absent if there is no such maximum"`
 }
 
 // These are the values of [DataLoss.Kind], from best to worst.

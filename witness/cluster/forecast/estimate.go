@@ -57,7 +57,7 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 	}
 	if backlog := t.model.applyLag(t); backlog > 0 {
 		took += backlog
-		from += ", and includes applying the replica's backlog of changes"
+		from += ", and includes the time that the replica needs to apply its backlog of changes"
 		f.addFinding("forecast.apply-lag", "lag="+textutil.FormatAge(backlog),
 			"the replica must apply its backlog first. "+
 				"The forecast assumes that this takes as long as the replica's current apply lag")

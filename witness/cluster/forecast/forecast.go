@@ -46,7 +46,7 @@ type Forecast struct {
 	Findings  []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
 	NextSteps []api.Remedy  `json:"next_steps" doc:"the steps that would improve the outcome"`
 
-	Scenarios []Scenario `json:"scenarios" doc:"one forecast for each of three scenarios: the primary's host fails (host), the host and its BMC fail (host-and-bmc), or the whole site fails (site). The fields outside this list describe only the host scenario"`
+	Scenarios []Scenario `json:"scenarios" doc:"one forecast for each of three scenarios: the primary's host fails (host), the host and its BMC fail (host-and-bmc), or the whole site fails (site). The other fields of the forecast describe only the 'host' scenario"`
 	Warnings  []string   `json:"warnings,omitempty" doc:"additional risks, for example that all synchronous standbys are at the primary's site"`
 
 	lossText string // lossText is the expected data loss as text.
@@ -116,8 +116,8 @@ func forecastScenario(
 	case c.Traits().SinglePrimary:
 		t = runTrial(v, c, scenario, c.Primary)
 	case len(votingNodes(c)) == 0:
-		f.Summary = "If a node failed now, the other nodes would need quorum without the quorum device's vote. " +
-			"Status: " +
+		f.Summary = "If a node failed now, the other nodes would have to reach quorum without the quorum device's " +
+			"vote. Status: " +
 			current.Reason + "."
 	case current.Cause == health.CauseNoVote || current.Cause == health.CauseNoCandidate:
 		// The corosync nodes count the votes and run the service themselves, so a trial of the
@@ -218,7 +218,7 @@ func (t *trial) describeBlocker() string {
 // describeUnconfirmedFencing explains a failover that is blocked because the failed host may still
 // be running.
 func (t *trial) describeUnconfirmedFencing() string {
-	return "no witness could fence " + t.host + ", and nothing else would guarantee that it has stopped"
+	return "no witness could fence " + t.host + ", and no other safeguard would guarantee that the host has stopped"
 }
 
 // describeIneligibleMembers returns text to append to a sentence, which lists why each surviving

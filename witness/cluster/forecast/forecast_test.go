@@ -111,7 +111,7 @@ func TestSummaries(t *testing.T) {
 		"An unknown amount of data would be lost": newDemo(t, nil, putReplica(2, 0, "")),
 
 		"no automatic failover. Reason: no witness could fence h1, " +
-			"and nothing else would guarantee that it has stopped.": newDemo(t,
+			"and no other safeguard would guarantee that the host has stopped.": newDemo(t,
 			nil, deviceBroken),
 		"no automatic failover. Reason: no replica of demo can take over from pg1": newDemo(t, nil,
 			putReplica(2, 3000, `"nofailover":true`)),

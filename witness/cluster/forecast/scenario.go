@@ -32,7 +32,7 @@ type Scenario struct {
 	MeasuredFailovers int          `json:"measured,omitempty"`
 	Loss              *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
 	Lag               *int64       `json:"lag,omitempty" doc:"the expected data loss. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
-	LossText          string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
+	LossText          string       `json:"loss_text,omitempty" doc:"a text description of the expected data loss"`
 	NextSteps         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
 }
 

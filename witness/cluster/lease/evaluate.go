@@ -41,7 +41,8 @@ func (k Kind) Evaluate(eval *cluster.Evaluator) {
 	switch {
 	case c.PendingFence != nil:
 		eval.AddFinding("lease.alive", health.No, fmt.Sprintf("primary=%s epoch=%d", c.Primary, c.Epoch),
-			"primary "+c.Primary+" has lost its lease. No replica is promoted until it is confirmed to have stopped")
+			"primary "+c.Primary+" has lost its lease. No replica is promoted until that primary is confirmed to "+
+				"have stopped")
 		evaluateDeadLease(eval)
 	case c.Primary != "":
 		eval.AddFinding("lease.alive", health.Yes,
@@ -102,7 +103,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false,
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
 				" may still be running. " +
-				"It did not have the self-fencing (such as a watchdog) that " + c.Name + " requires"})
+				"It was running without the self-fencing (such as a watchdog) that cluster " + c.Name + " requires"})
 		recordBlockingRule(eval)
 	}
 }

@@ -245,12 +245,11 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes for as long as its replicas "+
-			"allow it. The failover waits until replica %s reports that it no longer allows this",
+		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes as long as its replicas give "+
+			"it permission. The failover waits until replica %s reports that it has stopped giving this permission",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
-		e.Reason += ". The failover waits for an additional time, " +
-			"because the primary may have kept running in failsafe mode"
+		e.Reason += ". The failover waits longer than usual, because the primary may have kept running in failsafe mode"
 	}
 }
 

@@ -76,7 +76,7 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 	if !s.UsesFastFailover(c.Spec) {
 		eval.Conclude("fast.policy",
 			"%s appears to be down. Fast failover is not enabled. "+
-				"If `fast_failover` were `on`, it would be fenced now and %s would fail over", name,
+				"If `fast_failover` were `on`, the host would be fenced now and %s would fail over", name,
 			c.Name)
 		// DryRunEntry is set once this is in the Raft log, so that it is recorded only once.
 		if c.DryRunEntry == 0 {
@@ -85,7 +85,8 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 		return
 	}
 	eval.Conclude("fast.agree",
-		"%[1]s is being fenced for a fast failover of %[3]s. A majority of the witnesses cannot reach it, and %[2]s",
+		"%[1]s is being fenced for a fast failover of %[3]s. A majority of the witnesses cannot reach the host, and "+
+			"%[2]s",
 		name, second, c.Name)
 	eval.Propose("fast.agree", eval.Verdict.Summary,
 		cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: name, Member: c.Primary, RevokeLease: true})
@@ -174,7 +175,7 @@ func ruleCandidateReachable(v cluster.View, c *cluster.Cluster) (bool, health.Fi
 	return false, health.Finding{
 		Rule:    "candidate.connected",
 		Verdict: health.No,
-		Text: "no replica of " + c.Name + " has been reliably reachable either. " +
-			"The problem may be in the network of the witnesses, and not on the primary",
+		Text: "no replica of " + c.Name + " has been reliably reachable either, so the problem may be the witnesses' " +
+			"own network and not the primary",
 	}
 }

@@ -120,10 +120,10 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 		"the host was turned away": {why: "may still be healthy", events: with(func(env *testEnv) {
 			env.reportDown("a", host.SignalRejected, "w2")
 		})},
-		"the standby is unreachable too": {why: "network of the witnesses", events: with(func(env *testEnv) {
+		"the standby is unreachable too": {why: "witnesses' own network", events: with(func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 		})},
-		"the standby was never reachable": {why: "network of the witnesses", events: func(env *testEnv) {
+		"the standby was never reachable": {why: "witnesses' own network", events: func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 			env.advanceTime(time.Minute)
 			silent(env)

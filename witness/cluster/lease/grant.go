@@ -169,9 +169,10 @@ func isTrustedSelfFencing(method api.SelfFencingMethod, spec *cluster.ClusterSpe
 // its cluster.
 func untrustedSelfFencingError(c *cluster.Cluster, reported api.SelfFencingMethod) error {
 	if reported == "" {
-		return fmt.Errorf("it has no self-fencing, which %s requires. Configure a watchdog for its agent", c.Name)
+		return fmt.Errorf("it has no self-fencing, but cluster %s requires self-fencing. Configure a watchdog for "+
+			"its agent", c.Name)
 	}
-	return fmt.Errorf("it has only software self-fencing, and %s requires a hardware watchdog. "+
+	return fmt.Errorf("it has only software self-fencing, but cluster %s requires a hardware watchdog. "+
 		"Configure a watchdog for its agent, or set `self_fencing: software`", c.Name)
 }
 

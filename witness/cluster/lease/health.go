@@ -187,8 +187,8 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		// reported or is confirmed off.
 		case isRestored(c) && StateOf(c).Replica(spec.Name).Session == 0 && !isConfirmedOff(s, c, spec.Host):
 			builder.AddIneligible(spec, "has not reported since the witnesses were restored from a backup")
-			builder.AddStep("start the agent of "+spec.Name+". Or, if you have verified that its host is off and "+
-				"that its data is not newer:",
+			builder.AddStep("start the agent of "+spec.Name+". Or, "+
+				"if you have verified that its host is off and that it has no newer data than the other members, run:",
 				"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			stuck = false // Accepting data loss would not override this rule.
 		case spec.Name == c.Primary || builder.AddStepsIfHostOff(spec):

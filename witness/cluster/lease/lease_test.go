@@ -35,7 +35,7 @@ func TestNoPromotionBeforeFencingIsConfirmed(t *testing.T) {
 	// This session never held the lease, so its release has no effect.
 	env.MustApply(env.newRelease("job/a", ready))
 	env.runDecisions(cluster.OutcomeUnknown)
-	env.expectAcquire("job/b", ready, "not confirmed to have stopped yet")
+	env.expectAcquire("job/b", ready, "not yet confirmed that it has stopped")
 	env.expectPrimary("job", "a", "fence confirm-off a")
 	env.advanceTime(time.Minute)
 	env.runDecisions(cluster.OutcomeConfirmed)
@@ -77,7 +77,7 @@ func TestNoPowerOffWithoutACandidate(t *testing.T) {
 	env.expireAndFence("job/a")
 	env.expectPrimary("job", "a", "it may also be down or cut off, because it has not renewed its lease on time")
 	env.expireSessions("job/b")
-	env.expectAcquire("job/b", ready, "not confirmed to have stopped yet")
+	env.expectAcquire("job/b", ready, "not yet confirmed that it has stopped")
 	env.runDecisions(cluster.OutcomeConfirmed)
 	env.expectPrimary("job", "a", "to report that it has stopped")
 	env.advanceTime(ttl)
@@ -120,7 +120,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 	env.expireSessions("job/a")
 	env.advanceTime(time.Hour)
 	env.runDecisions("")
-	env.expectPrimary("job", "a", "did not have the self-fencing (such as a watchdog) that job requires")
+	env.expectPrimary("job", "a", "without the self-fencing (such as a watchdog) that cluster job requires")
 }
 
 func TestSoftwareSelfFencingIsAnAssumption(t *testing.T) {
@@ -140,7 +140,7 @@ func TestSoftwareSelfFencingIsAnAssumption(t *testing.T) {
 		env.advanceTime(time.Minute)
 		env.runDecisions(cluster.OutcomeUnknown)
 		if accepted == "" {
-			env.expectAcquire("job/b", ready, "not confirmed to have stopped yet")
+			env.expectAcquire("job/b", ready, "not yet confirmed that it has stopped")
 			continue
 		}
 		if release := env.State().Cluster("job").LastRelease; release == nil ||

@@ -154,7 +154,7 @@ func (m *MemberUpdate) instructStandby(
 		}
 	case c.PendingFence != nil:
 		response.Action = api.LeaseActionWait
-		response.Reason = fmt.Sprintf("primary %s has lost its lease, but is not confirmed to have stopped yet",
+		response.Reason = fmt.Sprintf("primary %s has lost its lease, but it is not yet confirmed that it has stopped",
 			c.Primary)
 	case s.CurrentPrimary(c) == "":
 		response.Action = api.LeaseActionWait

@@ -13,7 +13,7 @@ var _ cluster.BootChecker = Kind{}
 func (Kind) CheckStartsReadOnly(c *cluster.Cluster, _ string) error {
 	if c.Settings.Pause {
 		return fmt.Errorf("%s is paused. The host might start as a second primary, "+
-			"and Patroni does not demote a primary while the cluster is paused", c.Name)
+			"because Patroni does not demote a primary while the cluster is paused", c.Name)
 	}
 	return nil
 }

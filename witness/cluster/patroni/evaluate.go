@@ -99,7 +99,7 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 	advice := ineligible
 	if len(eligible) > 0 {
 		advice = "Patroni could promote " + strings.Join(eligible, " or ") +
-			", but has not done so. To find out why, check the Patroni log there"
+			", but has not done so. To find out why, check the Patroni log on the eligible replicas"
 	}
 	eval.Conclude("race.won", "%s has had no primary since %s lost that role. Details: %s. %s",
 		c.Name, c.LastPrimary, c.LastRelease.Describe(),
@@ -131,8 +131,8 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 			"fast failover requires two independent signals that the primary is down. "+
 				"First, its host must be unreachable from a majority of the witnesses. "+
 				"Second, its lease renewal must be overdue. "+
-				"If the host is unreachable from all witnesses, Patroni's lost connections to them also count as the "+
-				"second signal")
+				"If no witness can reach the host, the loss of Patroni's connections to the witnesses also counts as "+
+				"the second signal")
 		eval.Conclude("fast.agree",
 			"no failover is needed. Primary %s of %s has a valid lease. "+
 				"A failover before the lease expires would require two independent signals that the primary is down",
@@ -219,7 +219,7 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 	case options.canPowerOff:
 		eval.Conclude("fast.policy",
 			"%s appears to be down. Fast failover is not enabled. "+
-				"If `fast_failover` were `on`, it would be fenced now and %s would fail over",
+				"If `fast_failover` were `on`, the host would be fenced now and %s would fail over",
 			c.PrimaryHost,
 			c.Name)
 	case options.synchronous:
@@ -333,7 +333,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 	eval.AddFinding("lease.alive", health.No,
 		fmt.Sprintf("primary=%s epoch=%d cause=%s", c.Primary, c.Epoch, pending.Cause),
 		fmt.Sprintf("primary %s has lost its lease. "+
-			"No replica is promoted until it is known that %[1]s can no longer commit writes",
+			"No replica is promoted until the witnesses know that %[1]s can no longer commit writes",
 			c.Primary))
 	readyEvidence := eval.ExplainEvidence()
 	if pending.Action != "" {

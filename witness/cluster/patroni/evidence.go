@@ -45,7 +45,8 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 		status.Reason = "in maintenance mode, the primary keeps running without its lease"
 	default:
 		status.Available = true
-		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires, which is not verified",
+		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires, "+
+			"but the witnesses do not verify this",
 			c.Primary)
 		if c.PendingFence != nil {
 			status.ReadyAt = timedEvidenceAt(s, c, 0)

@@ -50,7 +50,7 @@ func addUnblockSteps(builder *cluster.RemediationBuilder, rule string) {
 			"", "witnessctl fence test "+hostName)
 	case "fence.rate":
 		builder.AddStep(fmt.Sprintf("%s was fenced repeatedly. "+
-			"Find the cause, and then override the limit to power it off:", hostName), "",
+			"Find the cause. Then power the host off by overriding the fencing rate limit:", hostName), "",
 			"witnessctl fence off "+hostName+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.RuleHeard:
 		builder.AddStep("find and stop whatever is overloading the witnesses. "+

@@ -68,7 +68,8 @@ func findPrimary(c *cluster.Cluster, reports map[string]*api.PostgresReport) (st
 	case reports[c.Primary] == nil:
 		return "", fmt.Errorf("no agent has recently reported the slots of the primary %s", c.Primary)
 	case !slices.Contains(writable, c.Primary):
-		return "", fmt.Errorf("%s should be the primary, but its agent last reported it as a standby", c.Primary)
+		return "", fmt.Errorf("the witnesses consider %s the primary, "+
+			"but its agent last reported it as a standby", c.Primary)
 	}
 	return c.Primary, nil
 }

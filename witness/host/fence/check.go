@@ -203,9 +203,9 @@ func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []
 // even if the settings are wrong and the host is still running.
 func describeStoppedVM(device *host.Device) string {
 	if device.Driver == "libvirt" {
-		return "the VM runs on no listed hypervisor. If it is running on another hypervisor, fencing would " +
-			"not stop it. In that case, add that hypervisor to `url`"
+		return "the VM is not running on any hypervisor listed in `url`. If it is running on another hypervisor, " +
+			"fencing would not stop it. In that case, add that hypervisor to `url`"
 	}
-	return "the VM is powered off. If the host is running, this device controls another VM, and fencing would " +
-		"not stop the host. In that case, correct the ID of the VM"
+	return "the VM is powered off. If the host is in fact running, this device is configured for another VM, " +
+		"and fencing would not stop the host. In that case, correct the ID of the VM"
 }

@@ -88,8 +88,8 @@ func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 			v.Self(), hypervisor)
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
-		return fmt.Errorf("hypervisor %s may still be reachable from witness %s, "+
-			"which could power off just the VM %s",
+		return fmt.Errorf("hypervisor %s may still be reachable from witness %s. "+
+			"That witness could power off only the VM %s instead of the whole hypervisor",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}
 	return nil

@@ -126,8 +126,9 @@ func unfinishedStopReports(s *witness.State, spec *host.Host, devices []fencing.
 func unfinishedStopAdvice(name string, devices []fencing.DeviceEvidence) string {
 	for i := range devices {
 		if places := devices[i].UnfinishedStop; places != "" {
-			return fmt.Sprintf(" A power-off was not seen to finish on %s, so the VM may still write even if it is "+
-				"listed as off. Check there that its process has ended, and then run "+
+			return fmt.Sprintf(" Quorate could not confirm that a power-off finished on %s. "+
+				"The VM may still write data even if it is listed as off. "+
+				"Check there that the VM's process has exited, and then run "+
 				"`witnessctl fence confirm-off %s`.", places, name)
 		}
 	}

@@ -185,7 +185,7 @@ func TestSlowPowerOffEndsIfTheSituationChanges(t *testing.T) {
 			c.Must(t, cluster.LeaseGrant{ID: 13, TTL: 30},
 				memlog.PutDemoKey("members/pg3", `{"role":"replica","state":"running"}`, 13))
 		},
-		"h3 has become the primary of demo": func(t *testing.T, c *memlog.Node) {
+		"h3 became the primary of demo": func(t *testing.T, c *memlog.Node) {
 			c.Must(t, cluster.Txn{Req: memlog.ReleaseLeaderKeyTxn("pg1")}, memlog.PutDemoKey("leader", "pg3", 3))
 		},
 		"anna has requested a power-on of h3": func(t *testing.T, c *memlog.Node) {

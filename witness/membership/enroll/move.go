@@ -40,7 +40,7 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 	// could impersonate that one.
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
 		return fmt.Errorf("this witness's peer address %s is also the name of another witness. "+
-			"A certificate for that address could be used to impersonate that witness. "+
+			"With a certificate for that address, this witness could impersonate the other one. "+
 			"Change this witness's peer address to an IP address",
 			host)
 	}

@@ -104,7 +104,7 @@ func (b *networkStepBuilder) longTimeout() entry.Duration {
 func (b *networkStepBuilder) describeFault() string {
 	hosts := textutil.JoinFirst(b.fault.Hosts, 5)
 	if b.spec.Kind == KindDelay {
-		return fmt.Sprintf("delay the packets from %s to the witnesses and the other members by %s for %s",
+		return fmt.Sprintf("delay the packets from %s to the witnesses and the other members (delay %s, duration %s)",
 			hosts, b.fault.Delay, b.fault.Duration)
 	}
 	return fmt.Sprintf("isolate %s from the witnesses and the other members for %s", hosts, b.fault.Duration)

@@ -193,8 +193,8 @@ func (d *State) needsAttention(r *Result) bool {
 // the median, the worst value and the count.
 type Trend struct {
 	Outcomes  map[string]int `json:"verdicts" doc:"number of drills with each result"`
-	Metric    string         `json:"metric" doc:"the duration that the fields median, worst and sparkline describe: recovery time, automated time or time to acknowledge"`
-	Count     int            `json:"count" doc:"number of drill runs in which that duration was measured"`
+	Metric    string         `json:"metric" doc:"the kind of duration that is measured: recovery time, automated time or time to acknowledge. The fields median, worst and sparkline refer to this duration"`
+	Count     int            `json:"count" doc:"number of drill runs in which a duration was measured"`
 	Median    time.Duration  `json:"median" doc:"nanoseconds"`
 	Worst     time.Duration  `json:"worst" doc:"nanoseconds"`
 	Sparkline string         `json:"sparkline" doc:"last 24 results as a sparkline scaled from 0 to the worst value; 'x' marks a drill that did not pass, '?' a drill that was not measured, and '.' a drill that did not run"`

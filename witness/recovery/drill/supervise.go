@@ -34,7 +34,7 @@ func (v View) superviseRunningDrill() entry.Command {
 			return recovery.Abort{
 				Execution: e.ID,
 				By:        SchedulerActor,
-				Reason:    "a drill cannot continue during a real failure, and " + c.Name + " has had a failover",
+				Reason:    "a drill cannot continue during a real failure. Cluster " + c.Name + " has had a failover",
 			}
 		}
 	}

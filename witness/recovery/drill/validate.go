@@ -138,7 +138,8 @@ func (s *Spec) validateSettings(v *host.Validator, path string, drillKind Kind, 
 	}
 	for _, name := range s.Clusters(specs) {
 		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
-			v.Add(path+".to", "target %q must be a member of cluster %q, or a site with such a member", s.To, name)
+			v.Add(path+".to", "target %q must be a member of cluster %q, "+
+				"or a site where that cluster has a member", s.To, name)
 		}
 	}
 	s.validateKindRequirements(v, path, cfg)
@@ -176,7 +177,8 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		}
 	case KindRestore:
 		if s.Host == "" {
-			s.addUnmetRequirement(v, path, "a host whose agent restores the backup to its scratch directory")
+			s.addUnmetRequirement(v, path, "a host. The agent on that host restores the backup to its scratch "+
+				"directory")
 		}
 	case KindPartition, KindDelay:
 		s.validateNetworkDrill(v, path, cfg)

@@ -156,8 +156,8 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 }
 
 const oldSessionsWarning = "some clients could stay connected to the former primary. " +
-	"This affects sessions that were opened before an HAProxy reload. The poolers behind HAProxy keep them open, " +
-	"and Quorate cannot close them through this socket. " +
+	"Through this stats socket, Quorate cannot close sessions that were opened before an HAProxy reload. " +
+	"The poolers behind HAProxy would keep those sessions open. " +
 	"Configure a pgbouncer endpoint for the poolers, or set this endpoint's `address` to HAProxy's master CLI. " +
 	"See docs/guides/connection-draining.md"
 
@@ -219,7 +219,7 @@ func (j *job) checkServer(s server) error {
 	case s.usable && j.isNonPrimary(s) && !j.step.IsUnplanned():
 		// This is retried, because all servers count as up between a reload and their first check.
 		return fmt.Errorf("server %s is up although %s is not the primary. "+
-			"Its health check must pass only on the primary, "+
+			"Configure a health check that passes only on the primary, "+
 			"for example with `option httpchk GET /primary`", s, member)
 	}
 	return nil
@@ -235,9 +235,10 @@ func (j *job) checkBackend(backend string, servers []server) error {
 	for _, m := range []recovery.MemberLocation{j.step.Target, j.step.Primary} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
 			return drain.PermanentError(fmt.Sprintf("no server in backend %s has the address %s or the name %s. "+
-				"A drain requires one backend with a server for "+
-				"each member (see docs/guides/connection-draining.md). "+
-				"If the server exists under another address, add that address to host %s in the Quorate configuration",
+				"A drain requires one backend with a server for each member (see "+
+				"docs/guides/connection-draining.md). "+
+				"If HAProxy uses a different address for this member, "+
+				"add that address to host %s in the Quorate configuration",
 				backend, m.Address, m.Member, m.Host))
 		}
 	}

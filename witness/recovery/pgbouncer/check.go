@@ -142,8 +142,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	if j.isBehindFloatingAddress(ctx, p, db) {
 		return drain.PermanentError(fmt.Sprintf(
 			"Quorate might pause one pooler and resume another. "+
-				"Database %s uses the PostgreSQL server on the pooler's own host. "+
-				"However, %s is not the address of a member, so it may be a virtual IP that moves between poolers. "+
+				"Database %s connects to PostgreSQL on the pooler's own host. "+
+				"Quorate reaches the pooler at %s, which is not the address of a member. "+
+				"That address may be a virtual IP that moves to another pooler during the switchover. "+
 				"Set the endpoint's `address` to the members' own addresses", name, p.remoteHost,
 		))
 	}

@@ -70,7 +70,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 		errs.Add("on_drain_timeout: must be abort or terminate")
 	}
 	if strings.Contains(login.config.User+login.config.Password, "\x00") {
-		errs.Add("user and password must not contain a zero byte")
+		errs.Add("the settings `user` and `password` must not contain a zero byte")
 	}
 	var err error
 	if login.config.TLS, err = clienttls.Parse(settings); err != nil {

@@ -217,8 +217,8 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 	case lag.Sync:
 		riskText = "It is synchronous, so no acknowledged commit would be lost"
 	case planned:
-		riskText = "It is asynchronous, but a switchover loses data only if the primary fails before the switchover " +
-			"completes"
+		riskText = "It is asynchronous. Even so, " +
+			"a switchover loses no data unless the primary fails during the switchover"
 	default:
 		riskText = "It may be asynchronous, so a promotion would lose any writes that it has not received"
 	}
@@ -230,8 +230,8 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 		j.addSummaryFinding(ruleExpected, health.Wait, "%s. The RPO is 0s, which requires synchronous replication",
 			summary)
 	case *rpo == 0, lag.Lag > *rpo, !lag.Measured && lag.LagBytes > 0:
-		j.addSummaryFinding(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could exceed it. "+
-			"Wait for the replica to catch up, choose another member, "+
+		j.addSummaryFinding(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could lose more data "+
+			"than that. Wait for the replica to catch up, choose another member, "+
 			"or accept the loss with `--override %s`", summary, *rpo, ruleExpected)
 	default:
 		j.addSummaryFinding(ruleExpected, health.Yes, "%s", summary)

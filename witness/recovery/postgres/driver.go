@@ -56,7 +56,7 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 			"Set `address` to the pooler or proxy that serves that database, or remove `client_database`"))
 	}
 	if strings.Contains(d.login.User+d.login.Password+d.login.Database+settings["client_database"], "\x00") {
-		errs = append(errs, errors.New("user, password and database must not contain a zero byte"))
+		errs = append(errs, errors.New("the settings `user`, `password` and `database` must not contain a zero byte"))
 	}
 	if len(d.tables) > maxTables {
 		errs = append(errs, fmt.Errorf("the setting `tables` lists %d tables, but the limit is %d. "+

@@ -105,7 +105,7 @@ func (m *markerWriter) Write(
 		return nil
 	}
 	return errors.New("the test write failed, because another client keeps changing this witness's row in " +
-		"quorate.marker. Check that no two entries under `endpoints` in the configuration point to the same database")
+		"quorate.marker. Check whether two endpoints in the configuration point to the same database")
 }
 
 // parseNumber parses the value of a numeric column. It returns 0 for NULL.

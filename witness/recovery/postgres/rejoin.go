@@ -84,8 +84,8 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 	}
 	if len(pending) == 0 {
 		j.addSummaryFinding(ruleRejoin, health.Yes,
-			"all replicas follow %s. Each has the same timeline history as that primary, "+
-				"and has replayed its WAL beyond %s",
+			"all replicas follow %s. Each replica has the same timeline history as that primary, "+
+				"and has replayed the WAL beyond position %s",
 			primary.Member, formatLSN(primary.Position))
 	}
 }

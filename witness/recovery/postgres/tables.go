@@ -139,9 +139,10 @@ func (j *job) compareWithStandby(
 	})
 	if standby == nil {
 		j.addFinding(ruleTables, health.Wait,
-			"table %s was not verified. It has %s. Clients may have changed the table, so it cannot be compared with "+
-				"its earlier contents. It cannot be compared with a replica either, because no replica has caught "+
-				"up", first.Name, formatTableStats(
+			"table %s was not verified. It has %s. "+
+				"Quorate cannot compare the table with its earlier contents, because clients may have changed it. "+
+				"Quorate cannot compare it with a replica either, "+
+				"because no replica has caught up", first.Name, formatTableStats(
 				first,
 			))
 		return
@@ -155,11 +156,11 @@ func (j *job) compareWithStandby(
 	}
 	reread, rereadErr := j.readTableStats(ctx, primary.Member, first.Name)
 	if err != nil || rereadErr != nil || reread != first {
-		cause := "it changed during the check"
+		cause := "the table changed during the check"
 		if err != nil || rereadErr != nil {
 			cause = "a further read failed"
 		}
-		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s at first, but %s. "+
+		j.addFinding(ruleTables, health.Wait, "table %s was not verified. The first read found %s, but %s. "+
 			"Run the verify step while clients are drained", first.Name, formatTableStats(first), cause)
 		return
 	}

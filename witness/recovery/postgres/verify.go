@@ -96,9 +96,10 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	if lastConfirmed.Timeline == old.Timeline {
 		oldPosition = max(oldPosition, lastConfirmed.Position)
 	}
-	advice := fmt.Sprintf("Patroni will discard those changes when it rewinds the old primary. "+
-		"Before you start Patroni there, copy the data directory, or list the changes with "+
-		"`pg_waldump --path DATA/pg_wal --timeline %d --start %s`", old.Timeline, formatLSN(forkPosition))
+	advice := fmt.Sprintf("When Patroni rewinds the old primary, it discards any changes that exist only there. "+
+		"Before you start Patroni on that host, copy the data directory, "+
+		"or list the changes with `pg_waldump --path DATA/pg_wal --timeline %d --start "+
+		"%s`", old.Timeline, formatLSN(forkPosition))
 	switch {
 	case oldPosition > forkPosition:
 		j.addSummaryFinding(ruleDiverged, health.Wait,

@@ -22,8 +22,8 @@ var methods = []Method{
 	{
 		Figure: "Availability and downtime",
 		Method: "Each witness continuously sends test writes to each cluster that has an endpoint. " +
-			"A cluster counts as down while these writes fail, or take more than 1 second, " +
-			"for most of the witnesses that test it. " +
+			"A test write counts as failed if it returns an error or takes more than 1 second. " +
+			"A cluster counts as down while the writes fail on most of the witnesses that test it. " +
 			"A service is down while any of its clusters is down, including during planned switchovers and drills. " +
 			"Applications and third parties are not measured.",
 		Resolution: "The time between two test writes (the test interval). A shorter outage can go unnoticed.",
@@ -31,15 +31,15 @@ var methods = []Method{
 	{
 		Figure: "Unobserved time",
 		Method: "Unobserved time is any time in which half of the witnesses or fewer were testing the service. " +
-			"This includes time before the service was configured, and time without an endpoint. " +
+			"This includes time before the service was configured, and time in which no endpoint was configured. " +
 			"Time in which the witnesses have no quorum does not count as available, even if writes succeed. " +
 			"To decide whether an availability target was met, all unobserved time is counted as downtime.",
 		Resolution: "If an endpoint changes or most witnesses stop, up to 35 seconds of test results are lost.",
 	},
 	{
 		Figure: "Incidents and RTO",
-		Method: "An incident lasts from the last successful test write before an outage to the first one after it. " +
-			"Outages that are at most 2 seconds apart form one incident. " +
+		Method: "An incident lasts from the last successful test write before an outage to the first successful test " +
+			"write after the outage. Outages that are at most 2 seconds apart form one incident. " +
 			"To decide whether the RTO was met, all unobserved time is counted as downtime.",
 		Resolution: "Each incident lists its own resolution (margin of error). " +
 			"The incident's start time and end time can each be off by that much.",
@@ -58,9 +58,10 @@ var methods = []Method{
 		Resolution: "The report of each drill states how precise its measurements are.",
 	},
 	{
-		Figure:     "Risks",
-		Method:     "The Raft leader repeats the risk analysis, and records when each risk appears and disappears.",
-		Resolution: "A risk is recorded as new or resolved only after it has stayed that way for one minute.",
+		Figure: "Risks",
+		Method: "The Raft leader repeats the risk analysis, and records when each risk appears and disappears.",
+		Resolution: "A risk is recorded after it has existed for one minute. " +
+			"It is recorded as resolved after it has been absent for one minute.",
 	},
 }
 

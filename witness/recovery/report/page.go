@@ -176,7 +176,8 @@ func (p *page) addYearReport(r *Report) {
 		rows = append(rows, []string{d.Drill, d.Kind, FormatOutcomeCounts(t.Outcomes), t.Sparkline, timing})
 	}
 	p.addTable("Drill|Kind|Results|Last 24 runs|Timing", rows, "No drills are configured.")
-	p.addNote("Each symbol is one run. A bar means that the run passed, and a taller bar means a longer time. " +
+	p.addNote("In the column \"Last 24 runs\", each symbol stands for one run. " +
+		"A bar means that the run passed, and a taller bar means a longer time. " +
 		"\"x\" means that the run did not pass or was aborted. \"?\" means that the run was not measured. " +
 		"\".\" means that the drill did not run.")
 	p.addFollowUp(r)
@@ -261,9 +262,9 @@ func (p *page) addTopology(m *topology.Map) {
 		return s.Stops == topology.StopsFencing
 	}) {
 		p.addParagraph(
-			"An entry that affects fencing does not always block a failover. " +
-				"A cluster that uses synchronous replication or a watchdog can fail over without fencing, " +
-				"but the entry is still listed.",
+			"The table lists components whose failure would prevent fencing. " +
+				"Such a failure does not always block a failover, " +
+				"because a cluster with synchronous replication or a watchdog can fail over without fencing.",
 		)
 	}
 	p.addTable("Single point of failure|Affects|Details and recommendation", rows, "")

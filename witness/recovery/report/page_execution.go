@@ -97,7 +97,7 @@ func describeMode(mode, kind string) string {
 	case recovery.ModeFailover:
 		return "real failover, requested by an operator"
 	}
-	return "real follow-up steps (the failover or switchover itself happened outside of a plan)"
+	return "follow-up steps after a real failover or switchover that was not started by a plan"
 }
 
 // describeRepeatedFailure states whether both this run and the previous one have failed. It ignores

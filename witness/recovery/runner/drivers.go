@@ -72,7 +72,7 @@ var Drivers = map[string]Opener{
 	) (_ recovery.Driver, errs error) {
 		for _, name := range textutil.SortedKeys(settings) {
 			if name != "host" {
-				errs = errors.Join(errs, fmt.Errorf("unknown setting %q. The only valid setting is host", name))
+				errs = errors.Join(errs, fmt.Errorf("unknown setting %q. The only valid setting is `host`", name))
 			}
 		}
 		return nil, errs

@@ -55,7 +55,7 @@ func (c Check) RunStep(ctx context.Context, input recovery.StepInput) recovery.O
 	text := strings.Join(texts, "; ")
 	if slices.ContainsFunc(results, func(r result) bool { return r.isStale }) {
 		return recovery.Outcome{Text: "not all DNS secondaries serve the lowered TTL. " +
-			"Clients would keep using the old primary's cached address for longer. Details: " + text}
+			"Clients could cache the old primary's address for longer than planned. Details: " + text}
 	}
 	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(input.Step.Duration)))) {
 		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. " +

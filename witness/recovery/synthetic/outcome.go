@@ -47,8 +47,8 @@ func (o *Outage) Describe() string {
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". Of the lost transactions, %d were known to be unreplicated, because the server had "+
-			"warned at commit that no replica had received them", o.LostUnreplicated)
+		text += fmt.Sprintf(". For %d of the lost transactions, "+
+			"the server had warned at commit that no replica had received them", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)",
@@ -125,7 +125,8 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 		return nil
 	}
 	text := fmt.Sprintf("committed data was lost. "+
-		"Preserve the data of the old primary %s, which may be the only copy. %s. Measured: %s",
+		"Preserve the data of the old primary %s, because it may have the only copy of the lost writes. %s. "+
+		"Measured: %s",
 		change.PreviousPrimary, explanation, o.Describe())
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }

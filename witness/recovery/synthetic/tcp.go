@@ -20,7 +20,8 @@ func OpenTCP(env Env, spec *recovery.EndpointSpec, settings map[string]string) (
 	s, err := ParseSettings(settings)
 	if settings["address"] == "" && settings["port"] == "" {
 		err = errors.Join(err, errors.New(
-			"set either `address` for a fixed HOST:PORT, or `port` to connect to the cluster's current primary",
+			"set either `address` or `port`. Use `address` to connect to a fixed HOST:PORT. "+
+				"Use `port` to connect to the cluster's current primary",
 		))
 	}
 	return &TCP{New(env, spec.Cluster, s, connector{}, "connects")}, err

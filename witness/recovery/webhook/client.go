@@ -57,7 +57,7 @@ func (c *Client) Configure(errs *options.Errors, dial drain.Dial, settings map[s
 		var err error
 		if c.signer, err = standardwebhooks.NewWebhook(c.Secret); err != nil {
 			errs.Add("secret: must be whsec_ followed by a key in base64. " +
-				"Create one with: echo whsec_$(openssl rand -base64 32)")
+				"To create a secret, run `echo whsec_$(openssl rand -base64 32)`")
 		}
 	}
 	c.TLS = trust.TLSConfig(errs, errPinMismatch)

@@ -41,7 +41,8 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 		d.confirmURL = ParseURL(errs, "confirm_url", confirmAddress)
 		if d.confirmURL.Scheme != d.url.Scheme || d.confirmURL.Host != d.url.Host {
 			errs.Add(
-				"confirm_url: must have the scheme, host and port of url, because the same token is sent to both URLs",
+				"confirm_url: must have the same scheme, host and port as the setting `url`, " +
+					"because the same token is sent to both URLs",
 			)
 		}
 	}
@@ -87,7 +88,8 @@ func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery
 	}
 	if _, err := d.sendWithRetries(ctx, confirmation); err != nil {
 		return recovery.Outcome{
-			Text: "the webhook accepted the request, but confirm_url has not confirmed its effect: " + err.Error(),
+			Text: "the webhook accepted the request, but confirm_url has not confirmed its effect. " +
+				"Cause: " + err.Error(),
 		}
 	}
 	return recovery.Outcome{OK: true, Text: response + ", and confirm_url has confirmed the effect"}

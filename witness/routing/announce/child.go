@@ -128,7 +128,7 @@ func (c *child) exchangeMessages(path string, input io.WriteCloser, output io.Re
 		return nil
 	} else if err != nil || greeting.Protocol != bgpproto.Version {
 		return newChildError("has an incompatible version (%.40q). "+
-			"Replace %s with the same version as witnessd. If you have just upgraded, restart witnessd",
+			"Replace %s with the file from the same release as witnessd. If you have just upgraded, restart witnessd",
 			greeting.Release, path)
 	}
 	panics.Go(func() { c.writeRequests(input) })

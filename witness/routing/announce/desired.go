@@ -133,7 +133,8 @@ func (a *announcements) admitAddress(address netip.Addr, witnesses []Witness) bo
 	i := slices.IndexFunc(witnesses, func(w Witness) bool { return w.Address == address })
 	if i >= 0 {
 		a.problems = append(a.problems, fmt.Sprintf("%s is not announced. It is the address of witness %s, "+
-			"which would become unreachable. Choose an address that has no other use.", address, witnesses[i].Name))
+			"and announcing it would make that witness unreachable. "+
+			"Choose an address that has no other use.", address, witnesses[i].Name))
 	}
 	return i < 0
 }

@@ -70,7 +70,8 @@ func (h *Host) restrictARP(mayChange, hasWiderScope bool) (problems []string) {
 		return nil
 	}
 	return []string{fmt.Sprintf("This witness may answer ARP requests for the anycast addresses. "+
-		"Set the sysctls `net.ipv4.conf.all.arp_ignore=%d` and `net.ipv4.conf.all.arp_announce=%d` on its machine.\n%v",
+		"Set the sysctls `net.ipv4.conf.all.arp_ignore=%d` and `net.ipv4.conf.all.arp_announce=%d` on this witness's "+
+		"machine.\n%v",
 		arpIgnoreOtherInterfaces, arpAnnounceOwnAddress, err)}
 }
 

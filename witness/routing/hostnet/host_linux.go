@@ -153,8 +153,9 @@ func (h *Host) syncRoutes(rejected []netip.Addr) (problems []string) {
 		}
 		if err := netlink.RouteReplace(newUnreachableRoute(address)); err != nil {
 			return []string{fmt.Sprintf("This witness may forward client traffic that it should reject. "+
-				"While a cluster has no primary, routers send its traffic to the witnesses. "+
-				"Turn IP forwarding off on its machine, or give witnessd the capability CAP_NET_ADMIN.\n%v", err)}
+				"While a cluster has no primary, routers send that cluster's traffic to the witnesses. "+
+				"Turn IP forwarding off on this witness's machine, "+
+				"or give witnessd the capability CAP_NET_ADMIN.\n%v", err)}
 		}
 		h.routes[address] = true
 	}

@@ -134,7 +134,7 @@ func (e *evaluation) evaluateSessions() {
 				speaker.Witness, strings.Join(routers, ", "))
 			c.Witness = speaker.Witness
 			c.Causes = []string{alert.Subject(alert.WitnessDown, "")}
-			e.add(c, api.Remedy{Text: "Check the network of the witness, and its neighbor entry on each router."})
+			e.add(c, api.Remedy{Text: "Check the witness's network, and that each router lists it as a BGP neighbor."})
 			explained = append(explained, speaker.Witness)
 		}
 	}
@@ -193,7 +193,7 @@ func (e *evaluation) evaluateRouter(router *api.RouterStatus, explained []string
 		return
 	}
 	c := alert.NewCondition(alert.BGPSessionDown, router.Name,
-		"router %s has no BGP session with %s. It still receives the routes from another witness",
+		"router %s has no BGP session with %s. The router still receives the routes from another witness",
 		router.Name, strings.Join(failed, ", "))
 	if len(unserved) > 0 {
 		c = alert.NewCondition(alert.BGPRouterDown, router.Name,
@@ -239,7 +239,8 @@ func (e *evaluation) evaluateAnycast() {
 		return
 	}
 	c := alert.NewCondition(alert.AnycastStandby, "",
-		"the DNS anycast address is no longer served by %s. A witness stops serving it if it cannot answer DNS queries",
+		"the DNS anycast address is no longer served by %s. "+
+			"A witness that cannot answer DNS queries stops serving this address",
 		strings.Join(witnesses, ", "))
 	c.Witness = witnesses[0]
 	c.Causes = append(e.listSpeakerCauses(witnesses), alert.Subject(alert.WitnessDown, ""))

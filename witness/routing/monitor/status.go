@@ -271,8 +271,8 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 	})
 	switch {
 	case a.Method == cluster.MethodVIP && failure == api.FailureNoResponse:
-		add("The host of %s may not have the address. Check the virtual IP in its agent.yaml, "+
-			"and read the log of witness-agent.", a.Member)
+		add("The host of %s may not have the address. "+
+			"Check the virtual IP in agent.yaml on that host, and read the log of witness-agent.", a.Member)
 	case a.Method == cluster.MethodVIP:
 		add("Another host may have %s. Run `ip address` on each host of the cluster, "+
 			"and stop any other program that manages the address.", a.Address)
@@ -282,11 +282,12 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 		// This cause comes first, because it is the likeliest one after a change of the primary.
 		if failure == api.FailureNoResponse {
 			add("The host of %s may lack the address. Run `ip address add %s dev lo` on every host of the cluster. "+
-				"Also add the address to each host's permanent network configuration, or a reboot removes it.",
+				"To keep the address after a reboot, also add it to each host's permanent network configuration.",
 				a.Member, a.Address)
 		}
-		add("A router may be unable to resolve the next hop %s, and then ignores the route. If the primary is "+
-			"behind another router, set `ebgp-multihop` (FRR) or `multihop` (BIRD), and add a route to the next hop.",
+		add("A router may be ignoring the route, because it cannot resolve the next hop %s. "+
+			"If the primary is behind another router, set `ebgp-multihop` (FRR) or `multihop` (BIRD), "+
+			"and add a route to the next hop.",
 			a.NextHop)
 		add("A router may lack an import policy that accepts %s. Add the address to its prefix list or filter.",
 			a.Address)

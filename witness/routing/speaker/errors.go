@@ -104,7 +104,8 @@ func explainNotification(isSent bool, code, subcode uint8) string {
 	case code == bgp.BGP_ERROR_HOLD_TIMER_EXPIRED:
 		return "The session timed out (hold timer expired). Check the network between the witness and the router."
 	case isBadAS && isSent:
-		return "The router's AS number differs from the configured one. Correct its `as` in `routers`."
+		return "The router's AS number differs from the configured one. " +
+			"Correct the router's `as` setting under `routers`."
 	case isBadAS:
 		return "The router rejected the AS number of the witness. " +
 			"Set the neighbor's AS number on the router to the value of `bgp.local_as`."

@@ -106,9 +106,9 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 		return membership.NodeKey{Node: k.node.Name(), PublicKey: k.keyPair.encodedPublicKey()}, nil
 	case published != k.keyPair.encodedPublicKey():
 		return nil, fmt.Errorf("witness %s cannot decrypt secrets. "+
-			"The file secret.key in its data directory is not the one that it registered with the other "+
-			"witnesses. "+
-			"Restore the file. Otherwise, empty the data directory and add the witness again under a new name",
+			"The file secret.key in its data directory does not match the key that it registered with the other "+
+			"witnesses. Restore the file. "+
+			"If you cannot, empty the data directory and add the witness again under a new name",
 			k.node.Name())
 	}
 	version := s.DataKeyVersion()
@@ -246,7 +246,7 @@ func (k *KeyManager) dataKey(s *witness.State, version uint64) (*key, error) {
 	text := s.WrappedKey(version, k.node.Name())
 	if text == "" {
 		return nil, fmt.Errorf("witness %s has not received the key that decrypts the secrets yet (data key %d). "+
-			"Another witness sends the key within seconds of connecting", k.node.Name(), version)
+			"It receives the key within seconds after it connects to another witness", k.node.Name(), version)
 	}
 	dataKey, err := k.keyPair.unwrapDataKey(text)
 	if err != nil {

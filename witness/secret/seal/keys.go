@@ -48,9 +48,8 @@ func loadKeyPair(dir string) (*keyPair, error) {
 	var p keyPair
 	decoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(decoded) != keySize {
-		return nil, fmt.Errorf("%s contains no valid key. "+
-			"Restore the file from a backup of this machine. Otherwise, "+
-			"empty the data directory and add the witness again under a new name",
+		return nil, fmt.Errorf("%s contains no valid key. Restore the file from a backup of this machine. "+
+			"If you cannot, empty the data directory and add the witness again under a new name",
 			path)
 	}
 	copy(p.private[:], decoded)

@@ -34,7 +34,7 @@ func (a *analyzer) assessHardwareArea(c *usedCluster, hostName, kind string, are
 	case api.HardwareDegraded:
 		f.text = "Host " + hostName + " has " + problem + ", which makes an outage of {services} more likely."
 		f.detail = area.Reason
-		f.remedy = "Repair or replace the part that the BMC reports."
+		f.remedy = "Repair or replace the part that the BMC reports as faulty."
 		f.command = "witnessctl hardware health " + hostName
 		a.addRisk(f)
 	default:

@@ -27,7 +27,7 @@ func (a *analyzer) assessHostPlacement(c *usedCluster) {
 			subject:  "host-placement",
 			text:     "It is unknown whether the members of {clusters} share a single point of failure.",
 			detail:   "host " + h.Name + " has no " + missing + " configured",
-			remedy:   "Set each host's missing keys (`power_feeds`, `uplinks` or `site`), and each VM's `hypervisor`.",
+			remedy:   "Set `power_feeds`, `uplinks` and `site` for each host, and `hypervisor` for each VM.",
 			cluster:  c.Name,
 			services: c.services,
 		})
@@ -78,7 +78,7 @@ func (a *analyzer) assessWitnessPlacement() {
 			subject:         "witness-placement",
 			text:            "It is unknown whether the witnesses share a single point of failure.",
 			detail:          "witness " + name + " has no " + missing + " configured",
-			remedy:          "Set the missing `power_feed`, `uplink` or `site` of each entry in `witnesses`.",
+			remedy:          "Set `power_feed`, `uplink` and `site` for each witness in the configuration.",
 			services:        a.rankedServices,
 			needsFullAccess: true,
 		})
@@ -165,11 +165,12 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
 			f.text = fmt.Sprintf(
-				"Each commit on {clusters} waits %s for a round trip from %s to %s, which is too long for {services}.",
+				"Each commit on {clusters} waits %s for a round trip from %s to %s. "+
+					"This delay is too long for {services}.",
 				a.roundTrips[link].Round(time.Millisecond), link[0], link[1])
 			f.detail = fmt.Sprintf("%s: the synchronous standby is on %s, and `max_commit_delay` is %s",
 				c.Name, standby, limit)
-			f.remedy = "Move the synchronous standby to a nearer site, or raise `max_commit_delay` of the tier."
+			f.remedy = "Move the synchronous standby to a nearer site, or raise the tier's `max_commit_delay`."
 			a.addRisk(f)
 		} else if len(unmeasured) > 0 && a.awaitedStandby(c, append(slow, unmeasured...)) != "" {
 			for _, host := range unmeasured {

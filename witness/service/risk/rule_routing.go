@@ -80,7 +80,7 @@ func (a *analyzer) assessSiteRouting(c *usedCluster, routers []api.RouterStatus,
 	case len(configured.witnesses) == 1:
 		f.text = fmt.Sprintf("%s reach {services} through the BGP sessions of only one witness.", clients)
 		f.detail = fmt.Sprintf("only witness %s announces %s", configured.witnesses[0], address)
-		f.remedy = "Remove `witnesses` from the site's routers, so that every witness connects to them."
+		f.remedy = "Remove the `witnesses` setting from the site's routers, so that every witness connects to them."
 	case !possible.isRedundant():
 		f.text = fmt.Sprintf("%s have no redundant route to {services}, because BGP sessions are down.", clients)
 		f.detail = fmt.Sprintf("the working BGP sessions for %s involve only %s and %s", address,

@@ -18,7 +18,7 @@ func (a *analyzer) assessThirdParty(t *service.ThirdParty) {
 	f := finding{component: component, command: whatifCommand(component)}
 	if rto := time.Duration(t.RTO); rto == 0 {
 		f.kind = KindSinglePoint
-		f.text = "If " + component.Describe() + " fails, it stops {services} for an unknown time."
+		f.text = "If " + component.Describe() + " fails, {services} will be down for an unknown time."
 		f.remedy = "Add a second provider, or agree on a recovery time with the provider and record it as `rto`."
 		f.services = stopped
 	} else {

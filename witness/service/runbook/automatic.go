@@ -34,7 +34,7 @@ func (b *builder) addAutomaticBehavior(ctx context.Context) error {
 			describeVerdicts(&impact), explainImpact(&impact))
 	}
 	if omitted := len(components) - maxFailures; omitted > 0 {
-		b.addWarning("The table omits %s. To see the effect of their loss, run `witnessctl whatif`.",
+		b.addWarning("The table omits %s. To see what happens if an omitted component fails, run `witnessctl whatif`.",
 			textutil.FormatCount(omitted, "more component"))
 	}
 	return nil

@@ -32,8 +32,8 @@ func (c Command) onlyWhen(when string) Command {
 func (b *builder) addManualSteps() {
 	b.addSection("Manual steps")
 	b.addText("Run the commands on a machine that has credentials for the witnesses, unless a step names a host. " +
-		"If a step offers alternatives, run only the command for your case. Replace the text after --reason " +
-		"with your own, because the audit log records it.")
+		"If a step offers alternatives, run only the command for your case. " +
+		"Replace the text after --reason with your actual reason. The audit log records this text.")
 	b.addText("Quorate may refuse a command because of a change freeze or a safety rule. The error names the rule.")
 	b.addDiagnosis()
 	for _, plan := range b.visiblePlans() {
@@ -47,7 +47,8 @@ func (b *builder) addManualSteps() {
 		b.addText("Use this procedure if a command reports that a request is waiting for approval. " +
 			"Replace REQUEST with the number that the command printed.")
 		b.addDangerousStep("Ask a second user with the approver role to run this command.",
-			"The second user has found the step that needs approval, and has checked its precondition independently.",
+			"The second user has found the runbook step that created the request, "+
+				"and has independently checked the precondition of that step.",
 			newCommand("fence approve", "REQUEST", "--reason", "checked the precondition independently"))
 	}
 }

@@ -42,7 +42,7 @@ func (p *clusterProcedures) addManualSteps() {
 		p.addSubsection("Cluster %s: the primary has failed", p.spec.Name)
 		reason := "it has no replica"
 		if len(p.spec.Members) > 1 {
-			reason = "data residency allows no other member to become the primary"
+			reason = "the data residency rules do not allow any other member to become the primary"
 		}
 		p.addStep("Repair the primary or its host. The cluster cannot fail over, because " + reason + ".")
 	} else {
@@ -116,9 +116,10 @@ func (p *clusterProcedures) addLossyPromotion() {
 	} else {
 		text += " The command does not ask for confirmation." + p.approvalNote()
 	}
-	const precondition = "You have verified that the host of the old primary is off, and that it cannot start " +
-		"again. A host that does not respond may still accept writes, which causes split-brain. " +
-		"The owner of the service accepts the permanent loss of all writes that the replica has not received."
+	const precondition = "You have verified that the host of the old primary is off, and that it cannot start again. " +
+		"A host that does not respond may still accept writes, which causes split-brain. " +
+		"The owner of the service must have accepted the permanent loss of all writes that the replica has not " +
+		"received."
 	p.addDangerousStep(text, precondition, commands...)
 	p.addVerification()
 }
@@ -144,7 +145,7 @@ func (p *clusterProcedures) addForcedFailover() {
 	p.addSubsection("Cluster %s: force a failover", p.spec.Name)
 	p.addText("Use this procedure if clients cannot use the primary, but no automatic failover starts.")
 	p.addDangerousStep("Power off the host of the primary, so that another member takes over."+p.approvalNote(),
-		"A switchover is impossible or has failed, and another member is ready to take over. "+
+		"Continue only if a switchover is impossible or has failed, and another member is ready to take over. "+
 			"The command cuts the power without a clean shutdown. "+
 			"Writes that no replica has received are lost.", commands...)
 	p.addVerification()
@@ -158,7 +159,8 @@ func (p *clusterProcedures) canPowerOff() bool {
 
 func (p *clusterProcedures) addSwitchover() {
 	p.addSubsection("Cluster %s: switch over", p.spec.Name)
-	p.addText("Use this procedure to move the role of a healthy primary to another member. Writes stop briefly.")
+	p.addText("Use this procedure to move the primary role to another member while the primary is healthy. " +
+		"Writes stop briefly.")
 	if p.traits.SinglePrimary {
 		p.addStep("Note which member is the primary, because a rollback needs that name.", p.showCommand())
 	} else {
@@ -188,8 +190,10 @@ func (p *clusterProcedures) addMaintenance() {
 		"If maintenance mode is blocking a failover that you need, run only the last step.")
 	p.addStep("Start maintenance mode before you stop or restart the database."+note, pause)
 	p.addDangerousStep("End maintenance mode.",
-		"The maintenance is finished, and no replica was promoted manually. If the primary is still down, "+
-			"a failover starts, which can power off its host and lose the writes that no replica has received.", resume)
+		"Continue only if the maintenance is finished, and no replica was promoted manually. "+
+			"If the primary is still down, a failover starts. "+
+			"The failover can power off the primary's host, "+
+			"and can lose the writes that no replica has received.", resume)
 }
 
 // addRollback adds the procedure that brings a former primary back, and moves the role back to it.
@@ -199,12 +203,13 @@ func (p *clusterProcedures) addRollback() {
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically. " +
 			"When the old primary rejoins, it can discard the writes that never reached the new primary. " +
-			"To keep the host off and preserve those writes, fence it manually before you repair it. " +
-			"The section \"fence off\" in docs/reference/cli.md has the command.")
+			"To keep the host off and preserve those writes, fence the host manually before you repair it. " +
+			"For the command, see the section \"fence off\" in docs/reference/cli.md.")
 	}
-	const precondition = "The fault is repaired. When the host rejoins, it can discard writes that never " +
-		"reached the new primary. If you need those writes, copy the host's disk first. " +
-		"The host must not start a writable database when it boots, because that would cause split-brain."
+	const precondition = "Continue only if the fault is repaired. " +
+		"When the host rejoins, it can discard writes that never reached the new primary. " +
+		"If you need those writes, copy the host's disk first. " +
+		"To prevent split-brain, make sure that the host does not start a writable database when it boots."
 	text := "If the host is still off, power it on manually."
 	powerOn := p.commandsForFenceDevices("fence on", "--reason", "the host is repaired")
 	if len(powerOn) > 0 {
@@ -222,7 +227,7 @@ func (p *clusterProcedures) addRollback() {
 			commands = append(commands, Command{When: "To reinitialize " + m.Name, Line: line})
 		}
 		p.addDangerousStep("If the former primary cannot rejoin, rebuild it from the current primary."+patronictlNote,
-			"Another member is the primary, and you need none of the data on the former primary. "+
+			"Continue only if another member is the primary, and you need none of the data on the former primary. "+
 				"The command deletes the former primary's data directory.", commands...)
 	}
 	p.addStep("When the former primary is ready, switch back. This interrupts writes briefly.",

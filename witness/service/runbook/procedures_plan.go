@@ -66,7 +66,8 @@ func (b *builder) addPlanStart(plan *recovery.PlanSpec) {
 	canFailOver := hasStep(recovery.ModeFailover, (*recovery.StepSpec).MayPowerOff)
 	if canFailOver || isGenerated && !slices.ContainsFunc(plan.Clusters, b.cannotBeFenced) {
 		b.addDangerousStep("If the primaries are unusable, start the plan in failover mode instead.",
-			"A switchover is impossible or has failed, and the replicas that will take over are ready. "+powersOff,
+			"Continue only if a switchover is impossible or has failed, "+
+				"and the replicas that will take over are ready. "+powersOff,
 			b.planCommands(plan, "--failover", "--reason", "the primaries are unusable")...)
 	}
 }
@@ -112,8 +113,10 @@ func (b *builder) addPlanRollback() {
 	b.addText("A failback moves the primaries back after the plan has ended. " +
 		"If the plan required approvals, the failback requires the same approvals before it starts.")
 	b.addDangerousStep("Move the primaries back to where they were before the plan."+executionNote,
-		"The former primaries are usable. If the plan has powered hosts off, you can afford to lose any writes that "+
-			"exist only on those hosts. The hosts may discard these writes when they rejoin their clusters.",
+		"Continue only if the former primaries are usable. "+
+			"If the plan has powered hosts off, "+
+			"make sure that you can afford to lose any writes that exist only on those hosts. "+
+			"The hosts may discard these writes when they rejoin their clusters.",
 		newCommand("execution abort", "EXECUTION", "--rollback", "--reason", "roll back the plan").
 			onlyWhen("If the plan is still running"),
 		newCommand("execution failback", "EXECUTION", "--reason", "failback").

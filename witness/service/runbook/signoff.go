@@ -44,7 +44,7 @@ const (
 type Change struct {
 	Subject string `json:"subject" doc:"the object that was added, removed or changed, as KIND:NAME. It is a service, third party, cluster, host, device or plan"`
 	Kind    string `json:"kind" enum:"added,removed,changed" doc:"what happened to the subject"`
-	Setting string `json:"setting,omitempty" doc:"the configuration key whose value has changed. Present only if the field kind is 'changed'"`
+	Setting string `json:"setting,omitempty" doc:"the configuration key whose value has changed. Present only if the 'kind' field has the value 'changed'"`
 	Before  string `json:"before,omitempty" doc:"the value at the time of the sign-off; absent if the key was not set"`
 	After   string `json:"after,omitempty" doc:"the current value; absent if the key is no longer set"`
 }

@@ -23,7 +23,7 @@ type Result struct {
 
 	Services           []Impact `json:"services" doc:"the impact on each service. Services with an outage come first, in recovery order. The others follow, sorted by name"`
 	Clusters           []Impact `json:"clusters" doc:"the impact on each affected cluster, sorted in the same way as the services"`
-	UnaffectedClusters int      `json:"unaffected_clusters" doc:"the number of clusters that the scenario would not affect. They are omitted from the field clusters"`
+	UnaffectedClusters int      `json:"unaffected_clusters" doc:"the number of clusters that the scenario would not affect. They are omitted from the 'clusters' field"`
 }
 
 // Result evaluates all services and clusters that a user may view. See [Analyzer.Components] for

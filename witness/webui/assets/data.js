@@ -100,7 +100,7 @@ export const Traffic = ({ of: response, cluster, site }) =>
         unknownNote(
           cluster
             ? unmeasured[0].reason
-            : html`The volume of these clusters is missing or incomplete: ${joinedFirst(unmeasured, u => clusterLink(u.cluster))}`,
+            : html`The replication traffic of these clusters was not measured, or was measured only in part: ${joinedFirst(unmeasured, u => clusterLink(u.cluster))}`,
         )
       }`
   }}<//>`

@@ -48,7 +48,7 @@ export function executionActions(execution, clusters) {
         'Pause',
         'Running steps finish, but no new steps start. ' +
           'A switchover that has already paused clients at a proxy still continues. To stop it, use Abort. ' +
-          'After a total of one hour of pauses, the plan is aborted automatically.',
+          'If the pauses add up to one hour, the plan is aborted automatically.',
       ),
     ),
     action(

@@ -158,7 +158,7 @@ function Runbook({ name, dependencies }) {
       <a class="button" href="${path}/document?format=markdown" download="runbook-${name}.md">Download as Markdown</a>
       ${action(s.status != 'current' && can('approve', ...clusters), 'Sign off', {
         title: `Sign off the runbook of ${name}`,
-        text: `You confirm that you have reviewed revision ${s.revision}. Check that the document that you have read shows this revision.`,
+        text: `You confirm that you have reviewed revision ${s.revision}. Check that your copy of the runbook shows the same revision.`,
         command: () => ['service', 'sign-off', name, s.revision],
         async send(_, post) {
           await post(path + '/sign-off', { revision: s.revision })

@@ -176,7 +176,7 @@ func (u *Updater) attemptWrite(
 		var changed bool
 		changed, err = u.writeRecord(ctx, record, config)
 		if record.Written && changed {
-			u.Log.Warn("an external DNS record had unexpected values at the provider and was written again",
+			u.Log.Warn("an external DNS record had unexpected values at the provider, so Quorate has written it again",
 				"name", record.Name, "provider", config.Name)
 		}
 		if errors.Is(err, errSuperseded) {

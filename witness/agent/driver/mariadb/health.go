@@ -178,7 +178,7 @@ type listenCheck struct {
 func (s *server) checkListening(ctx context.Context, st serverState, saved savedState) (warnings []string, err error) {
 	if st.vars["skip_networking"] == "ON" {
 		return nil, statusError("Clients cannot connect because skip_networking is ON. " +
-			"Remove it and restart the server")
+			"Remove that option and restart the server")
 	}
 	self := s.clusterConfig().Self
 	cacheKey := fmt.Sprint(st.instance, self)

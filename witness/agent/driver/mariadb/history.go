@@ -48,7 +48,8 @@ func (s *server) binlogFiles(st serverState) ([]string, error) {
 			return nil, err
 		}
 		return nil, errors.New("MariaDB's binary log index file is empty, " +
-			"so the agent cannot detect a reset of the binary log. Check the file that log_bin_index names")
+			"so the agent cannot detect a reset of the binary log. Check the file whose path is in the server " +
+			"variable log_bin_index")
 	}
 	return files, nil
 }
@@ -352,9 +353,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. "+
-				"Every replica must be rebuilt from a new backup, because the primary's binary log has a gap. "+
-				"The query failed: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. The primary's binary log "+
+				"has a gap, so every replica must be rebuilt from a new backup. Querying the replica failed: "+
+				"%w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

@@ -94,8 +94,8 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	blockErr := s.checkCanBlockClients()
 	if blockErr != nil {
 		warnings = append(warnings,
-			"Privileged users can write to this server while it is a replica, despite read_only. "+
-				"The agent cannot set up the firewall rules that keep clients out: "+blockErr.Error()+". "+
+			"Privileged users can write to this server while it is a replica, despite read_only. The agent normally "+
+				"blocks their connections, but cannot set up its firewall rules: "+blockErr.Error()+". "+
 				"Run the agent as root, in MariaDB's network namespace, on a kernel with nftables")
 	}
 	if blockErr == nil && len(s.replicaClients) == 0 {
@@ -110,8 +110,8 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 		warnings = append(warnings,
 			"Clients that reach a replica can write to it despite read_only. They can use these privileged "+
 				"accounts, routines and views: "+textutil.JoinFirst(names, 8)+
-				". On the primary only, revoke READ_ONLY ADMIN "+
-				"from those accounts, or change the definer of those routines and views")
+				". On the primary only, revoke READ_ONLY ADMIN from those accounts, or change the definer of those "+
+				"routines and views")
 	}
 	return warnings, err
 }

@@ -98,13 +98,13 @@ func isOlderThan(version string, than ...int) bool {
 // start, before the agent has promoted it.
 func unsafeStartOptions(file row) (problems []string) {
 	if cmp.Or(file["read_only"], "OFF") == "OFF" {
-		problems = append(problems, "The server would start as a second primary, because it is writable at startup. "+
-			"Add read_only=ON to its option file")
+		problems = append(problems, "The server would start as a second primary, because it is configured to start "+
+			"writable. Add read_only=ON to its option file")
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
 		problems = append(problems,
-			"Scheduled events would run on a replica. Remove event_scheduler from the option file, "+
-				"and set `event_scheduler: true` in agent.yaml to run them only on the primary")
+			"Scheduled events would run on a replica. Remove event_scheduler from the option file, and set "+
+				"`event_scheduler: true` in agent.yaml. The agent then runs the events only on the primary")
 	}
 	return problems
 }
@@ -115,7 +115,7 @@ func disqualifyingSettings(st serverState) (problems []string) {
 	for _, name := range []string{"log_bin", "log_slave_updates"} {
 		if st.vars[name] != "ON" {
 			problems = append(problems, "Other members cannot replicate all data from this server. Enable "+name+
-				" in its option file and restart it")
+				" in its option file and restart the server")
 		}
 	}
 	for _, name := range []string{"innodb_read_only", "tx_read_only"} {
@@ -131,8 +131,9 @@ func disqualifyingSettings(st serverState) (problems []string) {
 
 // errSeveralSources returns the error for a server with more than one replication connection.
 func errSeveralSources(st serverState) error {
-	return fmt.Errorf("multi-source replication is not supported. The server has the connections '%s'. "+
-		"Remove all but one with STOP SLAVE 'name'; RESET SLAVE 'name' ALL", strings.Join(st.connectionNames, "', '"))
+	return fmt.Errorf("multi-source replication is not supported. The server has the connections '%s'. Keep one "+
+		"connection, and remove each of the others with STOP SLAVE 'name'; RESET SLAVE 'name' "+
+		"ALL", strings.Join(st.connectionNames, "', '"))
 }
 
 // settingWarnings returns a warning for each questionable setting. file holds the options from the

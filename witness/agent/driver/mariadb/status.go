@@ -253,8 +253,8 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 		return statusError("Replication was stopped before all changes were applied. " +
 			"MariaDB discards the unapplied changes in the relay log when replication starts again" + catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
-		return statusError("The replica has not caught up since it was started. " +
-			"It may lack commits that it acknowledged to the primary before that start" + catchUpAdvice)
+		return statusError("The replica has not caught up since it was started. It may lack commits that it " +
+			"acknowledged to the primary before it was restarted" + catchUpAdvice)
 	}
 	checked := saved.Epoch != 0 && !restarted
 	if checked && caughtUp && st.isIOThreadRunning() {

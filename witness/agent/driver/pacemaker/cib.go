@@ -157,11 +157,10 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// Pacemaker starts nothing before it has fenced an unreachable node, and only the lease
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
-			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. "+
-				"To fence a failed node with %s, this node must first hold the lease. "+
-				"But Pacemaker starts the lease resource, which acquires the lease, "+
-				"only after the failed node is fenced. Set `pacemaker.ticket` in agent.yaml on every node, "+
-				"so that the agent acquires the lease first",
+			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. This node needs the "+
+				"lease before it can fence a failed node with %s. But Pacemaker does not start the resource that "+
+				"acquires the lease until the failed node is fenced. Set `pacemaker.ticket` in agent.yaml on every "+
+				"node, so that the agent acquires the lease without waiting for Pacemaker",
 				resource.ID)
 		}
 	}

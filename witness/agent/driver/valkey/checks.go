@@ -25,7 +25,7 @@ var requiredCommands = []struct {
 	{
 		command{"BGSAVE", "quorate-probe"},
 		false,
-		"the agent cannot save unreplicated writes in a snapshot after a failover",
+		"after a failover, the agent cannot take a snapshot to preserve unreplicated writes",
 	},
 	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent cannot shut the server down cleanly, and has to use " +
 		"SIGKILL"},
@@ -144,9 +144,9 @@ func (st serverState) cannotAppend() bool {
 // checkSettings warns of settings and limits that may cause trouble later.
 func (s *server) checkSettings(st serverState, findings *report) {
 	if st.settings["replica-read-only"] == "no" {
-		findings.addWarning("replica-read-only is no, so the server can accept writes while it is a replica. " +
-			"Set replica-read-only yes, both at run time and in the configuration file. " +
-			"The agent turns the setting on while the server is a replica, but does not change the file")
+		findings.addWarning("replica-read-only is set to `no`, so the server can accept writes while it is a " +
+			"replica. Set replica-read-only yes, both at run time and in the configuration file. The agent turns the " +
+			"setting on while the server is a replica, but does not change the file")
 	}
 	if st.settings["requirepass"] != "" && st.settings["masterauth"] == "" {
 		findings.addWarning("requirepass is set but masterauth is not, so the server probably cannot replicate. " +
@@ -170,8 +170,8 @@ func (s *server) checkSettings(st serverState, findings *report) {
 		return
 	}
 	if st.settings["replica-ignore-maxmemory"] == "no" {
-		findings.addWarning("replica-ignore-maxmemory is no, so the replica may evict keys that the primary keeps. " +
-			"Set it to yes")
+		findings.addWarning("replica-ignore-maxmemory is set to `no`, so the replica may evict keys that the primary " +
+			"keeps. Set it to `yes`")
 	}
 	if st.info["maxmemory_policy"] == "noeviction" && st.info.number("used_memory") > limit {
 		findings.addWarning("the replica uses more memory than maxmemory, and would reject writes as the primary. " +

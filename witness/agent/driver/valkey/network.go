@@ -187,8 +187,8 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 	check := addressCheck{at: time.Now()}
 	port := cmp.Or(self.Port, st.plainPort(), st.tlsPort())
 	if port == 0 {
-		check.ineligibleReason = "clients cannot reach the server, because it has port 0 and no tls-port. " +
-			"Set `port` or `tls-port`"
+		check.ineligibleReason = "clients cannot reach the server, because it has no TCP port. Set `port` or " +
+			"`tls-port` to a nonzero value in the server's configuration"
 		return check
 	}
 	var closed []string

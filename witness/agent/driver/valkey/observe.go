@@ -94,7 +94,7 @@ func (s *server) observeReplica(before, st serverState) {
 	case st.isLoading():
 	case mayHaveAcceptedWrites(before, st):
 		s.divergence = divergence{
-			reason:    "the server may have accepted writes while replica-read-only was no",
+			reason:    "the server may have accepted writes while replica-read-only was set to `no`",
 			ownWrites: true,
 		}
 	case before.info != nil && st.info.number(failures) > before.info.number(failures):

@@ -173,7 +173,7 @@ func (p peer) replicationRoute(local serverState) (route, error) {
 	to.tls = local.replicatesWithTLS()
 	if to.tls {
 		if to.port = p.state.tlsPort(); to.port == 0 {
-			return to, errors.New("this server has tls-replication yes, but the primary has no tls-port. " +
+			return to, errors.New("this server is configured to replicate over TLS, but the primary has no tls-port. " +
 				"Set `tls-port` on the primary, or turn off `tls-replication` on this server")
 		}
 	} else if to.port = p.state.plainPort(); to.port == 0 {
@@ -289,9 +289,8 @@ func explainHandshake(c command, reply any) error {
 		return fmt.Errorf("the primary rejects the replica's login. Check masteruser and masterauth. "+
 			"The primary replied: %s", errorText(reply))
 	case hasCode(reply, "NOPERM"):
-		return fmt.Errorf("the replication user lacks permissions. "+
-			"In the primary's ACL, masteruser needs +psync and +replconf. "+
-			"The primary replied: %s", errorText(reply))
+		return fmt.Errorf("the replication user lacks permissions. In the primary's ACL, grant +psync and +replconf "+
+			"to the user that is set as masteruser. The primary replied: %s", errorText(reply))
 	}
 	return fmt.Errorf("the primary rejects %s (%s)", c, errorText(reply))
 }

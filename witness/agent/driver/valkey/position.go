@@ -238,9 +238,9 @@ func (s *server) testWrite(ctx context.Context, st *serverState, findings *repor
 				"Reconnect a replica, or set min-replicas-to-write to 0. The server replied: %v", reply)
 		}
 	case hasCode(reply, "OOM"):
-		findings.blockWrites("the primary rejects writes at its memory limit. "+
-			"A failover would not help, because replicas hold the same data. "+
-			"Raise maxmemory or delete keys. The server replied: %v", reply)
+		findings.blockWrites("the primary rejects writes because it has reached its memory limit. A failover would "+
+			"not help, because replicas hold the same data. Raise maxmemory or delete keys. The server replied: "+
+			"%v", reply)
 	case isUnavailable(reply):
 		findings.addWarning("the agent cannot test whether the primary accepts writes: %v", explainReply(write, reply))
 	case hasCode(reply, "MISCONF"):

@@ -70,8 +70,9 @@ func (c *Config) validate() error {
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {
-			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. "+
-				"The agent cannot use a disabled command, so give the command a name or remove the entry", name))
+			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. The agent cannot use a command that "+
+				"is disabled with an empty name. Specify the command's new name, or remove the command from "+
+				"`rename_commands`", name))
 		}
 	}
 	return errors.Join(errs...)

@@ -154,9 +154,9 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
 		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). The proxy cannot switch to another "+
-			"witness, so this node gives up the quorum device's vote. Keeping the vote would be unsafe. "+
-			"That witness does not reserve the vote for a disconnected node, and may already have given it to "+
-			"another partition", c.witnessName(l.witness), reason))
+			"witness, so this node gives up the quorum device's vote. Keeping the vote would be unsafe, because the "+
+			"disconnected witness does not reserve the vote and may already have given it to another "+
+			"partition", c.witnessName(l.witness), reason))
 		return
 	}
 	// Log each reason only once, because the attempt is repeated every half second.
@@ -228,9 +228,9 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("the proxy cannot switch to another witness if witness %s fails. "+
-			"That witness does not support keeping the quorum device's vote for a node while the node reconnects. "+
-			"If the connection breaks, the proxy disconnects corosync-qdevice, and this node loses the vote",
+		c.logWarning("the proxy cannot switch to another witness if witness %s fails. That witness cannot reserve "+
+			"the quorum device's vote for this node while the proxy reconnects. If the connection breaks, the proxy "+
+			"disconnects corosync-qdevice, and this node loses the vote",
 			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))

@@ -129,8 +129,8 @@ func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) 
 	}
 	responding := len(measureTargets(ctx, f.targets, baselineTimeout))
 	if responding == 0 {
-		return "", errors.New("this host is still isolated. The drill's fault is removed, but no witness and no " +
-			"other member responds. Check the network and the firewall of this host")
+		return "", errors.New("this host is still isolated. The simulated fault was removed, but neither the " +
+			"witnesses nor the other members respond. Check the network and the firewall of this host")
 	}
 	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can reach %d of %d addresses of "+
 		"the witnesses and the other members",

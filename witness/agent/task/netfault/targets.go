@@ -83,8 +83,8 @@ func checkAllRemote(targets []target) error {
 			return ok && network.IP.Equal(t.address.Addr().AsSlice())
 		}
 		if t.address.Addr().IsLoopback() || slices.ContainsFunc(local, isTarget) {
-			return fmt.Errorf("the fault was not applied, because %s runs on this host. "+
-				"A network drill needs hosts that are separate from each other and from the witnesses", t)
+			return fmt.Errorf("the fault was not applied, because %s runs on this host. For a network drill, this "+
+				"host must not also run a witness or another member", t)
 		}
 	}
 	return nil

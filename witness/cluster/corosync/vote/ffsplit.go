@@ -135,11 +135,12 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	case score != bestScore:
 		return score > bestScore, "vote.score", fmt.Sprintf("%s has exactly half of the nodes, so the half with the "+
 			"higher score gets the vote. This half scores %d, and the other half scores %d. "+
-			"Each connected node scores 1, plus 1 if its qdevice heuristics pass or minus 1 if they fail",
+			"A connected node scores 2 if its qdevice heuristics pass, 0 if they fail, and 1 otherwise",
 			part, score, bestScore)
 	case active != bestActive:
-		return active > bestActive, "vote.active", fmt.Sprintf("%s has exactly half of the nodes. "+
-			"The half with more nodes connected to the quorum device wins. This half has %d, and the other half has %d",
+		return active > bestActive, "vote.active", fmt.Sprintf("%s has exactly half of the nodes. The half with more "+
+			"nodes connected to the quorum device wins. The number of connected nodes is %d in this half and %d in "+
+			"the other half",
 			part, active, bestActive)
 	}
 	// With keep_active_partition, services stay where they run, instead of moving to the tie

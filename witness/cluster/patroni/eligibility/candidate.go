@@ -218,7 +218,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 		}
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
 			return fmt.Errorf("it has less WAL than %s, so Patroni would not promote it. "+
-				"That other member has diverged, but Patroni still includes it when it compares WAL positions",
+				"Although %[1]s has diverged, Patroni still includes that member in its comparison of WAL positions",
 				other.Name)
 		}
 	}
