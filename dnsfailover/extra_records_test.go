@@ -103,7 +103,7 @@ func TestClusterDataErrors(t *testing.T) {
 		"pg1: `dns_records` key \"a b MX\"",
 		"CNAME cannot coexist with other records at primary.pg.example.test.",
 		"pg1: invalid MX record in `dns_records`: value \"mail\" cannot be parsed: bad MX Pref: \"mail\"\n",
-		"_postgresql._tcp.primary.pg.example.test. SRV cannot be set in `dns_records`. " +
+		"the SRV record _postgresql._tcp.primary.pg.example.test. cannot be set in `dns_records`. " +
 			"Quorate generates this SRV record from the members' ports",
 		"pg2: `dns_records` key \"WHAT\"",
 		"pg2: invalid x CNAME record in `dns_records`: value \"b b\"",

@@ -41,7 +41,8 @@ func newMetrics(
 			"Number of DNS packets dropped without a response, by reason and transport.")),
 			[]string{"reason", "transport"}),
 		limited: prometheus.NewCounterVec(prometheus.CounterOpts(opts("rate_limited_total",
-			"Number of UDP responses that the rate limit dropped, or truncated to make the client retry over TCP.")),
+			"Number of UDP responses that were dropped or truncated because of the rate limit. "+
+				"A truncated response makes the client retry over TCP.")),
 			[]string{"action"}),
 		notifies: prometheus.NewCounterVec(prometheus.CounterOpts(opts("notifies_total",
 			"Number of NOTIFY messages to secondary name servers, by outcome.")), []string{"outcome"}),

@@ -89,7 +89,7 @@ func isWithin(name, zone string) bool {
 // contain only letters, digits, hyphens and underscores, although DNS allows more.
 func checkLabel(label string) error {
 	if label == "" {
-		return errors.New("empty label (a label is the part of a DNS name between two dots)")
+		return errors.New("the name has an empty label (a label is the part of a DNS name between two dots)")
 	}
 	if len(label) > 63 {
 		return fmt.Errorf("label %q has %d characters, but the limit is 63", label, len(label))

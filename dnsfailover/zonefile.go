@@ -23,7 +23,7 @@ func (v *View) WriteZone(w io.Writer, zone string) error {
 	name := fqdn(zone)
 	pos := slices.IndexFunc(v.Zones, func(z Zone) bool { return fqdn(z.Name) == name })
 	if pos < 0 {
-		return fmt.Errorf("cannot export zone %s: %w at Raft log index %d", name, ErrNoZone, v.Index)
+		return fmt.Errorf("cannot export zone %s: %w (as of Raft log index %d)", name, ErrNoZone, v.Index)
 	}
 	spec := &v.Zones[pos]
 	z, compileErr := compileZone(spec, nil)

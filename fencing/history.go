@@ -95,7 +95,7 @@ func (a *attempt) trySkipLinger(ctx context.Context) {
 	sameBoot := a.lastReading.BootTime.Sub(history.BootTime).Abs() <= bootTimeTolerance
 	if a.lastReading.State == PowerOff && sameBoot && history.HostUnreachable(ctx) {
 		a.evidence.SkippedLinger = true
-		a.evidence.recordStep("skipping the usual wait before the power-off counts as confirmed. "+
+		a.evidence.recordStep("the power-off counts as confirmed without the usual wait. "+
 			"The device reports off, and the host is unreachable. "+
 			"The device can be trusted, because it passed a power-off test and has not restarted since that test", nil)
 	}

@@ -5,7 +5,7 @@ import "time"
 // Clock describes the wall clock of the machine. No decision of the witnesses depends on the wall
 // clock, but certificates, signatures and records do.
 type Clock struct {
-	RTC      string  `json:"rtc,omitempty" doc:"name of the battery-backed hardware clock. Absent if the machine has none. Such a machine has the wrong time after boot until it synchronizes its clock"`
+	RTC      string  `json:"rtc,omitempty" doc:"name of the battery-backed hardware clock. Absent if the machine has none. A machine without this clock has the wrong time after boot until it synchronizes its clock"`
 	Synced   bool    `json:"synced" doc:"true if the kernel reports that the clock is synchronized"`
 	Offset   float64 `json:"offset" doc:"clock offset in seconds that the kernel is still correcting"`
 	Steps    int     `json:"steps,omitempty" doc:"number of clock jumps since the witness started"`

@@ -7,7 +7,7 @@ import (
 
 // Power describes whether the power supply is sufficient, on boards that measure it.
 type Power struct {
-	Measured  bool `json:"measured" doc:"true if the board measures its supply voltage. If it does not, the fields low and was_low are always false"`
+	Measured  bool `json:"measured" doc:"true if the board measures its supply voltage. If it does not, the fields 'low' and 'was_low' are always false"`
 	Low       bool `json:"low,omitempty" doc:"true if the supply voltage is too low now, or was a moment ago"`
 	WasLow    bool `json:"was_low,omitempty" doc:"true if the supply voltage was too low at any time since boot"`
 	Throttled bool `json:"throttled,omitempty" doc:"true if the CPU is throttled because of heat or insufficient power"`

@@ -7,7 +7,7 @@ import (
 
 // Settings holds the settings of an appliance, under the names in docs/reference/configuration.md.
 type Settings struct {
-	Configured map[string]string `json:"settings" doc:"settings that an operator configured, by name. If a setting has several values, they are separated by commas"`
+	Configured map[string]string `json:"settings" doc:"settings that an operator configured, as a map from setting name to value. If a setting has several values, they are separated by commas"`
 	Discovered map[string]string `json:"found" doc:"values obtained automatically, such as by DHCP, for settings that are not configured"`
 	Trial      *Trial            `json:"trial,omitempty" doc:"most recent settings change since boot"`
 }

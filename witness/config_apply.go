@@ -184,7 +184,7 @@ func (tx *applier) applyReseal(cmd secret.Reseal) {
 		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
 				"the device secrets were not re-encrypted. "+
-					"The new value for setting %s of device %s is not encrypted with the "+
+					"The new value of the setting `%s` of device %s is not encrypted with the "+
 					"latest data key", item.Setting, item.Device)
 			return
 		}

@@ -142,7 +142,7 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			{"max_commit_delay", &tier.MaxCommitDelay},
 		} {
 			if duration.n != nil && *duration.n < 0 {
-				v.Add(path+"."+duration.name, "%s of tier %q must not be negative", duration.name, tier.Name)
+				v.Add(path+"."+duration.name, "`%s` of tier %q must not be negative", duration.name, tier.Name)
 			}
 		}
 		for _, list := range [...]struct {

@@ -43,8 +43,8 @@ func runDiskCommand(args []string) error {
 		"private key file for signing updates. The appliance accepts only updates signed with this key. "+
 			"Without a key, it cannot be updated over the network")
 	secureBootDir := f.String("secure-boot", "",
-		"key directory created by 'mkimage keys', whose keys sign the image for Secure Boot and are "+
-			"enrolled in the firmware")
+		"directory with the Secure Boot keys that 'mkimage keys' created. "+
+			"These keys sign the image and are enrolled in the firmware")
 	board := f.String("board", "",
 		"build an SD card image for this board. Only rpi (Raspberry Pi) is supported. Run 'image/rpi.sh out/rpi' first")
 	boot := f.String("boot", "", "directory with files to copy to the boot partition, such as appliance.yaml")

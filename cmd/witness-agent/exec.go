@@ -118,7 +118,8 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 	flags.StringVar(&runner.Member, "member", "",
 		"name under which this host is listed as a member of the cluster (default: the short host name)")
 	flags.DurationVar(&runner.AcquireTimeout, "wait", 0,
-		"how long to wait while another member holds the lease, as in --wait=10m (without a value: no limit)")
+		"how long to wait while another member holds the lease, as in --wait=10m (--wait without a value waits "+
+			"indefinitely)")
 	flags.Lookup("wait").NoOptDefVal = "876000h"
 	flags.StringSliceVar(&config.Witnesses, "witness", nil,
 		"URLs of the witnesses, separated by commas (environment: QUORATE_SERVER)")

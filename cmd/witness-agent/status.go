@@ -156,7 +156,7 @@ func printVirtualIP(c *cobra.Command, status vip.Status, output string) {
 	if !status.Holds {
 		verb = "does not have"
 	}
-	line := fmt.Sprintf("this host %s the virtual IP %s of %s", verb, status.Address, status.Cluster)
+	line := fmt.Sprintf("this host %s the virtual IP %s of cluster %s", verb, status.Address, status.Cluster)
 	fmt.Fprintln(c.OutOrStdout(), escape.Line(line))
 	if status.Message != "" {
 		fmt.Fprintln(c.OutOrStdout(), "  Problem:", escape.Line(status.Message))

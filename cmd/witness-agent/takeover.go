@@ -64,6 +64,7 @@ Exit codes:
 	}
 	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
 	c.Flags().StringSliceVar(&ignore, "ignore", nil,
-		"resources that do not have to fail over, such as those pinned to the other node")
+		"resources to exclude from the check because they do not have to fail over, such as those pinned to the "+
+			"other node")
 	return c
 }

@@ -111,7 +111,7 @@ func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 	if err := d.testFencing(ctx); err != nil {
 		return err
 	}
-	d.printLine("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs are tested.")
+	d.printLine("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs have been tested.")
 	if d.opts.SkipFailure {
 		return d.keepRunning(ctx)
 	}

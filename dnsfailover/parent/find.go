@@ -25,7 +25,7 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 	}
 	if len(names) > maxServers {
 		return nil, fmt.Errorf("the parent zone has %d name servers, but the witnesses query at most %d. "+
-			"List the servers in the setting `parent_servers`", len(names), maxServers)
+			"List the servers to query in the setting `parent_servers`", len(names), maxServers)
 	}
 	var out []server
 	for _, name := range names {
@@ -50,8 +50,8 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 	}
 	if len(out) > maxServers {
 		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses. "+
-			"The witnesses query at most %d. "+
-			"List the servers in the setting `parent_servers`", len(out), maxServers)
+			"The witnesses query at most %d. List the servers to query in the setting "+
+			"`parent_servers`", len(out), maxServers)
 	}
 	return out, nil
 }

@@ -96,7 +96,8 @@ func (a *api) classifyErrorResponse(response *http.Response, raw []byte) error {
 		}
 		return &BusyError{
 			RetryAfter: after,
-			Text: a.errorf("the provider is busy or rate-limiting requests, retrying in %s. Its response was: %s",
+			Text: a.errorf("the provider is busy or rate-limiting requests. Quorate retries in %s. "+
+				"The provider's response was: %s",
 				after, text).Error(),
 		}
 	case code == http.StatusUnauthorized || code == http.StatusForbidden:

@@ -38,7 +38,7 @@ func openCloudflare(o *options) Provider {
 		"an API token with permission to edit the DNS records of the zone", parseCloudflareError)
 	var err error
 	if p.proxied, err = strconv.ParseBool(o.takeOptional("proxied", "false")); err != nil {
-		o.addError("proxied: must be true or false")
+		o.addError("proxied: the value must be true or false")
 	}
 	return p
 }

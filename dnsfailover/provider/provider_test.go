@@ -144,9 +144,9 @@ func TestOpenReportsAllErrors(t *testing.T) {
 		"cloudflare": {
 			map[string]string{"proxied": "maybe", "tokn": "x", "url": "https://me:hush@api.example"},
 			[]string{
-				"url: must not contain a user name or password",
+				"url: the URL must not contain a user name or password",
 				"token is missing",
-				"proxied: must be",
+				"proxied: the value must be",
 				"tokn: unknown setting",
 			},
 		},
@@ -211,8 +211,8 @@ func TestErrors(t *testing.T) {
 			want   string
 		}{
 			{401, "no", 0, "the provider rejected the credentials"},
-			{429, "slow down", 17 * time.Second, "rate-limiting requests, retrying in 17s"},
-			{503, "slow down", defaultRetryAfter, "rate-limiting requests, retrying in 30s"},
+			{429, "slow down", 17 * time.Second, "rate-limiting requests. Quorate retries in 17s"},
+			{503, "slow down", defaultRetryAfter, "rate-limiting requests. Quorate retries in 30s"},
 			{302, "", 0, "302"},
 			{500, strings.Repeat("x", 10000), 0, "500"},
 			// The truncation would fall in the middle of the token.

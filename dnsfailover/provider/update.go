@@ -70,7 +70,7 @@ func (u *rfc2136) explainTSIGError(reply *dns.Msg, err error) error {
 	case dns.RcodeBadKey:
 		return fmt.Errorf("the name server does not know the TSIG key %s with the algorithm %s", u.key, u.algorithm)
 	case dns.RcodeBadSig:
-		return fmt.Errorf("the name server has a different secret for the TSIG key %s than this witness has", u.key)
+		return fmt.Errorf("the name server and this witness have different secrets for the TSIG key %s", u.key)
 	case dns.RcodeBadTime:
 		return errors.New("TSIG authentication failed. The clocks of the name server and this witness differ by " +
 			"more than five minutes. Synchronize the clocks")

@@ -13,7 +13,7 @@ import (
 func TestUpdateExplainsTSIGErrors(t *testing.T) {
 	for code, want := range map[uint16]string{
 		dns.RcodeBadKey:  "does not know the TSIG key k.test.",
-		dns.RcodeBadSig:  "a different secret",
+		dns.RcodeBadSig:  "different secrets",
 		dns.RcodeBadTime: "The clocks of the name server",
 	} {
 		server := &dns.Server{Addr: "127.0.0.1:0", Net: "tcp"}

@@ -84,7 +84,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 
 func parseBool(value string) (*bool, error) {
 	if value != "true" && value != "false" {
-		return nil, fmt.Errorf("must be true or false, not %q", value)
+		return nil, fmt.Errorf("the value must be true or false, not %q", value)
 	}
 	return new(value == "true"), nil
 }
@@ -122,8 +122,8 @@ func New(c Config) (*Device, error) {
 	c.OffEvidence = cmp.Or(c.OffEvidence, profile.evidence)
 	isValidEvidence := c.OffEvidence == fencing.EvidenceObservedOff || c.OffEvidence == fencing.EvidenceFeedsOff
 	if profile.unsupportedReason == "" && !isValidEvidence {
-		problems.Add("evidence: %q is invalid. Use %s if the fence agent reports the power state of the host itself. "+
-			"Use %s if it reports the state of power outlets",
+		problems.Add("evidence: %q is invalid. Use `%s` if the fence agent reports the power state of the host "+
+			"itself. Use `%s` if it reports the state of power outlets",
 			c.OffEvidence, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
 	}
 	if err := problems.Err(); err != nil {

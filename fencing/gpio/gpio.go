@@ -69,7 +69,7 @@ func parseLine(value string) (int, error) {
 
 func parseLevel(value string) (high bool, err error) {
 	if value != "high" && value != "low" {
-		err = fmt.Errorf("must be high or low, not %q", value)
+		err = fmt.Errorf("the value must be `high` or `low`, not %q", value)
 	}
 	return value == "high", err
 }
@@ -91,7 +91,7 @@ func (c Config) validate(settings map[string]string) error {
 		problems.Add("sense_line: this setting is required to confirm a power-off. " +
 			"Set it to the GPIO line that detects power on the load side of the relay")
 	} else if c.Line == c.SenseLine {
-		problems.Add("sense_line: must differ from `line`. " +
+		problems.Add("sense_line: this setting must differ from `line`. " +
 			"One GPIO line drives the relay, and another must detect whether power is present")
 	}
 	return problems.Err()

@@ -112,7 +112,8 @@ func TestCheck(t *testing.T) {
 func TestAllSettingErrorsAreReported(t *testing.T) {
 	open := func(s map[string]string) (fencing.Device, error) { return Open(s, "w3", newFakeBoard()) }
 	fencetest.ExpectInvalidSettings(t, open, map[string]string{"off_level": "up", "sense_line": "-3", "relay": "1"}, "",
-		"off_level: must be high or low, not \"up\"", "sense_line: -3", "relay: no such setting", "gpio: witness:",
+		"off_level: the value must be `high` or `low`, not "+
+			"\"up\"", "sense_line: -3", "relay: no such setting", "gpio: witness:",
 		"gpio: chip:", "gpio: line:")
 	for _, sense := range []string{"17", ""} {
 		// The sense line is required and must differ from the relay line.

@@ -101,7 +101,7 @@ func New(c Config) (*Device, error) {
 		"administrator": types.PrivilegeLevelAdministrator,
 	}[c.Privilege]
 	if !ok {
-		problems.Add("privilege: must be operator or administrator, not %q", c.Privilege)
+		problems.Add("privilege: the value must be `operator` or `administrator`, not %q", c.Privilege)
 	}
 	if err := problems.Err(); err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func parseGUID(s string) ([]byte, error) {
 	}
 	guid, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
 	if err != nil || len(guid) != 16 {
-		return nil, errors.New("must be 32 hexadecimal digits, as shown by `ipmitool mc guid`")
+		return nil, errors.New("the value must be 32 hexadecimal digits, as shown by `ipmitool mc guid`")
 	}
 	return guid, nil
 }

@@ -250,12 +250,11 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if d.privilege == types.PrivilegeLevelAdministrator {
 		ready.AddWarning("the IPMI login requests the administrator privilege. " +
-			"The operator privilege is normally enough for fencing, " +
-			"so consider setting `privilege` to operator")
+			"The operator privilege is normally enough for fencing, so consider setting `privilege: operator`")
 	}
 	if status != nil && status.PowerRestorePolicy == chassis.PowerRestorePolicyAlwaysOn {
 		ready.AddWarning("a fenced host boots automatically as soon as its outlets are powered on again. " +
-			"The cause is the BMC's power restore policy, which is always-on")
+			"The cause is the BMC's power restore policy, which is set to `always-on`")
 	}
 	// The connection drops and counts every datagram that it cannot verify as the response to a
 	// request.

@@ -162,9 +162,8 @@ func (d *Device) wrongModelError(ctx context.Context, objectID string) error {
 			"No command was sent",
 			fencing.ErrPermanent, d.variants[0].name, objectID, advice))
 	}
-	return d.wrapError(fmt.Errorf("%w: wrong model. The PDU is neither model %[3]s nor any other built-in model "+
-		"(sysObjectID %[2]s). "+
-		"Check the address, or describe the PDU with `model: custom`. No command was sent",
+	return d.wrapError(fmt.Errorf("%w: wrong model. The PDU (sysObjectID %[2]s) is neither model %[3]s nor any other "+
+		"built-in model. Check the address, or describe the PDU with `model: custom`. No command was sent",
 		fencing.ErrPermanent, objectID, d.variants[0].name))
 }
 

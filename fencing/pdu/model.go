@@ -201,7 +201,7 @@ func (m *model) parseOutlet(text string) (outlet, error) {
 		}
 		v, err := strconv.ParseUint(number, 10, 16)
 		if err != nil {
-			return outlet{}, fmt.Errorf("%q: %s %q is not a number from 0 to 65535", text, c.name, number)
+			return outlet{}, fmt.Errorf("in %q, the %s %q is not a number from 0 to 65535", text, c.name, number)
 		}
 		o.index = append(o.index, uint32(v))
 	}

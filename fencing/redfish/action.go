@@ -24,8 +24,8 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. The command cannot be sent to the configured `chassis` "+
-				"either. Cause: %w",
+			"the BMC does not support %s for this system. "+
+				"The command cannot be sent to the configured `chassis` either. Cause: %w",
 			resetType, chassisErr,
 		)
 	}
@@ -65,8 +65,8 @@ func (d *Device) validateResetAction(
 			"The BMC does not support the reset type On (supported: "+
 			"%s)", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.lastSystem.power == "Off" && allowsOnlyPowerOn(allowed):
-		return "", fmt.Errorf("%w (off). No power-off command was sent, "+
-			"because the BMC offers only power-on commands while the host is off (%s)",
+		return "", fmt.Errorf("%w (off). No power-off command was sent, because the BMC offers only power-on "+
+			"commands while the host is off (supported: %s)",
 			fencing.ErrAlreadyInState, strings.Join(allowed, ", "))
 	default:
 		return "", fmt.Errorf("%w: the BMC does not support %s, "+

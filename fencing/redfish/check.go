@@ -115,7 +115,7 @@ func (d *Device) checkResetActions(ready *fencing.Readiness) {
 				"Fencing will try ForceOff anyway")
 		}
 		if _, _, err := d.findResetAction(gofishsystem.OnResetType); err != nil {
-			ready.AddWarning("this BMC can power the machine off, but cannot power it on again: %s",
+			ready.AddWarning("this BMC can power the machine off, but cannot power it on again. Cause: %s",
 				strings.ReplaceAll(err.Error(), fencing.ErrPermanent.Error()+": ", ""))
 		}
 	}

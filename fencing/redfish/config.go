@@ -81,9 +81,9 @@ func New(c Config) (*Device, error) {
 		errs.Add("url: %q is not of the form https://host[:port]", redactURL(c.URL))
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		errs.Add("url: http sends the password unencrypted. Use https, or set `insecure` to accept this risk")
+		errs.Add("url: plain HTTP sends the password unencrypted. Use https, or set `insecure` to accept this risk")
 	case origin.User != nil || hasPathQueryOrFragment(origin):
-		errs.Add("url: must contain only https://host[:port]. Put the credentials in `user` and `password`")
+		errs.Add("url: the URL must contain only https://host[:port]. Put the credentials in `user` and `password`")
 	}
 	if c.Username == "" || c.Password == "" {
 		errs.Add("the settings `user` and `password` are required")

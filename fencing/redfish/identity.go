@@ -34,8 +34,7 @@ func (d *Device) checkIdentityMismatch(sys system) error {
 	for _, c := range d.identityPins(sys) {
 		if c.got != "" && c.got != c.want {
 			return fmt.Errorf("%w: the fence device is configured for the wrong machine. "+
-				"%s has %s %q, but %q is configured. "+
-				"No command was sent",
+				"The system %s has the %s %q, but %q is configured. No command was sent",
 				fencing.ErrPermanent, describeSystem(d.systemPath, sys), c.setting, c.got, c.want)
 		}
 	}

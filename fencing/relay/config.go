@@ -68,13 +68,13 @@ func New(c Config) (*Device, error) {
 	switch {
 	case err != nil || !isHTTPURL(origin):
 		// The message omits the URL, which may contain a password.
-		errs.Add("url: must be of the form https://host[:port]")
+		errs.Add("url: the URL must be of the form https://host[:port]")
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
 		errs.Add("url: plain HTTP lets an attacker on the network switch the outlet and forge its state. " +
 			"Use https, or set `insecure` to accept this risk")
 	case origin.User != nil || hasPathQueryOrFragment(origin):
-		errs.Add("url: must contain only http[s]://host[:port]. Put the credentials in `user` and `password`")
+		errs.Add("url: the URL must contain only http[s]://host[:port]. Put the credentials in `user` and `password`")
 	}
 	if len(c.Outputs) == 0 || len(c.Outputs) > fencing.MaxParts {
 		errs.Add("output: list 1 to %d outputs, separated by commas", fencing.MaxParts)

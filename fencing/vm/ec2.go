@@ -56,14 +56,14 @@ func ParseEC2(settings map[string]string, purpose Purpose) (Config, error) {
 		"url": &c.URL, "ca_file": &trust.CAFile, "cert_sha256": &trust.CertSHA256,
 	})
 	if !ec2RegionPattern.MatchString(c.Region) {
-		errs.Add("region: must be the name of an AWS region, such as eu-west-1")
+		errs.Add("region: the value must be the name of an AWS region, such as eu-west-1")
 	}
 	needsInstance := purpose == ForFencing || c.InstanceID != ""
 	if needsInstance && !ec2InstancePattern.MatchString(c.InstanceID) {
-		errs.Add("instance_id: must be the ID of an instance, such as i-0123456789abcdef0")
+		errs.Add("instance_id: the value must be the ID of an instance, such as i-0123456789abcdef0")
 	}
 	if c.URL != "" && !isEC2EndpointValid(c.URL) {
-		errs.Add("url: must have the form https://host[:port]")
+		errs.Add("url: the URL must have the form https://host[:port]")
 	}
 	c.checkCredentials(&errs, trust)
 	c.TLS = trust.TLSConfig(&errs, errEC2PinMismatch)
@@ -86,7 +86,8 @@ func (c *EC2Config) checkCredentials(errs *options.Errors, trust options.TLSOpti
 		return
 	}
 	if c.AccessKey != "" || c.Secret != "" {
-		errs.Add("instance_role: cannot be combined with `access_key` or `secret`. Choose one kind of credentials")
+		errs.Add("instance_role: this setting cannot be combined with `access_key` or `secret`. " +
+			"Choose one kind of credentials")
 	}
 	if c.URL != "" || trust != (options.TLSOptions{}) {
 		errs.Add("instance_role: this setting works only with the standard AWS endpoint, to protect the credentials. " +

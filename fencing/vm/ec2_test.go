@@ -32,9 +32,9 @@ func TestEC2InstanceRoleCannotBeSentToAnotherServer(t *testing.T) {
 		{"ca_file", "/dev/null", "only with the standard AWS endpoint"},
 		{"cert_sha256", strings.Repeat("ab", 32), "only with the standard AWS endpoint"},
 		{"insecure", "true", "no such setting"},
-		{"region", "example.org/eu-west-1", "region: must be"},
-		{"region", "eu-west-1.example.org#", "region: must be"},
-		{"region", "s3-us-west-2", "region: must be"}, // The host would be an S3 bucket named ec2.
+		{"region", "example.org/eu-west-1", "region: the value must be"},
+		{"region", "eu-west-1.example.org#", "region: the value must be"},
+		{"region", "s3-us-west-2", "region: the value must be"}, // The host would be an S3 bucket named ec2.
 	} {
 		_, err := ParseEC2(ec2SettingsWith(map[string]string{test.key: test.value}), ForFencing)
 		if err == nil || !strings.Contains(err.Error(), test.want) {
@@ -50,7 +50,8 @@ func TestEC2ReportsAllInvalidSettings(t *testing.T) {
 	if err == nil || strings.Contains(err.Error(), "s3cret") {
 		t.Fatalf("want an error without the secret, got %v", err)
 	}
-	must.Contain(t, err.Error(), "region: must", "instance_id: must", "url: must", "credentials are required",
+	must.Contain(t, err.Error(), "region: the value must", "instance_id: the value must",
+		"url: the URL must", "credentials are required",
 		"zone: no such setting")
 }
 

@@ -170,11 +170,11 @@ func (c *LibvirtConfig) rejectUnusedSettings(errs *options.Errors, settings map[
 	}[c.Transport]
 	for _, name := range []string{"user", "password", "host_keys", "ca", "client_cert", "client_key"} {
 		if settings[name] != "" && !slices.Contains(used, name) {
-			errs.Add("%s: the setting has no effect with %s. Remove it", name, c.Transport)
+			errs.Add("%s: the setting has no effect with %s URLs. Remove it", name, c.Transport)
 		}
 	}
 	if insecure && c.Transport != LibvirtTCP {
-		errs.Add("insecure: the setting has no effect with %s. Remove it", c.Transport)
+		errs.Add("insecure: the setting has no effect with %s URLs. Remove it", c.Transport)
 	}
 }
 

@@ -68,7 +68,7 @@ func ParseProxmox(settings map[string]string, purpose Purpose) (Config, error) {
 	c.Nodes = parseProxmoxNodes(&errs, options.SplitList(urls), trust)
 	// The message does not quote the value, because a user may have appended the secret to it.
 	if !proxmoxTokenID.MatchString(c.TokenID) {
-		errs.Add("token_id: must have the form USER@REALM!NAME, such as quorate@pve!fence")
+		errs.Add("token_id: the value must have the form USER@REALM!NAME, such as quorate@pve!fence")
 	}
 	if c.Token == "" {
 		errs.Add("token: the secret of the API token is required")
@@ -76,13 +76,13 @@ func ParseProxmox(settings map[string]string, purpose Purpose) (Config, error) {
 	if purpose == ForFencing || vmid != "" {
 		var err error
 		if c.VMID, err = strconv.Atoi(vmid); err != nil || c.VMID < minProxmoxVMID || c.VMID > maxProxmoxVMID {
-			errs.Add("vmid: must be the number of the VM, from %d to %d. `qm list` shows it",
+			errs.Add("vmid: the value must be the number of the VM, from %d to %d. `qm list` shows it",
 				minProxmoxVMID, maxProxmoxVMID)
 		}
 	}
 	c.UUID = strings.ToLower(c.UUID)
 	if (purpose == ForFencing || c.UUID != "") && !proxmoxUUID.MatchString(c.UUID) {
-		errs.Add("uuid: must be the SMBIOS UUID of the VM. `qm config VMID` shows it in the line smbios1")
+		errs.Add("uuid: the value must be the SMBIOS UUID of the VM. `qm config VMID` shows it in the line smbios1")
 	}
 	if err := errs.Err(); err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func ParseProxmox(settings map[string]string, purpose Purpose) (Config, error) {
 // its own certificate, so trust.CertSHA256 may list one fingerprint for each URL.
 func parseProxmoxNodes(errs *options.Errors, urls []string, trust options.TLSOptions) []ProxmoxNode {
 	if len(urls) == 0 || len(urls) > maxProxmoxNodes {
-		errs.Add("url: must list 1 to %d nodes of one cluster, separated by commas", maxProxmoxNodes)
+		errs.Add("url: this setting must list 1 to %d nodes of one cluster, separated by commas", maxProxmoxNodes)
 	}
 	var tlsConfigs []*tls.Config
 	isList := strings.Contains(trust.CertSHA256, ",")
@@ -107,7 +107,8 @@ func parseProxmoxNodes(errs *options.Errors, urls []string, trust options.TLSOpt
 		tlsConfigs = append(tlsConfigs, trust.TLSConfig(errs, errProxmoxPinMismatch))
 	}
 	if isList && len(tlsConfigs) != len(urls) {
-		errs.Add("cert_sha256: lists %d fingerprints, but `url` lists %d nodes. List one fingerprint for each node",
+		errs.Add("cert_sha256: this setting lists %d fingerprints, but `url` lists %d nodes. "+
+			"List one fingerprint for each node",
 			len(tlsConfigs), len(urls))
 	}
 	var nodes []ProxmoxNode

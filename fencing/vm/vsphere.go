@@ -69,20 +69,20 @@ func ParseVSphere(settings map[string]string, purpose Purpose) (Config, error) {
 func parseVSphereURL(errs *options.Errors, address string, allowHTTP bool) *url.URL {
 	u, err := url.Parse(address)
 	if err != nil || u.Hostname() == "" {
-		errs.Add("url: must have the form https://host[:port]")
+		errs.Add("url: the URL must have the form https://host[:port]")
 		return nil
 	}
 	path := strings.TrimSuffix(u.Path, "/")
 	hasOtherPath := path != "" && path != "/sdk"
 	switch {
 	case u.Scheme != "https" && u.Scheme != "http":
-		errs.Add("url: must have the form https://host[:port]")
+		errs.Add("url: the URL must have the form https://host[:port]")
 	case u.Scheme == "http" && !allowHTTP:
-		errs.Add("url: http sends the password unencrypted. Use https, or set `insecure` to accept this risk")
+		errs.Add("url: plain HTTP sends the password unencrypted. Use https, or set `insecure` to accept this risk")
 	case u.User != nil:
-		errs.Add("url: must not contain credentials. Put them in `user` and `password`")
+		errs.Add("url: the URL must not contain credentials. Put them in `user` and `password`")
 	case hasOtherPath || u.RawQuery != "" || u.Fragment != "":
-		errs.Add("url: must contain only https://host[:port], optionally followed by /sdk")
+		errs.Add("url: the URL must contain only https://host[:port], optionally followed by /sdk")
 	default:
 		return &url.URL{Scheme: u.Scheme, Host: u.Host, Path: "/sdk"}
 	}

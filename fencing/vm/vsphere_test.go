@@ -38,7 +38,8 @@ func TestVSphereReportsAllInvalidSettings(t *testing.T) {
 		_, err := ParseVSphere(map[string]string{
 			"url": address, "password": "s3cret", "uuid": "db1", "cert_sha256": "12", "plug": "db1",
 		}, ForFencing)
-		must.Contain(t, fmt.Sprint(err), want, "`user`", `uuid: "db1"`, "cert_sha256: must be", "plug: no such setting")
+		must.Contain(t, fmt.Sprint(err), want, "`user`", `uuid: "db1"`,
+			"cert_sha256: the value must be", "plug: no such setting")
 		must.Equal(t, strings.Contains(err.Error(), "s3cret"), false, err)
 	}
 }

@@ -83,9 +83,9 @@ func (d *Device) On(context.Context) error {
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready := fencing.Readiness{Reading: reading, Warnings: []string{fmt.Sprintf(
-		"the witnesses cannot check whether this watchdog has reset the host. They can only wait until the reset "+
-			"should have happened. To make them wait long enough, set the cluster's `self_fencing_margin` to at "+
-			"least %v",
+		"the witnesses cannot check whether this watchdog has reset the host. "+
+			"They can only wait until the reset should have happened. "+
+			"To make the witnesses wait long enough, set the cluster's `self_fencing_margin` to at least %v",
 		d.config.ResetDelay())}}
 	if d.config.Kind == Software && d.config.Nowayout {
 		ready.Warnings = append(ready.Warnings, "a software watchdog does not reset the host if the kernel hangs or "+

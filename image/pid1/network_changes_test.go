@@ -106,7 +106,7 @@ func TestNetworkChanges(t *testing.T) {
 		l.waitFor("[eth0 10.9.0.7 via 10.9.0.1]", kernelNetwork)
 		l.runOnSwitch("ip link set p0 down; ip link set p1 up")
 		l.waitFor("[eth1 10.9.0.7 via 10.9.0.1]", kernelNetwork)
-		l.waitFor("reserve 10.9.0.7 for 02:00:00:00:00:11", reportedProblems)
+		l.waitFor("reserve 10.9.0.7 for the MAC address 02:00:00:00:00:11", reportedProblems)
 		l.runOnSwitch("ip link del p1")
 		l.addInterface(1)
 		l.waitFor("[eth1 10.9.0.7 via 10.9.0.1]", kernelNetwork)

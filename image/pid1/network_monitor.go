@@ -174,7 +174,7 @@ func (s *machineSettings) diagnoseIsolation(ctx context.Context, link netlink.Li
 		nextStep = "check the switch port and its VLAN"
 	case len(gateways) > 0 && checkReachable(ctx, link, ownAddr, gateways...) != nil:
 		finding = fmt.Sprintf("the gateway %s does not respond", gateways[0])
-		nextStep = "check the gateway, and if it has changed, set `gateway` in appliance.yaml"
+		nextStep = "check the gateway. If its address has changed, set `gateway` in appliance.yaml"
 	}
 	if ctx.Err() == nil {
 		reportProblem("cut off", hw.HardwareProblem{

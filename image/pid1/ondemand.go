@@ -79,10 +79,10 @@ func unpackProgram(loader bootLoader, launcherPath string) error {
 	})
 	if err != nil {
 		_ = unix.Unmount(dir, unix.MNT_DETACH) // The next request mounts it again.
-		return fmt.Errorf("this appliance cannot %s, because %s cannot be read from its disk. "+
+		return fmt.Errorf("this appliance cannot %s, because the program %s cannot be read from the disk. "+
 			"Upgrade the appliance or replace it. Cause: %w", program.Purpose, program.Name, err)
 	}
-	logf("%s is unpacked, so this appliance can %s", program.Name, program.Purpose)
+	logf("the program %s is unpacked, so this appliance can %s", program.Name, program.Purpose)
 	return nil
 }
 

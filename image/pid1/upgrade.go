@@ -91,7 +91,7 @@ func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	if release.Arch != runtime.GOARCH || release.Variant != sup.loader.variantID() {
 		updatePlatform := platformName(release.Arch, release.Variant)
 		ownPlatform := platformName(runtime.GOARCH, sup.loader.variantID())
-		return fmt.Errorf("the update is for %s, but this machine is %s", updatePlatform, ownPlatform)
+		return fmt.Errorf("the update is for the platform %s, but this machine is %s", updatePlatform, ownPlatform)
 	}
 	if !update.IsNewer(release.Version, event.Before) {
 		return fmt.Errorf("the update (version %s) is not newer than version %s, which this machine already runs. "+

@@ -255,10 +255,10 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 		add("vlan", "%d is not %s", s.VLAN, expectedFormats["vlan"])
 	}
 	if len(s.Bond) > 0 && s.Interface != "" {
-		add("bond", "cannot be combined with `interface`, because the bond lists its own interfaces")
+		add("bond", "this setting cannot be combined with `interface`, because the bond lists its own interfaces")
 	}
 	if len(s.Gateway) > 0 && len(s.Address) == 0 && parseErrs.ForSetting("address") == "" {
-		add("gateway", "requires `address`. Without a static address, the gateway comes from DHCP")
+		add("gateway", "this setting requires `address`. Without a static address, the gateway comes from DHCP")
 	}
 	for _, prefix := range s.Address {
 		ip := prefix.Addr()

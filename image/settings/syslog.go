@@ -39,16 +39,16 @@ func ParseSyslogServer(text string) (*SyslogServer, error) {
 	}
 	if server.Protocol != "tls" {
 		if len(fields) > 2 {
-			return nil, fmt.Errorf("unexpected %q after the address. Only tls accepts a certificate fingerprint",
+			return nil, fmt.Errorf("unexpected %q after the address. "+
+				"Only the protocol `tls` accepts a certificate fingerprint",
 				strings.Join(fields[2:], " "))
 		}
 		return server, nil
 	}
 	sum, err := hex.DecodeString(strings.ReplaceAll(strings.Join(fields[2:], ""), ":", ""))
 	if err != nil || len(sum) != sha256.Size {
-		return nil, errors.New("tls requires the SHA-256 fingerprint of the syslog server's certificate after the " +
-			"address. " +
-			"Print it with `openssl x509 -noout -fingerprint -sha256 -in FILE`")
+		return nil, errors.New("the protocol `tls` requires the SHA-256 fingerprint of the syslog server's " +
+			"certificate after the address. Print it with `openssl x509 -noout -fingerprint -sha256 -in FILE`")
 	}
 	copy(server.CertificateSHA256[:], sum)
 	return server, nil

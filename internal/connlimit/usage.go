@@ -4,7 +4,7 @@ import "cmp"
 
 // Usage describes how much of one quota is in use.
 type Usage struct {
-	Resource string `json:"what" doc:"the resource that the quota limits; if the resource is memory or keys, the usage and the limit are in bytes"`
+	Resource string `json:"what" doc:"the resource that the quota limits. For the values 'memory' and 'keys', the usage and the limit are in bytes"`
 	Port     string `json:"port"`
 	Owner    string `json:"owner,omitempty" doc:"for a per-client quota, the client that is closest to its limit; empty for a quota that all clients share"`
 	Used     int64  `json:"used"`

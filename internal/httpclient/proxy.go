@@ -29,7 +29,8 @@ func (p Proxy) Validate() error {
 	// certificate of the destination.
 	u, err := url.Parse(p.URL)
 	if err != nil || u.Hostname() == "" || !slices.Contains([]string{"http", "socks5"}, u.Scheme) {
-		return errors.New("proxy.url: must be http://HOST:PORT or socks5://HOST:PORT, optionally with USER:PASSWORD@")
+		return errors.New("proxy.url: the URL must be http://HOST:PORT or socks5://HOST:PORT, optionally with " +
+			"USER:PASSWORD@ before HOST")
 	}
 	return nil
 }

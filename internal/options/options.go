@@ -46,7 +46,7 @@ func setField(field any, value string) (err error) {
 		*to = value
 	case *bool:
 		if *to, err = strconv.ParseBool(value); err != nil {
-			err = fmt.Errorf("must be true or false, not %q", value)
+			err = fmt.Errorf("the value must be true or false, not %q", value)
 		}
 	case *time.Duration:
 		if *to, err = time.ParseDuration(value); err == nil && *to <= 0 {

@@ -95,5 +95,5 @@ func parseFingerprint(s string) ([]byte, error) {
 	if sum, err := base64.StdEncoding.DecodeString(s); err == nil && len(sum) == 32 {
 		return sum, nil
 	}
-	return nil, errors.New("must be a SHA-256 fingerprint of 64 hex digits or 44 base64 characters")
+	return nil, errors.New("the value must be a SHA-256 fingerprint of 64 hex digits or 44 base64 characters")
 }

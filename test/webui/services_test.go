@@ -111,7 +111,7 @@ func startServices(t *testing.T) *servicesFixture {
 // checkCluster checks that drift and slots are unknown until the agents report, and that the screen
 // then shows them without a reload.
 func (f *servicesFixture) checkCluster() {
-	f.waitForText("It is unknown whether the members differ", "no agent has recently reported the slots")
+	f.waitForText("It is unknown whether the members differ", "no agent has recently reported the replication slots")
 	report := func(ctx context.Context, host, value string, postgres *api.PostgresReport) error {
 		items := []api.ConfigItem{{Name: "work_mem", Value: value}}
 		body := must.Get(json.Marshal(api.MemberConfigReport{

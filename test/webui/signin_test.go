@@ -235,7 +235,7 @@ func TestSignIn(t *testing.T) {
 
 	leader.Stop(t) // A graceful stop makes the witness record its pending refusals.
 	logs := witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "no valid CSRF token", "events", "-o", "json")
-	must.Contain(t, logs, "from a page of another site")
+	must.Contain(t, logs, "from a page of another website")
 	for _, n := range witnesses.Nodes {
 		logs += n.Output()
 	}

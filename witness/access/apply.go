@@ -201,7 +201,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	switch {
 	case len(c.Principals) == 0 || c.By == "":
 		return entry.Errorf(entry.CodeInvalid, "the access review was not recorded. "+
-			"It must name the reviewer (--by), and at least one user or service account whose access was reviewed")
+			"It must name the reviewer (--by) and at least one reviewed user or service account")
 	case len(c.Principals) > maxPrincipals:
 		return entry.Errorf(entry.CodeInvalid, "an access review can cover at most %d users and service accounts",
 			maxPrincipals)

@@ -51,7 +51,7 @@ func (s *Directory) authorizeAffected(caller Caller, permission Permission, targ
 	switch {
 	case deniedCluster != "" && allowed.Allowed:
 		// Only a caller who has a role for one of the affected clusters is told about the others.
-		denial.Reason += fmt.Sprintf(". The action also affects cluster %s, so it needs a role for that cluster too",
+		denial.Reason += fmt.Sprintf(". The action also affects cluster %s, so you need a role for that cluster too",
 			deniedCluster)
 		return denial
 	case deniedCluster != "":
@@ -287,7 +287,8 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	case principalAllows && (len(tokenGrants) == 0 || slices.ContainsFunc(tokenGrants, allowsRequest)):
 		return Decision{}
 	case requesterHost == "":
-		return newDenial("access.vote", "%s cannot power %s off or on, because the request has no valid requester. "+
+		return newDenial("access.vote", "%s is not allowed to power the host %s off or on, because the request has "+
+			"no valid requester. "+
 			"Set `requester` in the request to the cluster member that asks for the fencing. "+
 			"That member must be the primary, or a corosync node that has the quorum device's vote",
 			caller.Name, target.Host)

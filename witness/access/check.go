@@ -110,7 +110,7 @@ func (g Grant) validate() error {
 		}
 	}
 	if len(g.As) > 200 {
-		return errors.New("the host name in the role scope `as=` must have at most 200 characters")
+		return errors.New("the host name in the role scope `as=HOST` must have at most 200 characters")
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ type RequestStatusBody struct {
 	api.RequestOutcome
 	Request       *api.Request `json:"request"`
 	Action        *api.Action  `json:"action,omitempty" doc:"the power action that was started for this request, including the power states that the fence devices reported"`
-	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot: the completed power-off, including the power states that the fence devices reported; absent until the power-on has started"`
+	PowerOff      *api.Action  `json:"off,omitempty" doc:"the completed power-off step of a reboot, including the power states that the fence devices reported; absent until the power-on step has started"`
 	Explain       string       `json:"explain,omitempty" doc:"a command that shows why the request was refused or failed"`
 	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`
 	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
@@ -54,7 +54,7 @@ type RoleCheckResponse struct {
 	Cluster string   `json:"cluster"`
 	Role    string   `json:"role"`
 	HasRole bool     `json:"yes"`
-	Members []string `json:"members" doc:"the members that currently have the role"`
+	Members []string `json:"members" doc:"the members that currently have the requested role"`
 	Epoch   uint64   `json:"epoch"`
 	Text    string   `json:"text" doc:"the reason for the result"`
 

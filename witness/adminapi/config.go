@@ -21,9 +21,9 @@ type ConfigApplyResponse struct {
 	Applied bool              `json:"applied" doc:"true if the change was applied; false if this was a dry run, nothing changed, or the change is waiting for approval"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name; the change is applied only if the request names each affected service in the parameter confirm"`
+	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name; the change is applied only if the request lists each affected service in the 'confirm' parameter"`
 
-	Risks *risk.Change `json:"risks,omitempty" doc:"the risks that the change adds and removes; only in a dry run with changes, and if there are business services"`
+	Risks *risk.Change `json:"risks,omitempty" doc:"the risks that the change adds and removes; present only if a dry run finds changes and business services are configured"`
 
 	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"the conditions that the change must meet to pass change review; absent if the change is not subject to review"`
 	Pending      uint64                  `json:"pending,omitempty" doc:"the ID of the change, if it is waiting for approval from a second user"`
@@ -34,7 +34,7 @@ type ConfigApplyResponse struct {
 type ChangeBody struct {
 	api.Meta
 	Change  api.ConfigChange `json:"change"`
-	Summary []string         `json:"summary" doc:"the differences as lines of text, with secrets masked; the list may be truncated, and change.differences has the total number"`
+	Summary []string         `json:"summary" doc:"the differences as lines of text, with secrets masked; the list may be truncated, and the field 'change.differences' has the total number"`
 
 	Changes      []manifest.Change       `json:"changes" doc:"all differences that would be applied if the change were approved; empty unless the change is pending"`
 	Losses       []host.Loss             `json:"losses" doc:"the disruptions to running services if the change were approved now; empty unless the change is pending"`
@@ -47,7 +47,7 @@ type ConfigCheckResponse struct {
 	Valid   bool              `json:"valid"`
 	Errors  api.ConfigErrors  `json:"errors"`
 	Changes []manifest.Change `json:"changes" doc:"the differences from the current configuration"`
-	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change would cause to running services, such as the loss of fencing or of a DNS name; to apply the change, name each affected service in the parameter confirm"`
+	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change would cause to running services, such as the loss of fencing or of a DNS name; to apply the change, list each affected service in the 'confirm' parameter"`
 
 	// Warnings lists, for a valid configuration, single points of failure for fencing, and DNS
 	// records whose target does not exist.

@@ -24,7 +24,7 @@ type HostView struct {
 	Devices        []api.DeviceView `json:"devices"`
 	Signals        []api.Signal     `json:"signals" doc:"each witness's latest checks of the host, such as whether the host is reachable"`
 
-	Fenceable string          `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness reports that it could power the host off now"`
+	Fenceable string          `json:"fenceable" enum:"yes,no,unknown" doc:"whether at least one witness reports that it is currently able to power the host off"`
 	Fencers   []string        `json:"fencers" doc:"the witnesses that could power the host off"`
 	Paths     []api.FencePath `json:"paths" doc:"each witness's latest check of each fence device"`
 	// Trust reports whether each fence device's power readings have matched the state of the host;

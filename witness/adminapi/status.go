@@ -36,7 +36,7 @@ type StatusBody struct {
 	Quotas         []connlimit.Usage `json:"quotas,omitempty" doc:"the quota usage of this witness"`
 	PendingActions []*api.Action     `json:"pending" doc:"the actions that have not finished yet, such as a power-off in progress"`
 
-	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
+	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"the former addresses of witnesses, which are no longer in use"`
 	Routing         *api.RoutingSummary `json:"routing,omitempty" doc:"the number of BGP sessions and service addresses in each state; GET /v1/routing has the details"`
 }
 
@@ -45,7 +45,7 @@ type StatusBody struct {
 type TopologyBody struct {
 	api.Meta
 	topology.Map
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster in this topology: whether failover would work in each of three scenarios (the primary's host fails, both the host and its BMC fail, or the primary's site fails)"`
+	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster: whether failover would work in each of three scenarios (the primary's host fails, both the host and its BMC fail, or the primary's site fails)"`
 }
 
 // Overview contains the data for the start page of the web UI, limited to what the caller may see.
@@ -53,7 +53,7 @@ type Overview struct {
 	api.Meta
 	Health        health.Health  `json:"health" doc:"the overall health status, which is the worst status among the witness cluster and all database clusters"`
 	WitnessHealth health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
-	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status; the query parameters q and status do not affect these counts"`
+	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status; the query parameters 'q' and 'status' do not affect these counts"`
 	Leader        string         `json:"leader,omitempty"`
 	Witnesses     []WitnessInfo  `json:"witnesses"`
 	// RoundTrips holds the measured round-trip time between each pair of reachable witnesses. It
@@ -68,7 +68,7 @@ type Overview struct {
 	Running          []api.Activity        `json:"running" doc:"up to 20 plans, drills, failovers and switchovers that are in progress"`
 	RunningTotal     int                   `json:"running_total"`
 
-	Total    int              `json:"total" doc:"the number of services that match the query parameters q and status"`
+	Total    int              `json:"total" doc:"the number of services that match the query parameters 'q' and 'status'"`
 	Services []ServiceSummary `json:"services" doc:"the matching services, ordered by health status (worst first) and then by name"`
 }
 

@@ -7,7 +7,7 @@ import "github.com/quorate/quorate/witness/api"
 type VMSearchRequest struct {
 	Driver string `json:"driver" doc:"the fence driver of the platform, such as proxmox"`
 	// Settings is a list, because the values of a map cannot be as long as a private key.
-	Settings  []DriverSetting `json:"settings" doc:"the driver's settings for the address and the credentials of the platform. The witness does not store them"`
+	Settings  []DriverSetting `json:"settings" doc:"the fence driver settings that specify the platform's address and credentials. The witness does not store them"`
 	Names     []string        `json:"names,omitempty" maxItems:"256" doc:"the VM names to search for (case-insensitive)"`
 	Addresses []string        `json:"addresses,omitempty" maxItems:"256" doc:"the IP addresses to search for"`
 	MACs      []string        `json:"macs,omitempty" maxItems:"256" doc:"the MAC addresses to search for, such as 52:54:00:ab:cd:ef"`
@@ -22,7 +22,7 @@ type DriverSetting struct {
 // VMSearchResponse is the result of a [VMSearchRequest].
 type VMSearchResponse struct {
 	api.Meta
-	VMs    []FoundVM `json:"vms" doc:"the matching VMs that the account may see; empty if the search failed"`
+	VMs    []FoundVM `json:"vms" doc:"the matching VMs that are visible with the supplied credentials; empty if the search failed"`
 	Errors []string  `json:"errors" doc:"the reasons why the search failed, such as invalid settings or rejected credentials"`
 }
 

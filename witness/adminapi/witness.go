@@ -25,7 +25,7 @@ type ApplianceBody struct {
 // SettingsTrialBody reports the progress of a change of the appliance settings that is being tried.
 type SettingsTrialBody struct {
 	api.Meta
-	Trial *hw.Trial `json:"trial,omitempty" doc:"the settings change that is being tested before it is kept or rolled back; absent if the settings are unchanged"`
+	Trial *hw.Trial `json:"trial,omitempty" doc:"the change to the appliance settings that is being tested, and will then be kept or rolled back; absent if the settings are unchanged"`
 }
 
 // WitnessesBody lists the witnesses and, for a membership change, the effects of that change.

@@ -53,7 +53,7 @@ func Open(
 		"reset", config.SelfFencing.Reset)
 	for _, missing := range a.selfFence.MissingProtections {
 		log.Warn("self-fencing may be late if this host is overloaded. " +
-			"The kernel refused to give the self-fencing process " +
+			"The kernel denied the self-fencing process this safeguard: " +
 			missing)
 	}
 	a.socket = listenFailsafe(config.Failsafe, log)

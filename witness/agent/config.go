@@ -146,7 +146,8 @@ func (l *Lease) validateAndBuildDriver(seen map[string]bool) (problems []string)
 	if !leaseNamePattern.MatchString(l.Name) {
 		problems = append(problems, "name: must be the name of a cluster in the Quorate configuration")
 	} else if seen[l.Name] {
-		problems = append(problems, "name: must be unique in this file, but an earlier lease has the same name")
+		problems = append(problems, "name: an earlier lease in this file has the same name. Each lease name must be "+
+			"unique")
 	}
 	seen[l.Name] = true
 	if l.Member == "" {
@@ -179,7 +180,8 @@ func (l *Lease) validateAndBuildDriver(seen map[string]bool) (problems []string)
 	}
 	if driverCount != 1 {
 		problems = append(problems,
-			"must have exactly one of these driver sections: "+strings.Join(textutil.SortedKeys(drivers), ", "))
+			"the lease must have exactly one of these driver "+
+				"sections: "+strings.Join(textutil.SortedKeys(drivers), ", "))
 	}
 	return problems
 }

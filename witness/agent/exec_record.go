@@ -226,7 +226,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		}
 		retry.Sleep(ctx, releaseRetryInterval)
 	}
-	return fmt.Errorf("%w, because an earlier witness-agent run on this host still holds the lease. "+
+	return fmt.Errorf("%w, because the lease is still held by a previous run of witness-agent on this host. "+
 		"The agent tried to release that lease, but timed out. Cause: %w",
 		ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
 }

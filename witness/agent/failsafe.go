@@ -30,7 +30,7 @@ type FailsafeConfig struct {
 
 func (c FailsafeConfig) validate() error {
 	if c.Mode != "" && c.Mode != "on" && c.Mode != "off" {
-		return fmt.Errorf("failsafe: must be on or off, not %q", c.Mode)
+		return fmt.Errorf("failsafe: the value must be `on` or `off`, not %q", c.Mode)
 	}
 	return nil
 }
@@ -156,8 +156,8 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. Do not delete the "+
 			"file yet, or this member could be promoted while the primary is still running. First wait for the lease "+
-			"TTL of cluster %s plus the duration stops_service_within. The agent on the primary logs that duration "+
-			"at startup. Then delete %s and start the agent again. Cause: %w",
+			"TTL of cluster %s plus the self-fencing time. The agent on the primary logs that time at startup as "+
+			"`stops_service_within`. Then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link

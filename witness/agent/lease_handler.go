@@ -267,8 +267,7 @@ func (h *leaseHandler) handleJobResult(now time.Duration, job *core.Job, result 
 		h.warnOnce(string(job.Kind), jobMessages[job.Kind].failed, result.Err)
 	}
 	if result.LostWrites != "" {
-		h.logIfChanged("lost", slog.LevelError, "the primary lacks the following data from this "+
-			"member: "+result.LostWrites)
+		h.logIfChanged("lost", slog.LevelError, "this member has data that the primary lacks: "+result.LostWrites)
 	}
 	h.core.HandleJobResult(now, result)
 }

@@ -121,8 +121,7 @@ var witnessKinds = []Kind{
 		IfIgnored:   "the loss of another witness may break the quorum and stop all failovers",
 		Impact:      "The witness does not count toward the quorum, so the witness cluster tolerates fewer failures.",
 		LikelyCauses: "The witness is stopped or unreachable, or the other witnesses reject it. This alert is also " +
-			"raised if the witness responds but does not store new entries in the Raft log, which the witnesses " +
-			"replicate to each other.",
+			"raised if the witness responds but does not store new entries in its copy of the replicated Raft log.",
 		Clears: "when all witnesses respond and store new Raft log entries",
 		Steps: "Run `witnessctl status` to see which witness is affected and why.\n" +
 			"Start the witness, or repair its network connection.\n" +
@@ -154,7 +153,7 @@ var witnessKinds = []Kind{
 			"witnesses",
 		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
 			"witnesses. After a rollback, the witness may have forgotten that it already voted in a Raft leader " +
-			"election. Excluding the witness prevents it from voting twice.",
+			"election. It is excluded so that it cannot vote twice in that election.",
 		LikelyCauses: "The witness's machine or data directory was restored from a snapshot.",
 		Clears:       "when the witness has recovered its state from the other witnesses",
 		Steps: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
@@ -314,8 +313,8 @@ var witnessKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "a witness is close to a resource limit",
 		IfIgnored:   "requests that exceed the limit are rejected",
-		Impact: "The witness is overloaded, or it has used at least 75% of its quota of keys, connections, " +
-			"leases or memory. The witness rejects requests that exceed a quota.",
+		Impact: "The witness is overloaded, or it has used at least 75% of its quota for keys, connections, leases " +
+			"or memory. The witness rejects requests that exceed a quota.",
 		LikelyCauses: "A client is misbehaving, or the witness's machine has too few resources for the workload.",
 		Clears:       "when usage falls below 75%",
 		Steps: "Run `witnessctl status` to see which quota is affected.\n" +
@@ -371,7 +370,7 @@ var witnessKinds = []Kind{
 		Impact: "The Raft leader uses its own settings, so failover behavior may change when another witness " +
 			"becomes the leader.",
 		LikelyCauses: "A setting that should be identical in every witnessd.yaml differs between the witnesses.",
-		Clears:       "within a minute after the setting is the same on all witnesses",
+		Clears:       "within a minute after you make the setting the same on all witnesses",
 		Steps: "On the witness whose setting differs from the others, correct the setting in witnessd.yaml.\n" +
 			"Restart that witness.",
 	},

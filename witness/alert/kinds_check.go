@@ -53,7 +53,7 @@ var checkKinds = []Kind{
 		Impact: "Clients will refuse to connect to the service once a certificate in its chain has expired. The " +
 			"health check's `warn_days` setting determines how many days before the expiry this alert is raised.",
 		LikelyCauses: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
-		Clears:       "when the check sees a newer certificate",
+		Clears:       "when the service presents a newer certificate to the health check",
 		Steps: "Renew the certificate that the alert names.\n" +
 			"Make the service load the new certificate.",
 	},
@@ -78,8 +78,8 @@ var checkKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the backups of a cluster expire earlier than its tier allows",
 		IfIgnored: "you cannot recover data that was deleted or corrupted before the oldest backup was taken",
-		Impact: "The database cannot be restored as far back as required. Its oldest backup is more recent than the " +
-			"`backup_retention` period of the cluster's tier.",
+		Impact: "The database cannot be restored as far back as required. Its backups cover a shorter period than " +
+			"the `backup_retention` setting of the cluster's tier requires.",
 		LikelyCauses: "The retention period in pgBackRest or Barman is shorter than the tier requires, or someone " +
 			"has deleted a backup. If the backup tool keeps a fixed number of backups, extra backups may have made " +
 			"the older backups expire early.",

@@ -22,7 +22,7 @@ var hardwareKinds = []Kind{
 		Clears:       "after the repair, as soon as a witness has read the BMC's full hardware status again",
 		Steps: "Run `witnessctl hardware health HOST` to see which power supply is affected.\n" +
 			"Check the cable and the power feed, and replace the power supply if it has failed.\n" +
-			"If the host runs a primary and the repair takes long, switch over to another host.",
+			"If the host runs a primary and the repair will take a long time, switch over to another host.",
 	},
 	{
 		ID:        StorageDegraded,

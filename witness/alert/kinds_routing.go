@@ -18,7 +18,8 @@ const routingNotifyAfter = 5 * time.Second
 
 const (
 	bgpSessionCauses = "The router is down or unreachable, a firewall blocks TCP port 179, or the router has no " +
-		"neighbor entry for the witness. The AS number or the password may also differ between the two sides. " +
+		"neighbor entry for the witness. Alternatively, the router and the witness disagree on the AS number or the " +
+		"password. " +
 		"A wrong password looks like an unreachable router, because the router ignores the packets."
 	bgpSessionSteps = "Run `witnessctl routing status` to see the last error of each session.\n" +
 		"On the router, run `vtysh -c 'show bgp summary'` (FRR) or `birdc show protocols all` (BIRD).\n" +
@@ -63,7 +64,7 @@ var routingKinds = []Kind{
 		Impact: "The service address works from some witnesses and fails from others. Clients that use the same " +
 			"routers as the affected witnesses probably cannot reach the primary.",
 		LikelyCauses: "One router cannot resolve the next hop, or has no import policy that accepts the address. " +
-			"A firewall may also block the connections of the affected witnesses.",
+			"Alternatively, a firewall blocks the connections from the affected witnesses.",
 		Clears: "when no witness reports the service address as failing",
 		Steps:  serviceAddressSteps,
 	},
@@ -103,10 +104,10 @@ var routingKinds = []Kind{
 		Escalates:   true,
 		Title:       "the BGP speaker of a witness has had a problem for 10 seconds",
 		IfIgnored:   "the service addresses become unreachable if no witness announces them",
-		Impact: "The affected witnesses announce no routes, or only some of them. They still vote, so failovers " +
+		Impact: "The affected witnesses announce none or only some of their routes. They still vote, so failovers " +
 			"are not affected.",
 		LikelyCauses: "The program `witness-bgp` is not installed, exits repeatedly, or cannot use its " +
-			"configuration. The witness may also be unable to add an anycast address to its host.",
+			"configuration. Alternatively, the witness cannot add an anycast address to its host.",
 		Clears: "when the BGP speaker (`witness-bgp`) is running on all witnesses",
 		Steps: "Run `witnessctl routing status` to see the error of each witness.\n" +
 			"Check that `witness-bgp` is installed in the same directory as `witnessd`, and read the log of " +

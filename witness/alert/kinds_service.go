@@ -109,7 +109,7 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "VMs that must not fail together share a hypervisor or an availability zone",
-		IfIgnored:   "one failure could stop several members, or a member and a witness",
+		IfIgnored:   "a single failure could stop several members at once, or a member together with a witness",
 		Impact: "If the hypervisor or the availability zone fails, the cluster loses several members at once, " +
 			"or a member together with a witness. There might be no member left to take over.",
 		LikelyCauses: "The virtualization platform or an operator has migrated a VM, or the VMs were created on the " +
@@ -124,9 +124,9 @@ var serviceKinds = []Kind{
 		NotifyAfter: 10 * time.Second,
 		Title:       "a cluster violates data residency",
 		IfIgnored:   "the affected member keeps running in its current location",
-		Impact: "The service's `residency` setting limits the jurisdictions in which its data may be kept. Either " +
-			"the primary runs outside the allowed jurisdictions, or another member might be storing the data outside " +
-			"them. Quorate does not stop a running member to enforce this setting.",
+		Impact: "The service's `residency` setting limits the jurisdictions in which its data may be kept. The " +
+			"primary runs outside the allowed jurisdictions, or another member may be storing data outside them. " +
+			"Quorate does not stop a running member to enforce this setting.",
 		LikelyCauses: "The primary was already running when `residency` was set, or when the cluster was adopted. " +
 			"Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
 		Clears: "when the primary runs in an allowed jurisdiction, and all members are configured",
@@ -303,7 +303,7 @@ var serviceKinds = []Kind{
 		Title:       "a request is waiting for approval",
 		IfIgnored:   "the request expires without being executed",
 		Impact:      "A power action, a switchover or a recovery plan cannot continue until it is approved.",
-		LikelyCauses: "The request is of a kind that needs approval from a second user. Alternatively, a recovery " +
+		LikelyCauses: "This type of request needs approval from a second user. Alternatively, a recovery " +
 			"plan has reached an approval step.",
 		Clears: "when the request is approved or denied, or expires",
 		Steps: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
@@ -318,7 +318,7 @@ var serviceKinds = []Kind{
 		Title:        "a configuration change is waiting for approval",
 		IfIgnored:    "the change expires without being applied",
 		Impact:       "The change is not in effect yet. Failover continues under the current configuration.",
-		LikelyCauses: "`change_review` requires that a second user approves each change.",
+		LikelyCauses: "The `change_review` setting requires a second user to approve each change.",
 		Clears:       "when the change is approved or rejected, expires, or is superseded by another change",
 		Steps: "Read the change with `witnessctl change show`.\n" +
 			"Run `witnessctl change approve` or `witnessctl change reject`. The author cannot approve the change.",

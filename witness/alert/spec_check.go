@@ -94,9 +94,9 @@ type CheckResult struct {
 	FailingFor float64 `json:"failing,omitempty" doc:"seconds for which the check has been failing continuously"`
 
 	Expires      int64 `json:"expires,omitempty" doc:"earliest expiry time in the certificate chain, in Unix seconds"`
-	Expiring     bool  `json:"expiring,omitempty" doc:"true if a certificate expires within warn_days"`
+	Expiring     bool  `json:"expiring,omitempty" doc:"true if a certificate expires within the number of days in the check's warn_days setting"`
 	LastBackupAt int64 `json:"backed_up,omitempty" doc:"time at which the newest backup finished, in Unix seconds"`
-	Refused      bool  `json:"refused,omitempty" doc:"true if the service rejects the credentials, or lacks the table or privileges that the check needs"`
+	Refused      bool  `json:"refused,omitempty" doc:"true if the service rejects the check's credentials, or if a table or privilege that the check needs is missing"`
 }
 
 // CheckStatus combines the results of all witnesses for one check.

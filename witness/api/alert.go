@@ -40,7 +40,7 @@ type Alert struct {
 
 // Condition is a problem that the witnesses have detected.
 type Condition struct {
-	Kind    string `json:"kind" doc:"the kind of problem; witnessctl explain KIND shows its runbook"`
+	Kind    string `json:"kind" doc:"the kind of problem; the command 'witnessctl explain KIND' shows its runbook"`
 	Subject string `json:"subject" doc:"the identifier of the problem, such as site-down/north; it does not change while the problem lasts"`
 	// Cluster, Host, Witness and Site name the affected objects. Those that do not apply are empty.
 	Cluster      string   `json:"cluster,omitempty"`
@@ -89,7 +89,7 @@ type AlertAck struct {
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
 	Receiver         string    `json:"receiver"`
-	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification for this receiver; the notification is still pending if last_delivered is lower than this number"`
+	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification for this receiver; the notification is still pending if the field 'last_delivered' is lower than this number"`
 	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the sequence number of the latest notification that this receiver has accepted"`
 	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the sequence number of the first notification that this receiver has accepted"`
 	Via              string    `json:"via,omitempty" doc:"the witness that most recently delivered a notification to this receiver"`
@@ -119,8 +119,8 @@ type CheckResult struct {
 	Age          float64   `json:"age" doc:"seconds since the attempt started"`
 	Duration     float64   `json:"duration" doc:"seconds that the attempt took"`
 	FailingFor   float64   `json:"failing_for,omitempty" doc:"how long the check has been failing continuously, in seconds"`
-	Expiring     bool      `json:"expiring,omitempty" doc:"true if the server's certificate expires within the check's warn_days setting"`
-	Refused      bool      `json:"refused,omitempty" doc:"true if the check failed because the service rejected the credentials, or lacks the table or privileges that the check needs"`
+	Expiring     bool      `json:"expiring,omitempty" doc:"true if the server's certificate expires within the number of days in the check's warn_days setting"`
+	Refused      bool      `json:"refused,omitempty" doc:"true if the check failed because the service rejected the credentials, or because a required table or privilege is missing"`
 	Expires      time.Time `json:"expires,omitzero" doc:"when the server's certificate expires"`
 	LastBackupAt time.Time `json:"backed_up,omitzero" doc:"when the last backup was made"`
 }

@@ -14,12 +14,12 @@ type ConfigChange struct {
 	Submitted time.Time `json:"submitted,omitzero"`
 	Expires   time.Time `json:"expires,omitzero" doc:"when a pending change expires"`
 
-	BaseVersion  uint64 `json:"base_version" doc:"the configuration version that the change modifies"`
+	BaseVersion  uint64 `json:"base_version" doc:"the configuration version on which the change is based"`
 	Version      uint64 `json:"version,omitempty" doc:"the configuration version that the change created; absent if it was not applied"`
-	Differences  int    `json:"differences" doc:"the number of differences between the proposed configuration and the version in base_version. If the change records a restore of the witnesses' data, the differences are unknown and the value is 0"`
+	Differences  int    `json:"differences" doc:"the number of differences between the proposed configuration and the version in the field 'base_version'. If the change records a restore of the witnesses' data, the differences are unknown and the value is 0"`
 	RestoredFrom string `json:"restored_from,omitempty" doc:"the source from which the witnesses' data was restored. The field is present only if the change records such a restore"`
 
-	Decision *ChangeDecision `json:"decision,omitempty" doc:"who approved, rejected or reviewed the change, when and why; absent if no user has done so"`
+	Decision *ChangeDecision `json:"decision,omitempty" doc:"the user who approved, rejected or reviewed the change, with the time and the reason; absent if no user has done so"`
 }
 
 // ChangeDecision records who approved, rejected or reviewed a change.

@@ -109,7 +109,7 @@ type QnetdNode struct {
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
 	NodeTimeout         float64 `json:"node_timeout" doc:"a timeout in seconds. If the node sends no message for this long, the witness disconnects the node"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the witness that the node is connected to cannot reach the Raft leader for this long, the node counts as disconnected"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. The node counts as disconnected if its witness cannot reach the Raft leader for this long"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.
@@ -148,7 +148,7 @@ type RequestView struct {
 type RequestsBody struct {
 	Meta
 	Pagination
-	Requests []RequestView `json:"requests" doc:"the requests, newest first; the default limit is 100"`
+	Requests []RequestView `json:"requests" doc:"the power and switchover requests, newest first; by default, at most 100 are returned"`
 }
 
 // PrimaryLease describes the lease that the primary must renew to keep its role.
@@ -167,7 +167,7 @@ type FencePathView struct {
 	Driver string `json:"driver"`
 	// Level is the fencing level of the device. Levels are tried in ascending order.
 	Level  int  `json:"level,omitempty"`
-	Tested bool `json:"tested" doc:"true if the fence device is known to control this host, because it reported power off when the host stopped"`
+	Tested bool `json:"tested" doc:"true if the fence device is known to control this host, because the device reported the power as off when the host stopped"`
 	// Status is the state of the fence path. passive: a manual procedure or a watchdog, which no
 	// witness can switch. wrong: the device reported off while the host was running. none: the host
 	// has no fence device.
@@ -264,5 +264,5 @@ type MemberView struct {
 	Promoted         bool   `json:"promoted,omitempty" doc:"true if the member is the primary and has reported that its promotion is complete"`
 
 	Warnings    []string `json:"warnings,omitempty" doc:"risky settings and other problems that do not block a failover; only for clusters that use witness-agent or the lease API"`
-	Maintenance bool     `json:"maintenance,omitempty" doc:"true if the member's agent has confirmed that it knows that the cluster is in maintenance mode"`
+	Maintenance bool     `json:"maintenance,omitempty" doc:"true if the member's agent has acknowledged that the cluster is in maintenance mode"`
 }

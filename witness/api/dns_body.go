@@ -45,7 +45,7 @@ type OverrideResponse struct {
 // DNSPreparation records that an operator has lowered the TTL of a cluster's DNS names before a
 // planned change of the primary.
 type DNSPreparation struct {
-	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the TTL returns to normal; absent if the TTL stays low until an operator restores it"`
+	SecondsLeft float64 `json:"seconds_left,omitempty" doc:"seconds until the lowered DNS TTL returns to its normal value; absent if the TTL stays low until an operator restores it"`
 	By          string  `json:"by"`
 	Reason      string  `json:"reason"`
 }
@@ -91,7 +91,7 @@ type DNSPropagation struct {
 	Time      time.Time       `json:"time"`
 	TTL       uint32          `json:"ttl" doc:"seconds for which resolvers may cache the previous response"`
 	Resolvers []ResolverFetch `json:"resolvers"`
-	Omitted   int             `json:"more,omitempty" doc:"the number of resolvers that have also fetched the new response but are not listed individually"`
+	Omitted   int             `json:"more,omitempty" doc:"the number of additional resolvers that have fetched the new response; they are not listed individually"`
 }
 
 // ResolverFetch records a resolver's first query after a change of a DNS response.

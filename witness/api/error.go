@@ -69,7 +69,7 @@ type ConfigLoss struct {
 
 // ConfigError is one validation error in a configuration.
 type ConfigError struct {
-	File    string `json:"file" doc:"the file name that the caller gave"`
+	File    string `json:"file" doc:"the name of the file, as given in the request"`
 	Line    int    `json:"line" doc:"the line number, starting at 1; 0 if the error concerns the whole file"`
 	Path    string `json:"path,omitempty" doc:"the location in the document, such as clusters[0].members[1].host"`
 	Message string `json:"message" doc:"a description of the error"`

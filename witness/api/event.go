@@ -52,7 +52,7 @@ type Attribution struct {
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
-	Accounts    string `json:"accounts,omitempty" doc:"the identities that could have used the request's credential. These are the associated single sign-on accounts and the users who issued the credential"`
+	Accounts    string `json:"accounts,omitempty" doc:"the people who could have made the request: the single sign-on accounts that are linked to the request's credential, and the users who issued that credential"`
 }
 
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.

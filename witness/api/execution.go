@@ -45,7 +45,7 @@ type Execution struct {
 	NextStep      string `json:"next_step,omitempty" doc:"what an operator should do next"`
 	Verdict       string `json:"verdict,omitempty" doc:"the result of the drill, such as passed; present after the drill has ended"`
 	VerdictReason string `json:"verdict_reason,omitempty" doc:"why the drill did not pass"`
-	Finalizing    bool   `json:"finalizing,omitempty" doc:"true if the run is in its final phase, in which no remaining step affects database clients"`
+	Finalizing    bool   `json:"finalizing,omitempty" doc:"true if the run is in its final phase, which means that the remaining steps do not affect database clients"`
 	// Paused is the current pause, or nil. State remains running during a pause.
 	Paused *Pause `json:"paused,omitempty"`
 	// Pauses lists the pauses that have ended.
@@ -173,7 +173,7 @@ type Pause struct {
 	// was paused.
 	ResumedBy string    `json:"resumed_by,omitempty"`
 	Started   time.Time `json:"started,omitzero"`
-	Until     time.Time `json:"until,omitzero" doc:"the deadline for resuming the paused recovery plan, after which it is aborted"`
+	Until     time.Time `json:"until,omitzero" doc:"the time at which the paused recovery plan is aborted, unless it is resumed before then"`
 	Ended     time.Time `json:"ended,omitzero"`
 }
 

@@ -8,7 +8,7 @@ type FailsafeReport struct {
 	// the member does not use failsafe mode.
 	Port uint16 `json:"port,omitempty"`
 
-	Generation uint64 `json:"generation,omitempty" doc:"the version of the failsafe instructions that the primary is using. The primary copies it from the field 'generation' in the witnesses' last response"`
+	Generation uint64 `json:"generation,omitempty" doc:"the version of the witnesses' instructions for failsafe mode that the primary is using. The primary copies it from the field 'generation' in the witnesses' last response"`
 	Reached    bool   `json:"reached,omitempty" doc:"true if the primary has recently reached every standby directly, which failsafe mode requires. Only the primary sends this field"`
 	Error      string `json:"error,omitempty" maxLength:"500" doc:"a message that says which standby does not respond to the primary. Only the primary sends this field"`
 	// Active is true if the primary's lease renewal is overdue, and it keeps running because the

@@ -11,13 +11,13 @@ type FenceRecord struct {
 type FenceHistoryBody struct {
 	Meta
 	Pagination
-	Records []FenceRecord `json:"records" doc:"the stored power actions, newest first; the default limit is 100"`
+	Records []FenceRecord `json:"records" doc:"the stored power actions, newest first; by default, at most 100 are returned"`
 }
 
 // FenceTest is the result of one witness's check of the fence devices of a host.
 type FenceTest struct {
 	Host    string       `json:"host"`
-	State   string       `json:"state" doc:"the power state of the host, if its fence devices agree"`
+	State   string       `json:"state" doc:"the power state of the host, if all of its fence devices report the same state"`
 	Devices []DeviceTest `json:"devices"`
 }
 
@@ -31,7 +31,7 @@ type DeviceTest struct {
 	State       string   `json:"state"`
 	Identity    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
 	Definitive  bool     `json:"permanent,omitempty" doc:"true if the device itself reported the error, so a retry would not help"`
-	FollowsHost bool     `json:"tested" doc:"true if the fence device is known to control this host, because it reported power off when the host stopped"`
+	FollowsHost bool     `json:"tested" doc:"true if the fence device is known to control this host, because the device reported the power as off when the host stopped"`
 	Errors      []string `json:"errors" doc:"problems that prevent a power-off through this device"`
 	Warnings    []string `json:"warnings" doc:"problems that do not prevent a power-off"`
 	Duration    float64  `json:"duration" doc:"seconds that the check took"`

@@ -28,7 +28,7 @@ type HostHardwareBody struct {
 // HostHardware is the health of the power supplies and the storage of a host, according to its BMC.
 type HostHardware struct {
 	Host    string    `json:"host"`
-	Device  string    `json:"device,omitempty" doc:"fence device through which the BMC is read"`
+	Device  string    `json:"device,omitempty" doc:"fence device that Quorate uses to query the BMC"`
 	Model   string    `json:"model,omitempty"`
 	Witness string    `json:"witness,omitempty" doc:"witness that made the latest attempt to read the BMC"`
 	ReadAt  time.Time `json:"read_at,omitzero" doc:"time at which the latest attempt to read the host's BMC ended"`
@@ -78,7 +78,7 @@ type ContractStatus struct {
 
 	Ends     string `json:"ends" format:"date" doc:"last day on which the contract is valid, in UTC"`
 	DaysLeft int    `json:"days_left" doc:"number of days until the contract ends; 0 on its last valid day, and negative after that day"`
-	Status   string `json:"status" enum:"active,expiring,expired" doc:"status of the contract; 'expiring' means that it ends within its warn_before time"`
+	Status   string `json:"status" enum:"active,expiring,expired" doc:"status of the contract; 'expiring' means that less time remains than the contract's warn_before setting specifies"`
 
 	Cost     float64 `json:"cost,omitempty" doc:"cost of the renewal; absent if unknown"`
 	Currency string  `json:"currency,omitempty"`

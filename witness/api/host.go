@@ -30,8 +30,8 @@ type FencePath struct {
 // would confirm a power-off while the host keeps running.
 type DeviceTrust struct {
 	Device      string `json:"device"`
-	ReportedOn  bool   `json:"reported_on,omitempty" doc:"true if the fence device reported power on while the host was running"`
-	FollowsHost bool   `json:"tested,omitempty" doc:"true if the fence device is known to control this host, because it reported power off when the host stopped"`
+	ReportedOn  bool   `json:"reported_on,omitempty" doc:"true if the fence device reported the power as on while the host was running"`
+	FollowsHost bool   `json:"tested,omitempty" doc:"true if the fence device is known to control this host, because the device reported the power as off when the host stopped"`
 	WrongReason string `json:"distrust_reason,omitempty" doc:"why the device is not trusted"`
 	// Witness is the witness that reported the last change.
 	Witness string `json:"witness,omitempty"`

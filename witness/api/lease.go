@@ -78,7 +78,7 @@ type MemberReport struct {
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
 	Follows uint64 `json:"follows,omitempty" doc:"the epoch of the primary from which this member replicates. Each promotion starts a new epoch. Omit this field if the member's data has diverged"`
-	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. By sending this field, the member confirms that it read its replication position after the old primary had stopped"`
+	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send this field to confirm that the reported replication position was read after the old primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -88,7 +88,7 @@ type MemberReport struct {
 	// Round it down coarsely, and omit short delays, because any value prevents a switchover to
 	// this member.
 	ApplyLag   int64  `json:"apply_lag,omitempty" minimum:"0" maximum:"31536000"`
-	NoFailover string `json:"no_failover,omitempty" maxLength:"500" doc:"why this member must not be promoted without an operator's override"`
+	NoFailover string `json:"no_failover,omitempty" maxLength:"500" doc:"the reason why this member can be promoted only with an operator's override"`
 	// Unreplicated says why the primary may have writes that its replicas lack, regardless of their
 	// positions. No other member is promoted meanwhile.
 	Unreplicated string `json:"unreplicated,omitempty" maxLength:"500"`
@@ -163,7 +163,7 @@ type LeaseResponse struct {
 	// Lease is the name of the lease cluster.
 	Lease      string `json:"lease"`
 	Epoch      uint64 `json:"epoch" doc:"the cluster's promotion counter (epoch); it keeps its last value while no member holds the lease"`
-	HoldsLease bool   `json:"holds" doc:"true if the caller holds the lease. The lease is valid for ttl seconds, counted from just before the caller sent the request"`
+	HoldsLease bool   `json:"holds" doc:"true if the caller holds the lease. The lease is valid for the number of seconds in the field 'ttl', counted from just before the caller sent the request"`
 	TTL        int64  `json:"ttl" doc:"seconds until the caller's session with the witnesses expires, unless the caller renews it; 0 if the session has ended"`
 	// Action is what the client must do. serve: run as the primary. release: stop accepting writes,
 	// then release the lease. follow: replicate from the lease holder. acquire: the lease is free,
@@ -240,7 +240,7 @@ type EpochTokenBody struct {
 	Token string `json:"token" doc:"the signed epoch token; see docs/concepts/leases.md"`
 	// Epoch is the cluster's promotion counter, as the token states it.
 	Epoch    uint64   `json:"epoch"`
-	ValidFor Duration `json:"valid" doc:"seconds for which the token is valid, counted from just before it was requested"`
+	ValidFor Duration `json:"valid" doc:"the validity period of the token in seconds, counted from just before the caller sent the request"`
 }
 
 // PossibleLossPrefix starts a MemberReport.LostWrites text if the member does not know whether any

@@ -81,7 +81,7 @@ type PlanForecast struct {
 	Cluster string `json:"cluster"`
 	// TargetLag is the replication lag of the member that would be promoted.
 	TargetLag *StandbyLag `json:"expected,omitempty"`
-	Outages   []Duration  `json:"outages,omitempty" doc:"how long the cluster was down in up to three earlier failovers or switchovers of the same kind, newest first"`
+	Outages   []Duration  `json:"outages,omitempty" doc:"the cluster's downtime in earlier failovers or switchovers of the same kind; at most three are listed, newest first"`
 }
 
 // DrillResult is the result of one drill, which is a scheduled or manual test of recovery.
@@ -120,7 +120,7 @@ type DrillResult struct {
 
 // DrillTrend summarizes the results of a drill.
 type DrillTrend struct {
-	Outcomes map[string]int `json:"verdicts" doc:"the number of drills for each result, such as passed or failed"`
+	Outcomes map[string]int `json:"verdicts" doc:"the number of drills that ended with each result, such as passed or failed"`
 	Metric   string         `json:"metric" doc:"the name of the measurement that is summarized here. The fields 'count', 'median', 'worst' and 'sparkline' describe this measurement"`
 	Count    int            `json:"count" doc:"the number of drills in which this value was measured"`
 	// Median and Worst are the median and the largest value of Metric.

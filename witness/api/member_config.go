@@ -35,10 +35,10 @@ const HashedValuePrefix = "hmac:"
 // MemberConfigReport is an agent's report about the configuration of one member. It is not stored
 // in the Raft log.
 type MemberConfigReport struct {
-	Host     string          `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
+	Host     string          `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent that sends this report"`
 	Digest   string          `json:"digest" minLength:"1" maxLength:"64" doc:"a fingerprint of the member's configuration; it changes whenever the content of the 'sources' field changes"`
 	KeyID    string          `json:"key_id,omitempty" maxLength:"64" doc:"the ID of the key with which the agent hashes configuration values. Hashed values are compared only between members that use the same key"`
-	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The list may be omitted if the witness has already received it with the same digest"`
+	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The agent may omit this list if the witness already has a report with the same value in the field 'digest'"`
 	Postgres *PostgresReport `json:"postgres,omitempty" doc:"the logical replication slots of the member's PostgreSQL server; absent if the agent has not queried PostgreSQL successfully"`
 }
 
@@ -95,7 +95,7 @@ type ClusterDrift struct {
 	Members     []string           `json:"members"`
 	Sources     []string           `json:"sources" doc:"the configuration sources (such as postgresql or a file) that were compared between at least two members"`
 	Differences []MemberDifference `json:"differences" doc:"the unexpected differences between the members' configurations (drift)"`
-	Expected    []MemberDifference `json:"expected" doc:"the differences between members that the cluster's configuration lists as expected"`
+	Expected    []MemberDifference `json:"expected" doc:"the expected differences between the members, as listed in the cluster's configuration"`
 	Unknown     []string           `json:"unknown" doc:"one message for each member or configuration source (such as a file) that could not be compared, with the reason"`
 }
 

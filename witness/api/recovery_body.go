@@ -20,7 +20,7 @@ type PlansBody struct {
 
 // StartExecutionRequest starts an execution of a recovery plan, or a dry run of it.
 type StartExecutionRequest struct {
-	To string `json:"to,omitempty" maxLength:"63" doc:"the site or member to move the clusters to; by default, the best replica of each cluster"`
+	To string `json:"to,omitempty" maxLength:"63" doc:"the site or member to move the clusters to; by default, each cluster moves to its best replica"`
 	// Mode is planned or failover. A failover powers off the primaries that are not at the target,
 	// and loses any writes that have not reached a replica.
 	Mode     string   `json:"mode,omitempty" enum:"planned,failover"`
@@ -40,8 +40,8 @@ type DrillView struct {
 	Kind          string    `json:"kind"`
 	Clusters      []string  `json:"clusters"`
 	Interval      string    `json:"interval,omitempty" doc:"how often the drill runs; absent if it only runs manually"`
-	From          time.Time `json:"from,omitzero" doc:"the earliest start of the next scheduled run; absent if none is scheduled"`
-	Until         time.Time `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
+	From          time.Time `json:"from,omitzero" doc:"the earliest time at which the next scheduled run can start; absent if none is scheduled"`
+	Until         time.Time `json:"until,omitzero" doc:"the deadline for starting the next scheduled run; if the run has not started by then, it counts as missed"`
 	BlockedReason string    `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
 	Running       uint64    `json:"running,omitempty" doc:"the ID of the drill's current run (its execution ID); absent if the drill is not running"`
 	// LastResult is nil if the drill has no result yet, or if the caller may not read that result.
@@ -104,7 +104,7 @@ type ExecutionBody struct {
 type ExecutionsBody struct {
 	Meta
 	Pagination
-	Executions []*Execution `json:"executions" doc:"the runs of recovery plans and drills (executions), newest first; the default limit is 20"`
+	Executions []*Execution `json:"executions" doc:"the runs of recovery plans and drills (executions), newest first; by default, at most 20 are returned"`
 }
 
 // StepApprovalRequest approves or denies an approval step of an execution.

@@ -75,7 +75,7 @@ type Action struct {
 	Epoch      uint64 `json:"epoch,omitempty"`
 	Executor   string `json:"executor,omitempty" doc:"the witness that was assigned to run the action; absent if the Raft leader runs it"`
 	ExecutedBy string `json:"by,omitempty" doc:"the witness that ran the action"`
-	Request    uint64 `json:"request,omitempty" doc:"the ID of the request; absent if the witnesses started the action automatically"`
+	Request    uint64 `json:"request,omitempty" doc:"the ID of the request that started the action; absent if the witnesses started the action automatically"`
 	// Rule is the ID of the rule that led to the action.
 	Rule string `json:"rule,omitempty"`
 	// DecisionReason explains why the action was started.
@@ -85,7 +85,7 @@ type Action struct {
 	EvidenceKind Evidence `json:"grade,omitempty"`
 	// Reason explains Outcome.
 	Reason   string          `json:"reason,omitempty"`
-	Evidence json.RawMessage `json:"evidence,omitempty" doc:"the readings of the fence devices"`
+	Evidence json.RawMessage `json:"evidence,omitempty" doc:"the power states that the fence devices reported"`
 	// PlannedAt is the time of the decision.
 	PlannedAt time.Time `json:"planned"`
 	// EndedAt is zero while the action is pending.

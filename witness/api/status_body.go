@@ -21,7 +21,7 @@ type LastDrill struct {
 	// at the time were measured and met.
 	Result string   `json:"result" enum:"passed,not-measured,failed,aborted"`
 	RTO    *float64 `json:"rto,omitempty" doc:"seconds for which a client could not write; absent if not measured"`
-	RPO    *float64 `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if not measured"`
+	RPO    *float64 `json:"rpo,omitempty" doc:"the data loss, measured in seconds of writes; absent if not measured"`
 }
 
 // OpenAlert is the summary of an unresolved [Alert].
@@ -29,7 +29,7 @@ type OpenAlert struct {
 	ID             uint64 `json:"id"`
 	Text           string `json:"text" doc:"a description of the most severe problem that the alert covers"`
 	Severity       string `json:"severity" enum:"info,warning,critical"`
-	AcknowledgedBy string `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert has worsened since"`
+	AcknowledgedBy string `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert has worsened since it was acknowledged"`
 }
 
 // PendingApproval is a step of an execution, or a request, that waits for an approval.
@@ -39,7 +39,7 @@ type PendingApproval struct {
 	Execution uint64 `json:"execution,omitempty"`
 	Step      string `json:"step,omitempty" doc:"the ID of the approval step in the running recovery plan"`
 	Request   uint64 `json:"request,omitempty"`
-	Text      string `json:"text" doc:"what needs approval, and the reason that its author gave"`
+	Text      string `json:"text" doc:"the action that needs approval, and the reason that the requester gave"`
 	By        string `json:"by" doc:"the user who made the request, and who therefore cannot approve it"`
 	// Clusters lists the affected clusters.
 	Clusters    []string `json:"clusters"`

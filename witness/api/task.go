@@ -5,14 +5,14 @@ import "time"
 // BackupReport is an agent's report about the database backups of a cluster. It is not stored in
 // the Raft log.
 type BackupReport struct {
-	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
+	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent that sends this report"`
 	Label string  `json:"label,omitempty" maxLength:"100" doc:"the label of the newest complete backup; absent if there is an error"`
 	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the newest complete backup finished, by the host's clock"`
 	Error string  `json:"error,omitempty" maxLength:"2000" doc:"why the agent found no backup"`
 
 	OldestLabel string  `json:"oldest_label,omitempty" maxLength:"100" doc:"the label of the oldest backup that can be restored"`
 	OldestAge   float64 `json:"oldest_age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the oldest backup finished, by the host's clock"`
-	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether older backups have expired. 'expired' means that older backups were made but can no longer be restored. 'complete' means that the oldest restorable backup is the first that was made. The field is absent if this is unknown"`
+	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether older backups have expired. 'expired' means that older backups were made but can no longer be restored. 'complete' means that no backup has expired, so the first backup ever made can still be restored. The field is absent if this is unknown"`
 }
 
 // These are the values in a [Task] that an agent has to recognize.
@@ -33,7 +33,7 @@ const (
 
 // Task is a running step of a recovery plan that an agent has to perform.
 type Task struct {
-	Key string `json:"key" doc:"the unique ID of this task. An agent must run the task only once, even if it receives the same key again"`
+	Key string `json:"key" doc:"the unique ID of this task. An agent must run the task only once, even if it receives the same ID again"`
 	// Execution is the ID of the execution that contains the step.
 	Execution uint64 `json:"execution"`
 	// Plan is the name of the recovery plan.
@@ -77,7 +77,7 @@ const (
 type TaskPeer struct {
 	Host      string   `json:"host" doc:"the name of the host"`
 	Addresses []string `json:"addresses" doc:"all addresses of the host"`
-	Port      uint16   `json:"port,omitempty" doc:"the port of a member on the host, if it is known"`
+	Port      uint16   `json:"port,omitempty" doc:"the service port of a cluster member on the host, if it is known"`
 }
 
 // TimeLeft returns the time until the step times out, counted from the response.

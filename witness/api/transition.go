@@ -68,7 +68,7 @@ type Transition struct {
 	Phases            []Phase  `json:"phases"`
 	Blackout          bool     `json:"blackout,omitempty" doc:"true if all witnesses were down for part of the time; the durations are then based on system clocks and may be less accurate"`
 	Outage            Duration `json:"outage_seconds,omitempty" doc:"how long clients could not write, if that was observed"`
-	OutageUncertainty Duration `json:"outage_within_seconds,omitempty" doc:"the uncertainty of outage_seconds; the real outage may have been shorter by up to this many seconds"`
+	OutageUncertainty Duration `json:"outage_within_seconds,omitempty" doc:"the uncertainty of the field 'outage_seconds'; the real outage may have been shorter by up to this many seconds"`
 	Duration          Duration `json:"duration_seconds" doc:"the total duration of the failover or switchover, from its first phase to its last"`
 }
 
@@ -76,7 +76,7 @@ type Transition struct {
 type Phase struct {
 	Name        string    `json:"name"`
 	Time        time.Time `json:"time"`
-	Offset      Duration  `json:"offset" doc:"the time since the first phase, by a monotonic clock"`
+	Offset      Duration  `json:"offset" doc:"the time since the first phase of the failover or switchover, measured with a monotonic clock"`
 	Uncertainty Duration  `json:"within,omitempty" doc:"the uncertainty of the offset"`
 	// Index is the Raft log index at which the phase was recorded.
 	Index uint64 `json:"index"`

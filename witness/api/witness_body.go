@@ -51,7 +51,7 @@ type SettingsRequest struct {
 type ConfirmSettingsRequest struct {
 	// ID identifies the change to confirm.
 	ID    string `json:"id" maxLength:"64"`
-	Force bool   `json:"force,omitempty" doc:"confirm the new settings even if this witness reaches only a majority of the witnesses; by default it must reach all of them"`
+	Force bool   `json:"force,omitempty" doc:"confirm the new settings even if some witnesses are unreachable, as long as this witness reaches a majority; by default it must reach all witnesses"`
 }
 
 // MembershipRequest has the fields that are common to all changes of the witness cluster's
@@ -66,7 +66,7 @@ type MembershipRequest struct {
 
 // AddWitnessRequest adds a witness to the witness cluster.
 type AddWitnessRequest struct {
-	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the new witness. The name must never have been used before, not even by a witness whose disk was lost"`
+	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the new witness. Never reuse a name, even when you replace a witness that has lost its disk"`
 	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the host:port of the new witness's peer port"`
 	MembershipRequest
 }

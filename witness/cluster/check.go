@@ -62,7 +62,7 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"the request cannot wait for the result of an identical power action (%s), because that action has "+
+				"the request cannot be merged with the identical power action %s, because that action has "+
 					"already ended",
 				decision.JoinAction)
 		}

@@ -82,7 +82,7 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 			*e = EvidenceStatus{
 				Kind: e.Kind,
 				Reason: fmt.Sprintf("%s does not accept `%s` as evidence that a failed member has stopped. "+
-					"That safeguard is not listed in the cluster's `accepted_evidence` setting", c.Name, e.Kind),
+					"That value is not listed in the cluster's `accepted_evidence` setting", c.Name, e.Kind),
 				NextSteps: []api.Remedy{{Text: fix}},
 			}
 		}

@@ -153,7 +153,7 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 			"It is not being fenced, because it is connected to the witnesses again"
 	case former.WatchdogArmed:
 		return nil, subject + " is expected to be stopped by its watchdog. " +
-			"It will be fenced only if it is found to accept writes"
+			"It will be fenced only if the witnesses find that it still accepts writes"
 	case wasAssumed && (former.Attempts == 0 || bootGraceEnded):
 		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
 		return item, subject + " is being fenced. The failover only assumed that this member had stopped, " +

@@ -91,7 +91,8 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 	}
 	switch {
 	case !rightHost:
-		return unavailable(health.CauseWrongHost, "correct the host of each member in the configuration",
+		return unavailable(health.CauseWrongHost, "in the configuration, set each member's `host` to the host on "+
+			"which it runs",
 			"The primary is not on its configured host: %s", wrongHost.Text)
 	case !hasDevice:
 		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrDefault(name, c.Primary),

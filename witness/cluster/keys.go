@@ -333,7 +333,7 @@ func (tx Tx) ChargeDNSChange(name string, changesPrimary bool) *entry.Error {
 		return &entry.Error{
 			Code: entry.CodeLeaderKeyProtected, Rule: "budget.answers",
 			Msg: fmt.Sprintf("the write was refused by a rate limit. There are too many %s. "+
-				"The limit is one per second, because each change updates DNS. "+
+				"The limit is one change per second, because each change updates DNS. "+
 				"Find out which client is writing these keys",
 				limitName),
 		}

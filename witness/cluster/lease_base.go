@@ -122,7 +122,7 @@ func (LeaseBase) EvaluatePowerOff(q *RequestEvaluator, c *Cluster, member string
 	text := fmt.Sprintf("%s runs %s, which is not an active primary of %s", host, member, c.Name)
 	if isLivePrimary {
 		text = fmt.Sprintf("powering off %[1]s would cause an outage. "+
-			"It runs %[2]s, the primary of %[3]s, whose lease is valid", host, member, c.Name)
+			"It runs %[2]s, which is the primary of %[3]s and has a valid lease", host, member, c.Name)
 	}
 	finding := health.Finding{Rule: "fence.primary", Verdict: health.VerdictOf(!isLivePrimary), Text: text}
 	if !q.Require(!isLivePrimary, finding) {
@@ -231,7 +231,7 @@ func (k LeaseBase) UntestedDeviceEffect(c *Cluster) string {
 	if !fast || !k.UsesFenceDevices(c.Spec) {
 		return ""
 	}
-	return "a failover waits for the lease to expire, despite `fast_failover: on`"
+	return "a failover waits for the lease to expire, although `fast_failover` is `on`"
 }
 
 // CheckStep returns nil, because LeaseBase adds no rule to those that apply to all kinds.

@@ -84,7 +84,7 @@ func checkFenceSpread(s *Registry, c *Cluster, now entry.Time, host string) (boo
 		Verdict: health.VerdictOf(ok),
 		Inputs:  fmt.Sprintf("hosts=%d members=%d window=%s", hostsPoweredOff, memberCount, window),
 		Text: fmt.Sprintf("fencing %s would mean that %d of the %d hosts of %s were powered off within %s. "+
-			"The limit is %d",
+			"The limit is %d hosts",
 			host, hostsPoweredOff, memberCount, c.Name, window, max(memberCount/2, 2)),
 	}
 }

@@ -164,7 +164,7 @@ func (l clusterLosses) addChangeLosses(c *Cluster, spec *ClusterSpec) {
 // become the primary.
 func (l clusterLosses) addResidencyLoss(c *Cluster, spec *ClusterSpec, next *Residency) {
 	if len(spec.Members) > 1 && next.CountAllowed(spec) == 1 && c.residency.CountAllowed(c.Spec) > 1 {
-		l.Add(host.LossProtection, "data residency will allow only one member to become the primary. "+
+		l.Add(host.LossProtection, "the data residency rules will allow only one member to become the primary. "+
 			"If that member fails, the cluster will stay down")
 	}
 }

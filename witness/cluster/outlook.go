@@ -300,7 +300,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Outcome = health.OutcomeManual
 		assessment.Cause = health.CauseManualFailover
 		assessment.Reason = fmt.Sprintf("%s would need a manual failover. "+
-			"The witnesses would be unable to fence %s, and could not confirm in any other way that it has stopped",
+			"The witnesses would be unable to fence %s, and would have no other way to confirm that it has stopped",
 			failure, failure.Host)
 		assessment.NextSteps = failure.fencingSteps(c, evidence)
 		return assessment

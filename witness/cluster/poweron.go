@@ -132,7 +132,7 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	if !h.AwaitsPowerOn() {
 		return &powerOnBlocker{
 			rule:   rulePowerOnPolicy,
-			reason: "no automatic power-on was scheduled at the time the host was fenced",
+			reason: "the witnesses did not schedule an automatic power-on when the host was fenced",
 		}
 	}
 	for c := range s.MembersOnHost(name) {

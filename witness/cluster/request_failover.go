@@ -56,7 +56,7 @@ func (v View) checkFailoverTarget(target FailoverTarget, hostName string) error 
 	}
 	model, ok := c.kind.(FailureModel)
 	if !ok || model.CheckSuccessor(v, c, &Failure{Hosts: []string{hostName}}) != nil {
-		return fmt.Errorf("no replica of %s could be promoted", c.Name)
+		return fmt.Errorf("no replica of %s can be promoted", c.Name)
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func TestPrepareCluster(t *testing.T) {
 	}{
 		{func(c *cluster.PrepareCluster) { c.Cluster = "no" }, `cluster "no" does not exist`},
 		{func(c *cluster.PrepareCluster) { c.Cluster = "bare" }, "has no DNS zone"},
-		{func(c *cluster.PrepareCluster) { c.State = entry.OverrideUp }, "must be prepare or clear"},
+		{func(c *cluster.PrepareCluster) { c.State = entry.OverrideUp }, "must be `prepare` or `clear`"},
 		{func(c *cluster.PrepareCluster) { c.Duration = -1 }, "must not be negative"},
 		{func(c *cluster.PrepareCluster) { c.Reason = " " }, "requires a reason (--reason) and your name (--by)"},
 		{func(c *cluster.PrepareCluster) { c.By = "" }, "requires a reason (--reason) and your name (--by)"},

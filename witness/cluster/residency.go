@@ -49,7 +49,7 @@ func (r *Residency) Check(member string) error {
 	if jurisdiction == "" {
 		return errors.New("its jurisdiction is unknown, so the data residency rules do not allow it to be the primary")
 	}
-	return fmt.Errorf("it is in %s, and data residency allows the primary only in %s",
+	return fmt.Errorf("it is in the jurisdiction %s, but data residency allows the primary only in %s",
 		jurisdiction, strings.Join(r.Allowed, " or "))
 }
 
@@ -93,7 +93,8 @@ func (s *Registry) CheckGroupResidency(c *Cluster, member string) error {
 			continue
 		}
 		if err := other.CheckResidency(follower.Name, false); err != nil {
-			return fmt.Errorf("it cannot take over %s, which is in the same colocation group: %w", other.Name, err)
+			return fmt.Errorf("it cannot take over %s, which is in the same colocation group. In that cluster, %w",
+				other.Name, err)
 		}
 	}
 	return nil
@@ -118,7 +119,8 @@ func (c *Cluster) ResidencyViolations() (out []ResidencyViolation) {
 		out = append(out, ResidencyViolation{
 			Member:    c.Primary,
 			IsPrimary: true,
-			Text: fmt.Sprintf("primary %s of %s runs in %s, but data residency allows it only in %s", c.Primary, c.Name,
+			Text: fmt.Sprintf("primary %s of %s runs in %s, but data residency allows the primary only in %s",
+				c.Primary, c.Name,
 				c.residency.Jurisdictions[c.Primary], strings.Join(c.residency.Allowed, " or ")),
 			Remedy: api.Remedy{
 				Text:    "switch over to a member in an allowed jurisdiction:",

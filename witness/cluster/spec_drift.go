@@ -83,7 +83,8 @@ func validateDrift(v *host.Validator, path string, spec *ClusterSpec) {
 			v.Add(at+".item", "`item` is longer than %d bytes", api.MaxConfigNameBytes)
 		}
 		if strings.TrimSpace(e.Reason) == "" || len(e.Reason) > maxDriftReasonBytes {
-			v.Add(at+".reason", "`reason` must explain the difference in at most %d bytes", maxDriftReasonBytes)
+			v.Add(at+".reason", "`reason` must explain why the difference is allowed, in at most %d bytes",
+				maxDriftReasonBytes)
 		}
 		for j, member := range e.Members {
 			if spec.Member(member) == nil {

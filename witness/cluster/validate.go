@@ -33,7 +33,8 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		if replicas.WhenEmpty == "last-good" {
 			v.Add(path+".replica_dns_policy.when_empty",
 				"`last-good` is not supported for replicas. The witnesses do not record which replicas were healthy. "+
-					"Use `fixed` instead, and list servers that clients may read from even if the data there is stale")
+					"Use `fixed` instead. List only servers that clients can safely read from, "+
+					"even when their data is stale")
 			replicas.WhenEmpty = ""
 		}
 		v.CheckDNSPolicy(path+".replica_dns_policy", &replicas)
@@ -60,7 +61,7 @@ func ValidateRequestPolicy(v *host.Validator, path string, spec *ClusterSpec) {
 		"approval_timeout": int64(spec.ApprovalTimeout),
 	} {
 		if n < 0 {
-			v.Add(path+"."+name, "%s of cluster %q must not be negative", name, spec.Name)
+			v.Add(path+"."+name, "`%s` of cluster %q must not be negative", name, spec.Name)
 		}
 	}
 }
@@ -166,7 +167,7 @@ func ValidateMembers(v *host.Validator, path string, spec *ClusterSpec, needsFen
 func RejectInapplicable(v *host.Validator, path string, spec *ClusterSpec, set map[string]string) {
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] != "" {
-			v.Add(path+"."+key, "%s does not apply to a cluster of kind %s", key, spec.Kind)
+			v.Add(path+"."+key, "the setting `%s` does not apply to a cluster of kind %s", key, spec.Kind)
 		}
 	}
 }
@@ -185,7 +186,7 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 		case seen[evidence]:
 			v.Add(at, "%q is listed twice in `accepted_evidence`", evidence)
 		case evidence == host.EvidenceSyncReplication && !traits.SyncEvidence:
-			v.Add(at, "%s is supported only for Patroni clusters. Remove it from `accepted_evidence`", evidence)
+			v.Add(at, "`%s` is supported only for Patroni clusters. Remove it from `accepted_evidence`", evidence)
 		}
 		seen[evidence] = true
 	}

@@ -157,7 +157,8 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 	current, err := n.opts.machineIdentity()
 	if err != nil {
 		return false, fmt.Errorf(
-			"cannot read the identifiers of this machine, which show whether the witness was moved or copied: %w", err,
+			"cannot read the identifiers of this machine. The witness needs them to detect that it was moved or "+
+				"copied. Cause: %w", err,
 		)
 	}
 	var given confirmation

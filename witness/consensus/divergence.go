@@ -324,7 +324,7 @@ func (n *Node) haltDiverged(reason string) {
 	if err := n.guard.record.save(); err != nil {
 		n.opts.Log.Error("this witness has stopped serving, "+
 			"because its data differs from that of the other witnesses. "+
-			"It could not record this on disk, so after a restart it might serve the wrong data. "+
+			"It could not record this problem on disk, so after a restart it might serve the wrong data. "+
 			"Do not restart it. Remove it with `witnessctl witness remove`",
 			"err", err)
 	}

@@ -89,7 +89,8 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	}
 	size := binary.BigEndian.Uint16(head[1:])
 	if size > maxHandshake {
-		return 0, g, fmt.Errorf("the other side announced a handshake message of %d bytes, but the limit is %d. "+
+		return 0, g, fmt.Errorf("the remote side of the connection announced a handshake message of %d bytes, "+
+			"but the limit is %d. "+
 			"Witnesses do not send such messages. Check that only witnesses use the peer address and port",
 			size, maxHandshake)
 	}
@@ -120,7 +121,7 @@ func (own handshake) checkCompatible(remote handshake) error {
 	case remote.ClusterID != 0 && own.ClusterID != 0 && remote.ClusterID != own.ClusterID:
 		return fmt.Errorf("witnesses %q and %q belong to different witness clusters. "+
 			"The clusters have the same name, but different IDs (%x and %x). "+
-			"Empty the data directory of the witness that was set up by mistake, "+
+			"Find out which witness was set up by mistake. Empty its data directory, "+
 			"and join it to the correct witness cluster",
 			remote.From, own.From, remote.ClusterID, own.ClusterID)
 	case remote.To != "" && remote.To != own.From:

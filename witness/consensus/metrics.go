@@ -43,18 +43,19 @@ func newMetrics(n *Node) *metrics {
 		}),
 		forwards: vec("forwarded_requests_total", "Requests forwarded to the Raft leader.", "call"),
 		rounds: vec("leadership_checks_total",
-			"Times that the Raft leader asked a quorum to confirm that it is still the leader.", "outcome"),
+			"Number of times that the Raft leader asked a quorum to confirm that it is still the leader.", "outcome"),
 		earlyElections: vec("early_elections_total",
 			"Raft elections that this witness started before the usual timeout, "+
 				"because the Raft leader was gone.", "reason"),
-		checkpoints: counter("lease_checkpoints_total", "Times that the remaining TTL of an unrenewed lease was "+
-			"saved, so that a Raft election does not reset the TTL."),
+		checkpoints: counter("lease_checkpoints_total",
+			"Number of times that the remaining TTL of an unrenewed lease was saved. "+
+				"Saving it prevents a Raft election from resetting the TTL."),
 		dropped: counter("event_batches_dropped_total",
 			"Batches of events that this witness dropped because it could not process them fast enough."),
 		pauses: counter("process_pauses_total",
-			"Times that the witness process was paused. After each pause, the TTL of every lease restarts."),
+			"Number of times that the witness process was paused. After each pause, the TTL of every lease restarts."),
 		stalls: counter("disk_stalls_total",
-			"Times that this witness disconnected from the others because a Raft log write stalled."),
+			"Number of times that this witness disconnected from the others because a Raft log write stalled."),
 		gauges: []*prometheus.Desc{
 			desc("is_leader", "1 if this witness is the Raft leader and is ready, otherwise 0."),
 			desc("term", "Raft term of the last applied entry."),

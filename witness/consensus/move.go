@@ -70,7 +70,7 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 	self.To, self.Probe = name, true
 	_, remote, err := p.exchangeHandshakes(c, kindRPC, self)
 	if err == nil && (remote.From != name || remote.Cluster != self.Cluster) {
-		err = fmt.Errorf("a different witness responds at that address (%q of witness cluster %q). Correct the address",
+		err = fmt.Errorf("a different witness (%q of witness cluster %q) responds at that address. Correct the address",
 			remote.From, remote.Cluster)
 	}
 	// A binding identifies the copy of a witness that may vote, and each confirmed move creates a

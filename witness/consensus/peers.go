@@ -85,7 +85,7 @@ func openPeerTable(dir string) (*peerTable, error) {
 		return nil, fmt.Errorf("cannot read the saved information about the other witnesses: %w", err)
 	}
 	if err := json.Unmarshal(raw, &b.known); err != nil {
-		return nil, fmt.Errorf("%s is damaged. Delete it, and the witness rebuilds it automatically. Cause: %w",
+		return nil, fmt.Errorf("%s is damaged. Delete the file. The witness then rebuilds it automatically. Cause: %w",
 			b.path, err)
 	}
 	return b, nil

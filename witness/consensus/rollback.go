@@ -126,7 +126,7 @@ func openBootRecord(o *Options) (*bootRecord, error) {
 		err = json.Unmarshal(raw, record)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot read %s, which counts the starts of this witness. "+
+		return nil, fmt.Errorf("cannot read %s, which records how often this witness has started. "+
 			"If the disk is healthy, delete the file. Cause: %w", record.path, err)
 	}
 	// The count must be on disk before any peer learns of this start. Otherwise a crash at this

@@ -266,7 +266,8 @@ func (n *Node) checkRollback(ctx context.Context) error {
 		n.guard.waitReason = reason
 		n.guard.mu.Unlock()
 		if changed {
-			n.opts.Log.Error("this witness is not voting after a possible rollback: " + reason)
+			n.opts.Log.Error("this witness is not voting, because it may have been rolled back to an earlier state. " +
+				"At the moment, " + reason)
 		}
 		if !retry.Sleep(ctx, retryInterval) {
 			return ctx.Err()

@@ -142,7 +142,7 @@ func (r *rollback) formatEvent(name string) string {
 		was = "may have been"
 	}
 	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d. "+
-		"It compared its Raft log with the other witnesses before it voted again. How this was detected: %s",
+		"It compared its Raft log with the other witnesses before it voted again. How the rollback was detected: %s",
 		name, was, r.FoundIndex, r.Evidence)
 	if r.FirstLostIndex > 0 {
 		return text +

@@ -140,7 +140,7 @@ func runHandler(ctx context.Context, from, method string, req []byte, handler Ha
 	if handler == nil {
 		return statusError, encodeError(&entry.Error{
 			Code: entry.CodeInternal,
-			Msg: fmt.Sprintf("another witness made the unknown internal call %q. "+
+			Msg: fmt.Sprintf("another witness made the internal call %q, which this witness does not support. "+
 				"Run the same Quorate version on all witnesses", method),
 		})
 	}

@@ -75,7 +75,7 @@ func (t *trustStore) load(dataDir string) error {
 	}
 	path := filepath.Join(dataDir, trustFile)
 	if _, err := readJSON(path, t.list); err != nil {
-		return fmt.Errorf("%s is damaged. Delete it, and the witness rebuilds it from the Raft log. Cause: %w",
+		return fmt.Errorf("%s is damaged. Delete the file. The witness then rebuilds it from the Raft log. Cause: %w",
 			path, err)
 	}
 	return nil

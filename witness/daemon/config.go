@@ -212,7 +212,7 @@ func (c *Config) Validate() error {
 	var errs []error
 	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  "+format, args...)) }
 	if c.Name == "" {
-		add("name: a witness name is required, and it cannot be changed later")
+		add("name: a witness name is required. The name cannot be changed later")
 	}
 	if c.DataDir == "" {
 		add("data_dir: a directory on persistent storage is required for the Raft log")
@@ -222,7 +222,7 @@ func (c *Config) Validate() error {
 	}
 	if !c.Join && c.Peers[c.Name] == "" {
 		add("peers: this witness (%q) is not listed. "+
-			"List all initial witnesses with their peer addresses, identically on each witness. "+
+			"List all initial witnesses with their peer addresses, and use the same list on each witness. "+
 			"To join an existing witness cluster instead, set `join: true`", c.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Peers)) {

@@ -76,7 +76,7 @@ func (c *DNSTLSConfig) loadTLSConfig() (*tls.Config, error) {
 		return nil, nil
 	}
 	if c.Listen == "" || c.Cert == "" || c.Key == "" {
-		return nil, errors.New("dns.tls: DNS over TLS requires all of `listen`, `cert` and `key`")
+		return nil, errors.New("dns.tls: DNS over TLS requires the three settings `listen`, `cert` and `key`")
 	}
 	out, err := pki.ServerConfigFromFiles(c.Cert, c.Key)
 	if err != nil {

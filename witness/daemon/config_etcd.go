@@ -26,7 +26,7 @@ func (t *TLSConfig) loadTLSConfig(port string) (*tls.Config, error) {
 	add := func(format string, args ...any) { errs = append(errs, fmt.Errorf("  "+port+".tls."+format, args...)) }
 	out, err := pki.ServerConfigFromFiles(t.Cert, t.Key)
 	if t.Cert == "" || t.Key == "" {
-		add("cert, key: both files are required for TLS")
+		add("cert, key: TLS requires both a certificate file and a key file")
 	} else if err != nil {
 		add("cert, key: %w", err)
 	}

@@ -71,7 +71,8 @@ func (q *QnetdConfig) loadTLSFiles(dir string, hasWitnessCA bool) error {
 	var err error
 	q.tls, err = pki.ServerConfigFromFiles(q.Cert, q.Key)
 	if q.Cert == "" || q.Key == "" {
-		add("cert, key: both files are required for TLS. See docs/guides/pacemaker.md, or set `tls: off`")
+		add("cert, key: TLS requires both a certificate file and a key file. See docs/guides/pacemaker.md, " +
+			"or set `tls: off`")
 	} else if err != nil {
 		add("cert, key: %w", err)
 	}

@@ -187,7 +187,7 @@ func TestWrongDeviceDoesNotConfirmPowerOff(t *testing.T) {
 	c.eventually("the wrong device stands in the status", func() error {
 		_, raw := c.callAPI(2, "GET", "/v1/status", "")
 		return errorUnless(
-			bytes.Contains(raw, []byte("bmc1 reports db1 as off, but the host is running: db1 still responds to w2")),
+			bytes.Contains(raw, []byte("bmc1 reports db1 as off, but the host is running. Evidence: db1 still")),
 			string(raw),
 		)
 	})

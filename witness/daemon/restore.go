@@ -44,7 +44,7 @@ func printRestoreNotice(w io.Writer, subject string, s *witness.State) {
 	fmt.Fprintf(w,
 		"Check that this is the current time: %s.\nIf it is wrong, "+
 			"start over and give the correct time with --clock.\nThe time matters because Quorate used it to set new "+
-			"epochs (the numbers of successive primaries),\n"+
+			"epochs (promotion counters),\n"+
 			"etcd revisions and DNS serials. These numbers must never decrease.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }

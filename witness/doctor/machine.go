@@ -62,7 +62,7 @@ func (m *Machine) RunChecks(ctx context.Context) *Result {
 var MachineChecks = []Check[*Machine]{
 	{
 		ID:          "config",
-		Description: "the configuration file is valid, and the files that it names are usable",
+		Description: "the configuration file is valid, and the files that it refers to are usable",
 		Run:         checkConfig,
 	},
 	{
@@ -185,7 +185,7 @@ func checkDiskWrites(ctx context.Context, m *Machine) []api.Condition {
 	severe := median >= m.Heartbeat/2
 	return asAdvice(newFinding(severe,
 		"use a faster or dedicated disk, because every failover decision must be written to disk first",
-		"the disk is slow: a write with fsync takes %s (at worst %s), and the Raft heartbeat timeout is %s",
+		"the disk is slow: a write with fsync takes %s (at worst %s). For comparison, the Raft heartbeat timeout is %s",
 		median.Round(time.Millisecond), worst.Round(time.Millisecond), m.Heartbeat))
 }
 
@@ -235,7 +235,7 @@ func checkPorts(ctx context.Context, m *Machine) []api.Condition {
 		if isPortInUse(err) {
 			nextStep = "stop the program that uses the port (`ss -lntup` shows it), or choose another port"
 		}
-		out = append(out, newFinding(true, nextStep, "the witness cannot listen on %s over %s (setting %s): %v",
+		out = append(out, newFinding(true, nextStep, "the witness cannot listen on %s over %s (setting `%s`): %v",
 			port.Addr, port.Network, port.Setting, err)...)
 	}
 	return out

@@ -50,7 +50,7 @@ func checkReachability(_ context.Context, responses *WitnessResponses) (out []ap
 		}
 		if apiErr, ok := errors.AsType[*api.Error](responses.Errs[server]); ok {
 			out = append(out, newFinding(responses.Preferred == nil,
-				"the witness is running but returned an error, so follow the advice in that error",
+				"the witness is running but returned an error. Follow the advice in the error message",
 				"cannot get the status from %s: %v", server, apiErr)...)
 			continue
 		}

@@ -72,7 +72,7 @@ type ReceivedReport struct {
 type Difference struct {
 	ID        string   `json:"id" doc:"ID of the comparison"`
 	Severe    bool     `json:"severe" doc:"true if the difference can affect a failover"`
-	Witnesses []string `json:"witnesses" doc:"names of the witnesses that differ"`
+	Witnesses []string `json:"witnesses" doc:"names of the witnesses that differ from the others"`
 	Text      string   `json:"text" doc:"description of the difference"`
 
 	NextSteps []api.Remedy `json:"next_steps" doc:"steps that resolve the difference"`

@@ -18,7 +18,7 @@ type Attribution struct {
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 
-	Accounts Accounts `json:"accounts,omitempty" doc:"everyone who had access to the credential and could therefore be the caller: SSO accounts, and the issuers of the credential"`
+	Accounts Accounts `json:"accounts,omitempty" doc:"the people who could be the caller, because they had access to the credential. The list contains SSO accounts and the issuers of the credential"`
 }
 
 // String returns the authenticated principal, followed by the unverified name if that differs.

@@ -7,10 +7,10 @@ type Credential struct {
 	Token string `json:"token,omitempty" doc:"ID of the token that was presented"`
 	// Roles are the roles of a user who is known only to the identity provider. The roles of a
 	// configured principal are always read from the current state.
-	Roles []string `json:"roles,omitempty" doc:"roles that the identity provider's claims granted"`
+	Roles []string `json:"roles,omitempty" doc:"the roles that the user received through claims from the identity provider"`
 	// AccessControlDisabled reports that no principal was configured, so that every caller had
 	// every permission.
-	AccessControlDisabled bool `json:"open,omitempty" doc:"access control was not enabled yet"`
+	AccessControlDisabled bool `json:"open,omitempty" doc:"true if access control was not enabled yet, so that every caller had every permission"`
 }
 
 // The permissions that waiting work can require. Package access defines all permissions.

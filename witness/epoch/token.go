@@ -128,8 +128,8 @@ func Verify(text string, keys []Key, want Expected) (*Token, error) {
 		return nil, fmt.Errorf("%w. It names %s as the primary of %s, but the expected primary is %s",
 			ErrMismatch, token.Primary, token.Cluster, want.Primary)
 	case want.Nonce != "" && token.Nonce != want.Nonce:
-		return nil, fmt.Errorf("%w. It was issued for a different request, "+
-			"because its nonce (the random value sent with the request) differs", ErrMismatch)
+		return nil, fmt.Errorf("%w. It was issued for a different request. "+
+			"Its nonce (the random value sent with the request) does not match", ErrMismatch)
 	case token.Epoch < want.MinEpoch:
 		return nil, fmt.Errorf("%w. It was issued before the latest promotion. "+
 			"Its epoch (promotion counter) is %d, but must be at least %d",

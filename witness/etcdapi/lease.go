@@ -27,7 +27,7 @@ type leaseService struct {
 // many low-priority requests run at once, so that lease renewals stay fast.
 func (l *leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if !l.hasLeaseQuota(accountOf(ctx)) {
-		l.reportRejection(ctx, accountOf(ctx), "the host has reached its limit of leases")
+		l.reportRejection(ctx, accountOf(ctx), "the host already has the maximum number of leases")
 		l.onDenied(accountOf(ctx).ownerName(), "too many leases", remoteIPOf(ctx))
 		return nil, rpctypes.ErrGRPCNoSpace
 	}

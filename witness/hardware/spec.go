@@ -67,7 +67,7 @@ var coverableKinds = []service.Kind{
 func Validate(v *host.Validator, policy HealthPolicy, contracts []Contract) {
 	if interval := policy.EffectiveInterval(); interval != 0 && (interval < minInterval || interval > maxInterval) {
 		v.Add("hardware_health.interval",
-			"the interval must be between 10s and 24h, or 0s to turn monitoring off, but is %s", interval)
+			"the interval is %s, but must be between 10s and 24h. Use 0s to turn monitoring off", interval)
 	}
 	if len(contracts) > maxContracts {
 		v.Add("contracts", "%d contracts are configured, but the limit is %d", len(contracts), maxContracts)
@@ -82,7 +82,7 @@ func Validate(v *host.Validator, policy HealthPolicy, contracts []Contract) {
 func (c *Contract) validateFields(v *host.Validator, path string) {
 	v.CheckName(v.DefinedNames("contract"), path+".name", c.Name, "contract")
 	if c.Kind == "" {
-		v.Add(path+".kind", "contract %q must set `kind` to warranty, license or support", c.Name)
+		v.Add(path+".kind", "contract %q must set `kind` to `warranty`, `license` or `support`", c.Name)
 	}
 	v.OneOf(path+".kind", c.Kind, "", "warranty", "license", "support")
 	if len(c.Vendor) > maxTextBytes {
@@ -102,7 +102,8 @@ func (c *Contract) validateFields(v *host.Validator, path string) {
 	}
 	needsCurrency := c.Cost != 0 || c.Currency != ""
 	if needsCurrency && !service.IsCurrency(c.Currency) {
-		v.Add(path+".currency", "`currency` must be the three-letter code for `cost`, such as EUR or USD")
+		v.Add(path+".currency", "`currency` must be a three-letter code, such as EUR or USD. "+
+			"It is the currency of `cost`")
 	}
 }
 

@@ -14,11 +14,11 @@ import (
 type Health struct {
 	// Status is the health status, which says how well the cluster is protected now.
 	Status    Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down"`
-	Cause     string           `json:"cause" doc:"the stable ID of the cause; witnessctl explain describes it"`
+	Cause     string           `json:"cause" doc:"the stable ID of the cause. To get a description, pass the ID to 'witnessctl explain'"`
 	Cluster   string           `json:"cluster,omitempty" doc:"the name of the cluster; absent for the health of the witnesses"`
 	Reason    string           `json:"reason" doc:"a short explanation of the status"`
 	NextSteps []api.Remedy     `json:"next_steps,omitempty" doc:"the steps that resolve the problem; absent if no action is required"`
-	Scenarios ScenarioOutcomes `json:"scenarios,omitzero" doc:"whether failover would be automatic in each failure scenario; only for a running cluster"`
+	Scenarios ScenarioOutcomes `json:"scenarios,omitzero" doc:"whether failover would be automatic in each failure scenario; present only for a running cluster"`
 }
 
 // Status is a one-word summary of how well a cluster, or the witness cluster, is protected.
@@ -222,7 +222,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseWrongHost, Unprotected,
-		"the primary connects from the address of another host, so fencing its configured host would not stop it",
+		"the primary does not connect from its configured host, but from the address of another host. " +
+			"Fencing the configured host would not stop the primary",
 		"correct the member's name, its `host`, or the `addresses` of the hosts",
 	},
 	{

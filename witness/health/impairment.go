@@ -151,7 +151,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedWiped:
 		return []api.Remedy{
 			{
-				Text: "if its data disk is just not mounted, mount it and restart the witness. " +
+				Text: "if the only problem is that its data disk is not mounted, mount the disk and restart " +
+					"the witness. " +
 					"Otherwise remove the witness:",
 				Command: "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
 			},

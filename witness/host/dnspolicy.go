@@ -71,8 +71,8 @@ func (v *Validator) CheckDNSPolicy(path string, p *DNSPolicy, extraWhenEmpty ...
 // Configure.ConfirmedLosses in package witness.
 type Loss struct {
 	Kind         string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
-	Name         string `json:"name" doc:"the name of the affected object. To confirm the change, pass this name in the confirm parameter"`
-	What         string `json:"what" enum:"vote,protection,names" doc:"what the object loses through the change. The value vote means the ability to be primary or to vote, protection means fencing, and names means DNS names, service addresses or Sentinel names"`
+	Name         string `json:"name" doc:"the name of the affected object. To confirm the change, pass this name in the 'confirm' parameter"`
+	What         string `json:"what" enum:"vote,protection,names" doc:"what the object loses through the change: 'vote' (the ability to be primary or to vote), 'protection' (fencing), or 'names' (DNS names, service addresses or Sentinel names)"`
 	CurrentState string `json:"current_state" doc:"the current state of the object"`
 	Text         string `json:"text" doc:"the effect of the change"`
 }

@@ -136,12 +136,13 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 		}
 		switch {
 		case d.Hypervisor != hypervisor:
-			v.Add(at, "fencing level %d of host %q powers off hypervisor %s, but also contains device %q, "+
-				"which does not. "+
+			v.Add(at, "fencing level %d of host %q powers off hypervisor %s, but also contains device %q. "+
+				"That device does not power off this hypervisor. "+
 				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
 			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
-				"Only the drivers libvirt and proxmox can verify that the VM is not running on another hypervisor. "+
+				"Only the drivers `libvirt` and `proxmox` can verify that the VM is not running on "+
+				"another hypervisor. "+
 				"Add a device with one of these drivers as level 1, "+
 				"or use synchronous replication instead", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):

@@ -24,6 +24,7 @@ func (v *Validator) checkEgressPrice(path string, price *EgressPrice) {
 		v.Add(path+".per_gib", "`per_gib` must be greater than 0 and at most %d", maxPricePerGiB)
 	}
 	if !currencyCodePattern.MatchString(price.Currency) {
-		v.Add(path+".currency", "`currency` must be the three-letter code for `per_gib`, such as EUR or USD")
+		v.Add(path+".currency", "`currency` must be a three-letter code, such as EUR or USD. "+
+			"It is the currency of `per_gib`")
 	}
 }

@@ -87,7 +87,8 @@ func (v *Validator) checkNATAddresses(path string, h *Host) {
 		_, notAddress := netip.ParseAddr(entry)
 		_, notNetwork := netip.ParsePrefix(entry)
 		if notAddress != nil && notNetwork != nil {
-			v.Add(fmt.Sprintf("%s[%d]", path, i), "%q is not an IP address or a network such as 10.1.0.0/16", entry)
+			v.Add(fmt.Sprintf("%s[%d]", path, i), "%q is neither an IP address nor a network such as 10.1.0.0/16",
+				entry)
 		}
 	}
 }

@@ -284,7 +284,7 @@ func (a *API) admitRequest(c *caller, r *http.Request) error {
 	case new(http.CrossOriginProtection).Check(r) != nil:
 		return a.denyAccess(c, access.Decision{
 			Rule: "http.cross-site-request",
-			Reason: "the request was rejected, because a browser sent it from a page of another site. " +
+			Reason: "the request was rejected, because a browser sent it from a page of another website. " +
 				"Use witnessctl or the witness's own web UI",
 		})
 	case !hasAccessRule && pattern != "/":

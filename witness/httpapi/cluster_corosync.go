@@ -20,7 +20,7 @@ import (
 const maxQnetdMessage = 32768
 
 type qnetdInput struct {
-	Cluster string `query:"cluster" maxLength:"63" doc:"only this cluster, by its Quorate name or its corosync name"`
+	Cluster string `query:"cluster" maxLength:"63" doc:"return only this cluster. Use its Quorate name or its corosync name"`
 	ReadInput
 }
 

@@ -21,7 +21,7 @@ import (
 // leaseInput is a call from a member of a lease cluster. The member holds a session, which it must
 // renew, and the member that holds the lease is the primary.
 type leaseInput[B interface{ MemberName() string }] struct {
-	Lease string `path:"lease" maxLength:"63" doc:"name of a cluster of kind lease"`
+	Lease string `path:"lease" maxLength:"63" doc:"name of a lease cluster (kind: lease)"`
 	Body  B
 }
 
@@ -74,7 +74,8 @@ func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseReques
 		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
 			"Set `epoch` to the number that was returned with the lease, "+
 			"or set `leave` to end the member's session. "+
-			"Otherwise a delayed request could release the lease after the member has acquired it again")
+			"Without one of these fields, a delayed request could release the lease after the member has "+
+			"acquired it again")
 	}
 	m.Release = true
 	m.Epoch = b.Epoch

@@ -109,7 +109,7 @@ func viewFencePath(v witness.View, name string, step host.FenceStep) api.FencePa
 	}
 	checked := "no witness has checked the device"
 	if len(ready) > 0 {
-		checked = "reachable from " + strings.Join(ready, ", ")
+		checked = "the device is reachable from " + strings.Join(ready, ", ")
 	}
 	out := api.FencePathView{
 		Host:   name,

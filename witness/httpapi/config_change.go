@@ -78,7 +78,7 @@ func (a *API) tryChangeConfig(
 	if stale && len(in.Confirm) == 0 {
 		return adminapi.ConfigApplyResponse{}, errorf(entry.CodeConflict,
 			"nothing was applied, because the configuration has changed in the meantime. "+
-				"It is now at version %d and your change is based on %d. "+
+				"It is now at version %d, but your change is based on version %d. "+
 				"Review the change with `witnessctl apply --dry-run` and apply it again",
 			s.ConfigVersion, in.BaseVersion)
 	}

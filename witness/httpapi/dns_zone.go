@@ -73,7 +73,7 @@ func (a *API) listExternalRecords(
 type traceInput struct {
 	Name   string `query:"name" required:"true" maxLength:"255"`
 	Type   string `query:"type" default:"A" maxLength:"20"`
-	Client string `query:"client" maxLength:"64" doc:"IP address of the client, used for names that resolve differently for different clients"`
+	Client string `query:"client" maxLength:"64" doc:"IP address of the DNS client. It matters only for names whose response depends on the client's address"`
 }
 
 // traceDNSName explains how this witness would answer a DNS query, optionally for a given client

@@ -30,7 +30,7 @@ type AuditArchive interface {
 type exportInput struct {
 	Since  time.Time `query:"since" doc:"start of the time range, in RFC 3339 format"`
 	Until  time.Time `query:"until" doc:"end of the time range, in RFC 3339 format"`
-	Format string    `query:"format" enum:"jsonl,cef" default:"jsonl" doc:"format of the export. Only jsonl can be verified"`
+	Format string    `query:"format" enum:"jsonl,cef" default:"jsonl" doc:"format of the export. Only an export in the format 'jsonl' can be verified"`
 }
 
 // getAuditStatus returns how far the audit log is archived, and the latest signed checkpoint of

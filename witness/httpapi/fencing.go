@@ -51,7 +51,7 @@ func (in *confirmInput) accessTarget(*witness.State) access.Target {
 const confirmOffWait = "5s"
 
 type fencesInput struct {
-	State string `query:"state" enum:"fenced,unfenced" doc:"only hosts in this state: fenced (confirmed off) or unfenced (all other hosts)"`
+	State string `query:"state" enum:"fenced,unfenced" doc:"only hosts in this state: 'fenced' (confirmed off) or 'unfenced' (all other hosts)"`
 	ScopeFilter
 	Pagination
 	ReadInput

@@ -230,7 +230,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission:  access.PermissionWitnesses,
 				register:    serveJSON(wrapTrialHandler(a.changeSettings)),
 				unavailable: noSettings,
-				summary:     "Apply new appliance settings, which are reverted unless they are confirmed",
+				summary:     "Apply new appliance settings, which are reverted unless you confirm them",
 			},
 			{
 				id:          "confirm-appliance",
@@ -521,7 +521,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveRaw(a.startFailback),
-				summary:    "Fail back after a run of a recovery plan, returning each cluster to its previous primary",
+				summary:    "Return each cluster to its previous primary after a run of a recovery plan (failback)",
 			},
 		},
 		"leases": {
@@ -886,7 +886,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionRead,
 				partial:    true,
 				register:   serveState(a.listWhatIfComponents),
-				summary:    "List the components whose loss can be simulated",
+				summary:    "List the components whose failure can be simulated",
 			},
 		},
 		"drills": {
@@ -1311,7 +1311,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "POST /v1/access/principals/{name}/tokens",
 				permission: access.PermissionAccess,
 				register:   serveJSON(a.createToken),
-				summary:    "Create a token, whose secret is returned only once",
+				summary:    "Create a token (its secret is returned only once)",
 			},
 			{
 				id:         "revoke-token",

@@ -118,7 +118,7 @@ func canReadAllClusters(canRead func(cluster, host string) bool, clusters []stri
 }
 
 type planInput struct {
-	Plan      string `path:"plan" maxLength:"63" doc:"name of a configured plan or of a cluster"`
+	Plan      string `path:"plan" maxLength:"63" doc:"name of a configured plan, or the name of a cluster to use its generated plan"`
 	Generated bool   `query:"generated" doc:"return the default steps that Quorate generates for the plan's clusters, even if the plan defines its own steps"`
 	ReadInput
 }
@@ -152,7 +152,7 @@ func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adm
 }
 
 type startInput struct {
-	Plan string `path:"plan" maxLength:"63" doc:"name of a configured plan or of a cluster"`
+	Plan string `path:"plan" maxLength:"63" doc:"name of a configured plan, or the name of a cluster to use its generated plan"`
 	IdempotencyInput
 	Body api.StartExecutionRequest
 }

@@ -49,7 +49,8 @@ var problems = map[entry.Code]struct {
 	entry.CodeRefused: {
 		http.StatusUnprocessableEntity,
 		"Rejected by a rule",
-		"The `rule` field names the rule, and the `explain` field has a command that shows the details.",
+		"The `rule` field names the rule that rejected the request, and the `explain` field has a command that " +
+			"shows the details.",
 	},
 	entry.CodeForbidden: {
 		http.StatusForbidden,
@@ -105,18 +106,18 @@ const problemContentType = "application/problem+json"
 // Problem is the body of every error response, as defined by RFC 9457.
 type Problem struct {
 	Error
-	Type     string `json:"type" format:"uri-reference" doc:"URI of the error code (/problems/CODE). A GET request to it returns advice"`
+	Type     string `json:"type" format:"uri-reference" doc:"URI of the error code (/problems/CODE). A GET request to this URI returns advice on how to handle the error"`
 	Title    string `json:"title" doc:"short description of the error code"`
 	Status   int    `json:"status" doc:"HTTP status code"`
-	Detail   string `json:"detail" doc:"same text as the message field"`
-	Instance string `json:"instance" format:"uri-reference" doc:"URI that identifies this failed request. It has the form TYPE#ID, where TYPE is the type field and ID is the X-Request-Id header"`
+	Detail   string `json:"detail" doc:"same text as the 'message' field"`
+	Instance string `json:"instance" format:"uri-reference" doc:"URI that identifies this failed request. It has the form TYPE#ID, where TYPE is the value of the 'type' field and ID is the value of the X-Request-Id header"`
 }
 
 // Error holds the fields that a [Problem] has in addition to those of RFC 9457.
 type Error struct {
 	api.Meta
 	api.RequestOutcome
-	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error. Each code has a fixed HTTP status, but a response may use the more specific status 405, 412, 413 or 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
+	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error. Each code normally has the same HTTP status, but some responses use the more specific status 405, 412, 413 or 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
 	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. For some rules, you can pass this ID to override the rule"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`

@@ -14,7 +14,7 @@ import (
 
 type whatIfInput struct {
 	ReadInput
-	Lose []string `query:"lose,explode" required:"true" minItems:"1" maxItems:"100" doc:"the components whose failure to simulate, each as KIND:NAME, where KIND is site, host, feed, uplink, hypervisor, witness, cluster, service or third-party"`
+	Lose []string `query:"lose,explode" required:"true" minItems:"1" maxItems:"100" doc:"the components that fail in the simulation. Write each as KIND:NAME, where KIND is site, host, feed, uplink, hypervisor, witness, cluster, service or third-party"`
 }
 
 // getWhatIf predicts the impact of lost components on everything that the caller may view. Only one

@@ -233,7 +233,7 @@ func setVersionETag(ctx context.Context, v uint64) {
 
 // Precondition is embedded in the input of a change that can depend on the version of a resource.
 type Precondition struct {
-	IfMatch string `header:"If-Match" doc:"ETag of the resource when you read it, or the resource's version in quotes. The response has status 412 if the current version differs"`
+	IfMatch string `header:"If-Match" doc:"the ETag that you received when you read the resource, or the resource's version in quotes. The response has status 412 if the current version differs"`
 }
 
 // checkVersion returns an error with status 412 if If-Match is set and does not name the current

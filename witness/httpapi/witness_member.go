@@ -51,7 +51,7 @@ type namedInput[T any] struct {
 
 type leaderInput struct {
 	Body struct {
-		To string `json:"to,omitempty" maxLength:"63" doc:"name of the new Raft leader; if omitted, any other witness"`
+		To string `json:"to,omitempty" maxLength:"63" doc:"name of the new Raft leader; if omitted, any other witness can become the leader"`
 	}
 }
 

@@ -235,7 +235,7 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 		return nil
 	}
 	if snap.Compacted <= 1 {
-		return fmt.Errorf("revision %d has events, but must have none", snap.Compacted)
+		return fmt.Errorf("revision %d has events, but should have none", snap.Compacted)
 	}
 	events := make([]Event, 0, len(snap.Boundary))
 	seen := map[string]bool{}

@@ -24,8 +24,8 @@ var changeEffects = map[string]string{
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
-	"hosts.site": "the host's site affects location-based DNS responses, user roles that are limited to a site, " +
-		"and the forecast of what happens if a site fails",
+	"hosts.site": "the host's site affects location-based DNS responses, site-limited user roles, " +
+		"and the forecast for a site failure",
 	"hosts.addresses":     "the DNS names of services on this host return the new addresses immediately",
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
@@ -56,8 +56,8 @@ var changeEffects = map[string]string{
 	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
 		"The value `block` makes the failover wait. The value `lease-expiry` lets the failover continue after the " +
 		"lease has expired, which risks split-brain",
-	"clusters.self_fencing_margin": "this extra delay applies before a replica is promoted, " +
-		"if the failover relies on a watchdog or on lease expiry",
+	"clusters.self_fencing_margin": "if a failover relies on a watchdog or on lease expiry, " +
+		"it waits this much longer before it promotes a replica",
 	"clusters.guest_watchdog": "the value `assume` allows a failover to rely on the watchdog of a VM. " +
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
@@ -85,12 +85,12 @@ var changeEffects = map[string]string{
 	"clusters.preferred_site": "members at this site get the first chance to become primary",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
-	"clusters.max_lag_time":    "a replica that is disconnected or behind for longer than this is not promoted",
+	"clusters.max_lag_time":    "a replica is not promoted if it has been disconnected or lagging for longer than this",
 	"clusters.promote_timeout": "a promotion that takes longer than this is rolled back",
-	"clusters.max_lag":         "a replica that is further behind than this is not promoted",
+	"clusters.max_lag":         "a replica is not promoted if its replication lag is higher than this",
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
 	"clusters.sentinel_name":   "Sentinel clients find the cluster only under the new master name",
-	"clusters.service_addresses": "addresses that have `method: bgp` are announced to the routers by the witnesses. " +
+	"clusters.service_addresses": "the witnesses announce addresses that have `method: bgp` to the routers. " +
 		"A virtual IP must also be configured in agent.yaml",
 	"clusters.depends_on": "in a recovery plan, the clusters in `depends_on` switch over or fail over before this " +
 		"cluster does",
@@ -119,8 +119,9 @@ var changeEffects = map[string]string{
 	"tiers.fence_roles":      "these roles can fence hosts in this tier",
 	"tiers.switchover_roles": "these roles can switch over clusters in this tier",
 	"tiers.approve_roles":    "these roles can approve requests in this tier",
-	"tiers.alert_severity":   "the warning and critical alerts about the clusters in this tier get this severity",
-	"tiers.drill_interval":   "a service in this tier is shown as overdue if it has had no drill for this long",
+	"tiers.alert_severity": "alerts about the clusters in this tier get this severity instead of `warning` " +
+		"or `critical`",
+	"tiers.drill_interval": "a service in this tier is shown as overdue if it has had no drill for this long",
 	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
 		"A check's own `max_age` takes precedence",
 	"tiers.backup_retention": "the backups of the clusters in this tier must cover at least this period",
@@ -173,8 +174,8 @@ var changeEffects = map[string]string{
 	"pools.min_up":       "an operator's override must leave at least this many targets of the pool in service",
 	"pools.below_min_up": "`below_min_up` controls the DNS response when fewer than `min_up` targets are healthy",
 	"pools.check":        "the witnesses check the health of the pool's targets with the new settings",
-	"pools.dns_policy": "this setting controls the TTL of the pool's DNS name, " +
-		"and the DNS response during an outage",
+	"pools.dns_policy": "this setting controls the TTL of the pool's DNS name. It also controls the DNS response " +
+		"during an outage",
 	"+pools.targets": "the target is included in DNS responses while it is healthy",
 	"-pools.targets": "the target is no longer included in DNS responses",
 	"pools.targets":  "DNS responses for the pool use the new settings of this target",
@@ -203,7 +204,7 @@ var changeEffects = map[string]string{
 	"bgp.dns_anycast": "the witnesses announce these addresses. DNS clients can no longer reach a removed address",
 
 	"+routers": "the witnesses connect to this router, and announce their routes to it",
-	"-routers": "the BGP sessions end, and this router no longer receives routes from the witnesses",
+	"-routers": "the witnesses close their BGP sessions with this router, so it no longer receives their routes",
 	"routers":  "the BGP sessions with this router may restart, which can interrupt its routes",
 	"routers.site": "this setting is used to find single points of failure, and to decide which witnesses " +
 		"must be able to reach the service addresses. The BGP sessions do not change",
@@ -215,8 +216,9 @@ var changeEffects = map[string]string{
 
 	"backup": "the scheduled backups of the witnesses use the new settings",
 
-	"change_review":   "later configuration changes are reviewed under the new settings",
-	"hardware_health": "the witnesses read the hardware health from each BMC at this interval, unless it is 0s",
+	"change_review": "later configuration changes are reviewed under the new settings",
+	"hardware_health": "the witnesses read the hardware health from each BMC at this interval. The value 0s turns " +
+		"this off",
 
 	"+contracts": "the contract appears in `witnessctl hardware lifecycle`, " +
 		"and an alert is raised before the contract ends",
@@ -228,7 +230,7 @@ var changeEffects = map[string]string{
 	"collectors":  "audit events are sent to the collector with the new settings",
 
 	"+endpoints": "recovery plans can use this endpoint. " +
-		"It is also added to the plan that Quorate creates automatically for the endpoint's cluster",
+		"Quorate also adds the endpoint to the automatically generated plan of its cluster",
 	"-endpoints": "recovery plans can no longer use this endpoint",
 	"endpoints": "the next recovery plan step for this endpoint uses the new settings. " +
 		"Test them with `witnessctl plan run PLAN --dry-run`",
@@ -237,11 +239,11 @@ var changeEffects = map[string]string{
 	"-plans": "the plan can no longer be started. Runs that have already started continue",
 	"plans":  "future runs of the recovery plan use the changed plan",
 
-	"+freezes": "planned switchovers are blocked during this freeze, unless an operator overrides it",
+	"+freezes": "planned switchovers are blocked during this change freeze, unless an operator overrides the freeze",
 	"-freezes": "the change freeze no longer blocks planned switchovers",
 	"freezes":  "the change freeze applies at different times or to different clusters",
 
-	"+rules": "plan steps that violate this rule are blocked, unless an operator overrides it",
+	"+rules": "plan steps that violate this rule are blocked, unless an operator overrides the rule",
 	"-rules": "the rule no longer blocks any plan step",
 	"rules":  "the steps of recovery plans are checked against the changed rule",
 

@@ -71,8 +71,8 @@ func (tx Tx) applySettingsChange(c ApplianceSettingsChange) {
 	switch {
 	case c.RiskDuration > 0 && isOtherTrialActive:
 		tx.Err = entry.Refusedf("settings.spare", "witness %s is already testing a risky settings change (%s). "+
-			"Such a change can disconnect a witness, so only one witness at a time may test such a change. "+
-			"Wait until that change is confirmed or reverted", trial.Node, trial.Change)
+			"Only one witness at a time may do this, because the test can disconnect the witness. Wait until the "+
+			"change is confirmed or reverted", trial.Node, trial.Change)
 		return
 	case c.RiskDuration > 0:
 		tx.State.RiskyChange = &RiskyChange{

@@ -278,7 +278,7 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. "+
-		"If %[2]s had a vote and then failed, that would cause a loss of quorum. "+
+		"With a vote, %[2]s would be needed for the quorum, so its failure would cause a loss of quorum. "+
 		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 
@@ -321,13 +321,13 @@ func (j *changeEvaluator) evaluateNonMemberRemoval(name string) error {
 		isJoining := func(e Enroll) bool { return e.Name == name }
 		if slices.ContainsFunc(j.state.PendingEnrollments(), isJoining) {
 			j.result.Steps = append(j.result.Steps,
-				"cancel the pending join of "+name+" and retire its name permanently")
+				"cancel the pending join of "+name+", and permanently retire its name")
 			return nil
 		}
 		mayJoin := func(e PendingWitness) bool { return e.Name == name && name != "" }
 		if slices.ContainsFunc(j.state.PendingWitnesses(nil, j.state.Wall), mayJoin) {
 			j.result.Steps = append(j.result.Steps,
-				"revoke the permission of "+name+" to join and retire its name permanently")
+				"revoke the permission of "+name+" to join, and permanently retire its name")
 			return nil
 		}
 	}

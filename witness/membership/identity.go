@@ -469,7 +469,7 @@ func (c *Certificate) RenewalRemedies() []api.Remedy {
 		return []api.Remedy{
 			{
 				Text: "issue a new certificate for the nodes of " + c.Name +
-					", using a copy of corosync.conf from one of them:",
+					". This command needs a copy of corosync.conf from one of the nodes:",
 				Command: "witnessctl cluster adopt --corosync corosync.conf",
 			},
 		}

@@ -13,7 +13,7 @@ type WitnessInfo struct {
 	Peer    string `json:"peer" doc:"address of the peer port"`
 	API     string `json:"api,omitempty" doc:"URL of the HTTP API, if known"`
 	Version string `json:"version,omitempty" doc:"Quorate version, if known"`
-	Alive   bool   `json:"alive" doc:"true if this witness has recently been in contact with the witness that answered the API request"`
+	Alive   bool   `json:"alive" doc:"true if the listed witness was recently in contact with the witness that answered this API request"`
 	Voter   bool   `json:"voter"`
 	Site    string `json:"site,omitempty" doc:"site that the witness reports"`
 

@@ -16,7 +16,7 @@ func NewClusterBackupCollector(
 		"oldest_timestamp_seconds": newGauge(
 			"Time at which the oldest restorable backup of the cluster finished, as a Unix timestamp.", "cluster"),
 		"retention": newGauge("Whether the backups reach back as far as the cluster's tier requires. "+
-			"The series with the value 1 has the current status: met, young (not met yet, "+
+			"The series with the value 1 has the current status in its label: met, young (not met yet, "+
 			"but no backup has expired so far), "+
 			"expires-early (backups expire too soon), short (not met, cause unknown) or unknown. "+
 			"Absent if the tier requires no retention.", "cluster", "status"),

@@ -72,8 +72,8 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"quota_used_ratio": newGauge("Highest quota usage for this resource, from 0 to 1 (exhausted). "+
-			"The value is the maximum over the per-client quotas and the total quota for all "+
-			"clients.", "port", "resource"),
+			"Each client has its own quota, and all clients share a total quota. The value shows whichever quota is "+
+			"closest to its limit.", "port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
 		"connections_authenticated": newGauge("Number of open connections whose client has been identified.", "port"),
@@ -97,7 +97,7 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of problems that this witness found in its check of all witnesses. "+
+		"drift_findings": newGauge("Number of problems that this witness found when it checked all witnesses. "+
 			"A problem is a difference between the witnesses, or a certificate that expires soon.", "id"),
 	}, func(put sink) {
 		count := map[string]float64{}

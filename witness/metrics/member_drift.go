@@ -21,10 +21,9 @@ type MemberReports interface {
 func NewMemberDriftCollector(state func() *witness.State, reports MemberReports) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"member_drift_differences": newGauge("Number of unexpected configuration differences between the members. "+
-			"Absent if no difference was found but the comparison is incomplete.", "cluster"),
+			"Absent if the comparison is incomplete and has found no difference.", "cluster"),
 		"member_drift_complete": newGauge(
-			"1 if the configuration drift check is complete, which means that it could run all its comparisons on "+
-				"every member. "+
+			"1 if the configuration drift check could run all its comparisons on every member. "+
 				"Absent unless the cluster sets drift.enabled.", "cluster",
 		),
 		"logical_slots": newGauge("Number of logical replication slots on the primary, by whether they would "+

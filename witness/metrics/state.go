@@ -18,8 +18,8 @@ var stateMetrics = map[string]metric{
 	"witness_cluster_health": newGauge(
 		"Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause",
 	),
-	"witness_healthy": newGauge("1 if the witness named in the label responds and stores the Raft log, "+
-		"as seen by the witness that exports this metric. If the value is 0, "+
+	"witness_healthy": newGauge("1 if the witness named in the label responds and stores the Raft log. The value is "+
+		"the view of the witness that exports this metric. If the value is 0, "+
 		"the cause label gives the reason.", "witness", "cause"),
 	"cluster_health": newGauge("Health status of the cluster: 0 protected, 1 partial, "+
 		"2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
@@ -28,8 +28,8 @@ var stateMetrics = map[string]metric{
 	),
 	"cluster_epoch": newGauge("Epoch of the cluster. It increases by one with every promotion.",
 		"cluster"),
-	"cluster_fencing_pending": newGauge("1 while the primary has lost its lease and no replica can be "+
-		"promoted, because the primary is not yet known to have stopped.", "cluster"),
+	"cluster_fencing_pending": newGauge("1 while no replica can be promoted, because the primary has lost its lease "+
+		"but is not yet known to have stopped.", "cluster"),
 	"cluster_no_primary": newGauge("1 while the cluster has no primary.", "cluster"),
 	"cluster_primary": newGauge("1 for the member that is the primary of the cluster.",
 		"cluster", "member"),
@@ -89,8 +89,8 @@ var stateMetrics = map[string]metric{
 
 	"cluster_failover_automatic": newGauge("1 if the running cluster would fail over automatically. "+
 		"The scenario label names what fails: host, host-and-bmc or site. "+
-		"If the value is 1, the outcome label is 'automatic', 'untested' or 'assumed'. If the value is 0, "+
-		"the label is 'manual' or 'unknown'.",
+		"If the value is 1, the outcome label is 'automatic', 'untested' or 'assumed'. If the value is 0, the "+
+		"outcome label is 'manual' or 'unknown'.",
 		"cluster", "scenario", "outcome"),
 	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover in the scenario. "+
 		"The evidence label shows how the failover would prove that the old primary has stopped. "+
@@ -102,8 +102,9 @@ var stateMetrics = map[string]metric{
 		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),
 	"cluster_residency_violations": newGauge("Number of members that violate data residency. "+
 		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),
-	"cluster_evidence_lost": newGauge("1 if a change of the cluster's settings has removed one way to prove that a "+
-		"failed primary has stopped. The evidence label names the kind of proof.", "cluster", "evidence"),
+	"cluster_evidence_lost": newGauge("1 if the witnesses have lost one way to prove that a failed primary has "+
+		"stopped, because the cluster's settings changed. The evidence label names the proof that is no longer "+
+		"available.", "cluster", "evidence"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
 		"cluster"),
 }

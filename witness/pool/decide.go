@@ -212,12 +212,12 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
-		return best, fmt.Sprintf(" (priority %d). No target with a more preferred priority is healthy", best)
+		return best, fmt.Sprintf(" (priority %d). This is the best priority that has a healthy target", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:
-		return current, fmt.Sprintf(" (priority %d). The preferred priority %d is healthy again, but failback is "+
-			"manual",
+		return current, fmt.Sprintf(" (priority %d). A target with the preferred priority %d is healthy again, but "+
+			"failback is manual",
 			current, best)
 	case FailbackDelayed:
 		after := time.Duration(p.Spec.FailbackAfter)
@@ -229,13 +229,13 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 		}
 		if !slices.ContainsFunc(p.Targets, isStable) {
 			return current, fmt.Sprintf(
-				" (priority %d). The preferred priority %d is healthy again, but failback waits until it has been "+
-					"healthy for %s",
+				" (priority %d). A target with the preferred priority %d is healthy again, but failback waits until "+
+					"that target has been healthy for %s",
 				current, best, after,
 			)
 		}
 	}
-	return best, fmt.Sprintf(". This is a failback to priority %d, which is healthy again", best)
+	return best, fmt.Sprintf(". This is a failback to priority %d, which has a healthy target again", best)
 }
 
 // Two rules take precedence over the health checks of a pool. With "below_min_up: all", DNS keeps

@@ -237,7 +237,7 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	switch hasNetworks := usesSiteNetworks || slices.ContainsFunc(p.Targets, listsNetworks); {
 	case p.RoutingPolicy == RoutingNetwork && !hasNetworks:
 		v.Add(at+".routing_policy", "pool %q has `routing_policy: network`, but no client networks. "+
-			"Set `networks` on the targets or on the sites of their hosts", p.Name)
+			"Set `networks` on each target, or on the site of each target's host", p.Name)
 	case p.RoutingPolicy != RoutingNetwork && hasNetworks:
 		v.Add(at+".routing_policy",
 			"the targets of pool %q have `networks`, which requires `routing_policy: network`. "+

@@ -188,8 +188,8 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
-			c.addRequirement(path, step, "a corosync cluster, and must not set `endpoint`. "+
-				"This is because the step uses the check `agent`, which queries Pacemaker through witness-agent")
+			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting. The step's check `agent` "+
+				"queries Pacemaker through witness-agent, not through an endpoint")
 		}
 	case StepVerify:
 		c.checkVerifyStep(path, step, spec)
@@ -227,7 +227,7 @@ func (c checker) checkWaitStep(path string, s *StepSpec) {
 		c.addRequirement(path, s, "exactly one of `duration` and `until`")
 	}
 	if s.Timeout != 0 && s.Timeout <= s.Duration {
-		c.addRequirement(path, s, "a timeout that is longer than its duration")
+		c.addRequirement(path, s, "a `timeout` that is longer than its `duration`")
 	}
 }
 
@@ -251,8 +251,8 @@ func (c checker) checkVerifyStep(path string, s *StepSpec, spec *cluster.Cluster
 // completed whichever users are configured.
 func (c checker) checkApprovalStep(path string, step *StepSpec) {
 	if step.OnFailure == OnFailureContinue {
-		c.Add(path+".on_failure", "approval step %q cannot use the value `continue`, "+
-			"because the plan would proceed without approval. Use `stop` or `rollback`", step.ID)
+		c.Add(path+".on_failure", "approval step %q cannot use `on_failure: continue`. "+
+			"The plan would then proceed without approval. Use `stop` or `rollback`", step.ID)
 	}
 	for i, name := range step.Approvers {
 		if slices.Contains([]string{"viewer", "operator", "fencer"}, name) {

@@ -206,7 +206,7 @@ func Warnings(config Config) (warnings []host.ValidationError) {
 		warnings = append(warnings, host.ValidationError{
 			Path: fmt.Sprintf("routers[%d].witnesses", i),
 			Msg: fmt.Sprintf("router %q can miss a failover, because it has no session with %s. "+
-				"If the router's witnesses are cut off from the other witnesses, "+
+				"If the witnesses that connect to the router lose contact with the other witnesses, "+
 				"the router keeps the route to the old primary. "+
 				"Remove the router's `witnesses` setting, so that all witnesses connect to the router",
 				router.Name, strings.Join(omitted, ", ")),

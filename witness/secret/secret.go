@@ -168,7 +168,7 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		usesPublishedKey := tx.State.KeyUsers.WitnessPublicKey(c.Node) == c.PublicKey && c.PublicKey != ""
 		if !usesPublishedKey || !isValidKeyText(c.Key) {
 			tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was not given the key that decrypts stored secrets "+
-				"(key version %d). The copy that was sent to it was invalid, or was not encrypted with its current "+
+				"(key version %d). The copy of the key was invalid, or was not encrypted with that witness's current "+
 				"public key. Check `witnessctl secrets status`", c.Node, c.Version)
 			return
 		}

@@ -243,7 +243,7 @@ func (c *residencyValidator) checkMember(
 			m.Name, spec.Name, jurisdiction, forbidsReplica)
 	case forbidsPrimary != "" && !traits.SinglePrimary:
 		c.Add(path, "node %q of cluster %q is in %s, where service %q does not allow a primary. "+
-			"The witnesses cannot keep Pacemaker from running the service on that node. "+
+			"The witnesses cannot prevent Pacemaker from running the service on that node. "+
 			"Remove the node, or add %[3]s to `residency.primary`", m.Name, spec.Name, jurisdiction, forbidsPrimary)
 	}
 }

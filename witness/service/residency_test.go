@@ -62,7 +62,7 @@ services:
   - {name: t, depends_on: [cluster:billing], residency: {primary: [DE]}}`,
 		"allows primaries in the jurisdiction FR, but does not allow replicas": `
 services: [{name: s, depends_on: [cluster:billing], residency: {primary: [IE, FR], replicas: [IE, DE]}}]`,
-		"cannot keep Pacemaker": ownCluster + `
+		"cannot prevent Pacemaker": ownCluster + `
 clusters: [{name: x, kind: corosync, members: [{name: a, host: x1, node_id: 1}, {name: b, host: x2, node_id: 2}]}]`,
 		`prefers site "berlin"`: ownCluster + `
 clusters: [{name: x, kind: lease, fencing: none, preferred_site: berlin, ` + members + `}]`,

@@ -97,7 +97,7 @@ func (c *validator) checkService(path string, s *Spec) {
 
 // checkObjectives rejects an RTO or RPO that is negative, or weaker than that of the service's tier.
 func (c *validator) checkObjectives(path string, s *Spec) {
-	const weaker = "the %s of service %q (%s) is longer than its tier %q allows (at most %s). " +
+	const weaker = "the %s of service %q is %s, but its tier %q allows at most %s. " +
 		"Shorten the %[1]s, or assign the service to another tier"
 	tier := c.specs.Tiers[s.Tier]
 	switch rto := time.Duration(s.RTO); {

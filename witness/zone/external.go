@@ -102,7 +102,7 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		if v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
 			v.Add(path+".zone",
 				"zone %s is served by the witnesses. External records are only for zones at other DNS providers. "+
-					"Use a static CNAME record in the zone instead", textutil.FQDN(spec.Zone))
+					"Add a static CNAME record to that zone instead", textutil.FQDN(spec.Zone))
 		}
 		if !v.DefinedNames("provider")[spec.Provider] {
 			v.AddMissing("provider", spec.Provider, path+".provider",

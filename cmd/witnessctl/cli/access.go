@@ -62,7 +62,7 @@ access control and prints the admin's token. From then on, requests must be auth
 				args:    cobra.ExactArgs(2),
 				changes: reasonCheckedLater,
 				flags:   a.revokeRole,
-				short:   "Revoke a role (pass the same limits as in the grant, such as --cluster)",
+				short:   "Revoke a role (use the same scope flags, such as --cluster, as in the grant)",
 				example: "  witnessctl access revoke bob fencer --site north --reason 'moved to another team'",
 			},
 			{
@@ -243,7 +243,7 @@ func (a *app) grantRole(c *cobra.Command) action {
 	var shared bool
 	addScopeFlags(c, &grant)
 	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. "+
-		"The default is service-account with --as or --owner, and for the roles cluster:NAME and etcd-reader. "+
+		"The default is service-account if you pass --as or --owner, or if the role is cluster:NAME or etcd-reader. "+
 		"Otherwise, the default is user")
 	c.Flags().BoolVar(&shared, "shared", false,
 		"let all nodes of the cluster share this account, even if the account is named after one node (only for the "+

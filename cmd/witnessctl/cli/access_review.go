@@ -230,8 +230,8 @@ func (a *app) reviewNonPrincipalAccess(
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "quorum device", "-", note))
 		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(accessState.Principals, isOwner):
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "-", "-", note,
-				"this certificate belongs to no account. If you create an account with the same name, the "+
-					"certificate can log in to it"))
+				"this certificate belongs to no account. If you create an account with the same name, anyone with "+
+					"this certificate can log in as that account"))
 		}
 	}
 	if accessState.AccessControlDisabled {

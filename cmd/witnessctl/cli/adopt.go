@@ -56,7 +56,8 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 	c.Flags().StringToStringVar(&o.sites, "site", nil,
 		"site of a host, as HOST=SITE (prompts on a terminal if missing)")
 	c.Flags().StringVar(&o.siteFailover, "site-failover", "",
-		"how to fail over after a site failure: sync, watchdog, lease-expiry or manual (only for Patroni)")
+		"how to fail over after a site failure (only for Patroni). "+
+			"The choices are 'sync', 'watchdog', 'lease-expiry' and 'manual'")
 	c.Flags().StringVar(&o.fencing, "fencing", "",
 		"how a failed primary is stopped. With 'required' (the default), the witnesses power it off. With 'self', "+
 			"the primary must stop itself. Use 'self' for hosts without a BMC. Do not use 'self' with --corosync")

@@ -313,7 +313,7 @@ func (p *pairAdoption) keepSentinelName() {
 	}
 	spec.SentinelName = name
 	p.report.Changes = append(p.report.Changes,
-		fmt.Sprintf("Publish the pair as %s on the Sentinel ports of the witnesses.", name))
+		fmt.Sprintf("Publish the pair under the master name %s on the Sentinel ports of the witnesses.", name))
 	for _, other := range p.sentinelNames[1:] {
 		p.report.Warnf("Clients that use the master name %s must switch to the name %s. "+
 			"A cluster has only one master name.",

@@ -116,7 +116,7 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
 			return fmt.Errorf("cannot roll back %s, because the cluster is in use on %s. Nothing was changed. "+
-				"That host has no unfinished adoption, and --rollback cannot undo a finished one",
+				"--rollback can undo only an unfinished adoption, and that host has none",
 				name, m.Name)
 		}
 	}

@@ -145,7 +145,7 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the pair was still not ready %s after the agent on %s was started.\n  %w\n"+
+			return fmt.Errorf("the pair did not become ready within %s after the agent on %s was started.\n  %w\n"+
 				"  For details, run `journalctl -u witness-agent` on both hosts",
 				timeout, h.report.Name, withoutServerAdvice(err))
 		}

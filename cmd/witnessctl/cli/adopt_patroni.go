@@ -107,9 +107,10 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return nil, err
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
-		return nil, errors.New("nothing was changed, because no failover would be automatic. With --fencing self, " +
-			"the witnesses cannot power off a failed primary. The witnesses need another way to be sure that the " +
-			"primary has stopped accepting writes. Set --site-failover to sync, watchdog or lease-expiry")
+		return nil, errors.New("nothing was changed, because no failover would be automatic. " +
+			"With --fencing self, the witnesses cannot power off a failed primary. " +
+			"The witnesses need another way to be sure that the primary has stopped accepting writes. " +
+			"Set --site-failover to `sync`, `watchdog` or `lease-expiry`")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
 		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use BMCs. To use --bmc, also "+
@@ -189,7 +190,7 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	fmt.Fprintln(w, "If the cluster is running, programs that read its old DCS will stop working "+
 		"once Patroni uses the witnesses.")
 	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
-	fmt.Fprintln(w, "- Stop these programs outside the database hosts (for example, confd on a load balancer).")
+	fmt.Fprintln(w, "- Stop any such programs on other machines (for example, confd on a load balancer).")
 	fmt.Fprintln(w, "- Stop these programs on the database hosts too, or the script will refuse to run.")
 	fmt.Fprintln(w, "  The exception is vip-manager, which the script reconfigures.")
 	fmt.Fprintln(w)

@@ -110,10 +110,11 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	vm := candidates[0]
 	switch {
 	case method == matchedByName && hasIPAddressLike(vm, h.addresses):
-		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s, but does not have the host's IP address (%s). "+
-			"It may be another machine. %s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
+		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s, but does not have the host's IP address "+
+			"(%s). That VM may not be this host. %s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
 	case method != matchedBySelector && vm.State != string(fencing.PowerOn):
-		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. It may be a copy. %s%s",
+		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. "+
+			"That VM may be a copy of the host's real VM. %s%s",
 			h.name, fix, listVMs(vm))
 	}
 	return vmMatch{host: h.name, vm: vm, method: method}, nil

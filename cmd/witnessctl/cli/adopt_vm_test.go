@@ -94,7 +94,7 @@ func TestDryRunShowsBMCs(t *testing.T) {
 	must.NoError(t, a.previewDevices(t.Context(), found, o))
 	var out strings.Builder
 	writeAdopted(&out, found)
-	must.Contain(t, out.String(), "url: https://192.0.2.1", "device: bmc-db1", "********", "has no cert_sha256")
+	must.Contain(t, out.String(), "url: https://192.0.2.1", "device: bmc-db1", "********", "has no `cert_sha256`")
 }
 
 func TestAdoptDoesNotReplaceADeviceSilently(t *testing.T) {

@@ -13,7 +13,7 @@ func TestDriftShowsOnlyTheLinesThatDiffer(t *testing.T) {
 		"[[1] [2]]":                      {{Lines: []string{"1"}}, {Lines: []string{"2"}}},
 		"[[(empty)] [(does not exist)]]": {{Lines: []string{""}}, {}},
 		"[[a b] [b a]]":                  {{Lines: []string{"a", "b"}}, {Lines: []string{"b", "a"}}},
-		"[[(only the lines that all members have)] [b]]": {{Lines: []string{"a"}}, {Lines: []string{"a", "b"}}},
+		"[[(has only the lines that all members share)] [b]]": {{Lines: []string{"a"}}, {Lines: []string{"a", "b"}}},
 	} {
 		must.Equal(t, fmt.Sprint(listDifferingLines(values)), want)
 	}

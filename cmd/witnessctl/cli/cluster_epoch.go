@@ -123,7 +123,7 @@ func (a *app) verifyEpochCommand() command {
 		use:   "verify CLUSTER",
 		args:  cobra.ExactArgs(1),
 		flags: a.verifyEpoch,
-		short: "Verify that this machine is the primary, using a saved, signed token",
+		short: "Use a saved, signed token to verify that this machine is the primary",
 		long: `Run this command before an action that only the primary may take, such as mounting a volume.
 
 First run "witnessctl epoch get". It asks a witness for a token, which is a signed statement

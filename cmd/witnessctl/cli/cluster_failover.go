@@ -158,8 +158,8 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text: "a failover powers off the active node. To preview one, replace TARGET with the member or site " +
-				"that should take over, and run:",
+			Text: "a failover powers off the active node. To preview a failover, run this command with TARGET " +
+				"replaced by the member or site that should take over:",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
 		return failoverRefusal("cannot fail over %s. It is a corosync cluster, "+
@@ -348,8 +348,9 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is really off, %s stops renewing its lease, and the failover continues when the lease "+
-			"expires (TTL %s).\nIf %[2]s keeps renewing its lease, it is still running and remains the primary.\n",
+		fmt.Fprintf(w, "If the host %s is really off, the primary %s stops renewing its lease, and the failover "+
+			"continues when the lease expires (TTL %s).\n"+
+			"If %[2]s keeps renewing its lease, it is still running and remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }

@@ -88,8 +88,9 @@ func (a *app) testFencing(c *cobra.Command) action {
 	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
 		"switch over to the original primary again after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"safety limits to ignore, so that they do not delay the test. fence.blast-radius limits how many hosts are "+
-			"powered off, and fence.rate limits how often one host is powered off")
+		"safety limits to ignore, so that they do not delay the test. "+
+			"The rule 'fence.blast-radius' limits how many hosts are powered off. "+
+			"The rule 'fence.rate' limits how often one host is powered off")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")

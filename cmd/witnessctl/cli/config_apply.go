@@ -139,7 +139,7 @@ func (a *app) applyConfig(c *cobra.Command) action {
 	addFileFlag(c, &files)
 	options.addFlags(c)
 	a.addEmergencyFlag(c)
-	c.Flags().BoolVar(&prune, "prune", false, "remove everything from the configuration that the files do not define")
+	c.Flags().BoolVar(&prune, "prune", false, "remove all configured objects that the files do not define")
 	c.SuggestFor = []string{"diff"}
 	return func(ctx context.Context, _ []string) error {
 		source, err := a.readManifest(files)

@@ -193,9 +193,9 @@ func validateOffline(source *manifest.Manifest) error {
 	}
 	err := invalidConfigError(errs)
 	if slices.ContainsFunc(errs, func(f api.ConfigError) bool { return f.Missing != "" }) {
-		err.Explain = "The files refer to items that they do not define. " +
-			"If other files define these items, pass all files together. " +
-			"If the items are already configured on the witnesses, add --online."
+		err.Explain = "The files refer to objects, such as hosts, that they do not define. " +
+			"If other files define these objects, pass all files together. " +
+			"If the objects are already configured on the witnesses, add --online."
 	}
 	return err
 }

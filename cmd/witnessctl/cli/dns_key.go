@@ -88,8 +88,8 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				args:    cobra.ExactArgs(1),
 				changes: reasonOptional,
 				flags: a.confirmDSChange(api.ZoneKeyRequest{Disable: "ds-withdrawn"},
-					"how long resolvers may still cache the deleted DS record; use the TTL that it had in the parent "+
-						"zone"),
+					"how long resolvers may still cache the deleted DS record. "+
+						"Use the TTL that the record had in the parent zone"),
 				short: "Confirm that the parent zone has deleted the DS record, to finish DNSSEC removal",
 				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
 					"parent zone. The witnesses stop signing the zone after its DS records\nhave expired from caches.",
@@ -127,7 +127,7 @@ under dns.keys.`,
 func (a *app) createKeyFile(c *cobra.Command) action {
 	out := c.Flags().String("out", "", "path of the new key file (must not exist)")
 	zsk := c.Flags().Bool("zsk", false,
-		"generate a zone signing key (ZSK), which needs a separate key signing key (KSK)")
+		"generate a zone signing key (ZSK). The zone then also needs a separate key signing key (KSK)")
 	_ = c.MarkFlagRequired("out")
 	return func(_ context.Context, args []string) error {
 		key, err := dnsfailover.NewSigningKey(args[0], !*zsk)

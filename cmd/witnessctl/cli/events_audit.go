@@ -206,7 +206,8 @@ func readAuditKeys(path string) ([]archive.Key, error) {
 	}
 	for _, k := range body.Keys {
 		if _, err := audit.ParsePublicKey(k.PublicKey); err != nil {
-			return nil, fmt.Errorf("the key %s of witness %s in %s is invalid: %w", k.ID, k.Witness, path, err)
+			return nil, fmt.Errorf("the public key %s of witness %s is invalid in the file %s: "+
+				"%w", k.ID, k.Witness, path, err)
 		}
 	}
 	return body.Keys, nil
@@ -285,7 +286,7 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 // gaps and the signatures.
 func writeVerification(w io.Writer, r *archive.Report) {
 	if r.LastSeq >= r.FirstSeq && r.ClusterID != "" {
-		fmt.Fprintf(w, "the file covers events %d to %d of witness cluster %s, archived by %s\n",
+		fmt.Fprintf(w, "the file covers events %d to %d of witness cluster %s, which witness %s archived\n",
 			r.FirstSeq, r.LastSeq, r.ClusterID, r.Witness)
 	}
 	for _, g := range r.Gaps {

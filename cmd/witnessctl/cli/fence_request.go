@@ -36,8 +36,9 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		request := api.FenceRequest{Op: op}
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
-			"cluster node on whose behalf you send the request. The request is accepted only if that node is the "+
-				"primary or, in a corosync cluster, has the vote of the quorum device")
+			"cluster node on whose behalf you send the request. "+
+				"The request is accepted only if that node is the primary. "+
+				"In a corosync cluster, the node must instead have the vote of the quorum device")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within this time (default 30s)")
 		var yes bool
@@ -320,7 +321,7 @@ func requestOutcomeError(body *adminapi.RequestStatusBody, timeout time.Duration
 		}
 		return &exitError{
 			code,
-			fmt.Errorf("the %s of %s%s is still %s after %s. "+
+			fmt.Errorf("the %s request for %s%s is still %s after %s. "+
 				"This command stopped waiting, but the request was not canceled. "+
 				"Follow the request with `witnessctl events --follow`", r.Kind, r.Host, r.Cluster, r.Status, timeout),
 		}

@@ -189,8 +189,8 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	writeUnmetRules(w, e)
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Timeline of %s, measured by step %q. Times are in seconds after the last write before "+
-				"the outage:\n",
+			fmt.Fprintf(w, "Timeline of cluster %s, measured by step %q. "+
+				"Times are in seconds after the last write before the outage:\n",
 				s.Cluster, s.ID)
 			for _, p := range m.Phases {
 				fmt.Fprintf(w, "  %+7.2f s  %s\n", p.At.Std().Seconds(), p.Name)

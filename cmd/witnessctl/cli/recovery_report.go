@@ -52,7 +52,7 @@ before you run the drill or plan. You cannot add an objective afterward with a n
 				use:     "accept ID",
 				args:    cobra.ExactArgs(1),
 				changes: reasonRequired,
-				short:   "Accept the result of a drill or plan run, and close the alert of a failed drill",
+				short:   "Accept the result of a drill or plan run, and close the alert if a drill failed",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
 					return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{

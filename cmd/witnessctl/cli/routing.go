@@ -26,7 +26,7 @@ const (
 func (a *app) routingCommand() command {
 	return command{
 		use:     "routing",
-		short:   "Show and check the service addresses, the BGP sessions and the Sentinel names",
+		short:   "Show and check service IP addresses, BGP sessions and Sentinel master names",
 		example: "  witnessctl routing status\n  witnessctl routing check demo",
 		sub: []command{
 			{

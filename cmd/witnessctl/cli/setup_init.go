@@ -95,7 +95,8 @@ func (a *app) initCluster(c *cobra.Command) action {
 		"DNS domains and IP ranges for which the CA may issue certificates "+
 			"(default: the domains of the given addresses, and all IP addresses)")
 	f.Var(&o.caLifetime, "ca-ttl", "lifetime of the CA certificate")
-	f.Var(&o.witnessLifetime, "node-ttl", "lifetime of a witness's certificate, which is renewed automatically")
+	f.Var(&o.witnessLifetime, "node-ttl", "lifetime of each witness's certificate (the certificates are renewed "+
+		"automatically)")
 	f.Var(&o.clientLifetime, "client-ttl", "lifetime of the admin certificate")
 
 	return func(ctx context.Context, _ []string) error {

@@ -82,8 +82,8 @@ func (a *app) connectToWitness(ctx context.Context, name string) (*app, error) {
 		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
 	if body.Witnesses[i].API == "" {
-		return nil, fmt.Errorf("the API address of %s is unknown. Since their last start, "+
-			"the other witnesses have had no contact with %[1]s. Use --server to give the address of %[1]s", name)
+		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have had no contact with %[1]s "+
+			"since they were last started. Use --server to give the address of %[1]s", name)
 	}
 	return a.withServer(body.Witnesses[i].API), nil
 }

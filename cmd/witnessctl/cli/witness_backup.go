@@ -69,7 +69,7 @@ Run this on another machine every few months, to be sure that you can restore.`,
 					{
 						use:   "create --out FILE",
 						flags: a.createBackupKey,
-						short: "Create a key for encrypting backups, and print the configuration for using it",
+						short: "Create a backup encryption key, and print the YAML to add to the configuration",
 						long: `Creates a key pair in the age format. Backups cannot be decrypted without the private
 key file, so store it in two safe places away from the witnesses. Add the public key to the
 setting backup.recipients, which can list several keys.`,

@@ -104,7 +104,7 @@ ensures that no client has seen a result of the entry.`,
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"names of permanently lost witnesses. The Raft log entry is then skipped without their agreement. "+
+		"names of permanently lost witnesses, whose agreement is then not needed to skip the Raft log entry. "+
 			"This is safe only if the lost witnesses always ran the same Quorate version as the other witnesses")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command (possible only until the witnesses have agreed to skip the entry)")

@@ -74,8 +74,8 @@ func (d *Device) checkNotSuspended(instance *types.Instance) error {
 	switch stopReasonOf(instance) {
 	case reasonHibernated:
 		return newPermanentError("%s is hibernated, so Quorate can neither fence it nor boot it. "+
-			"Starting the instance would resume the old database process. Either terminate the instance, or block "+
-			"its network access, start it and stop it again", d.config.InstanceID)
+			"Starting the instance would resume the old database process. You can terminate the instance. "+
+			"To keep it instead, block its network access, then start it and stop it again", d.config.InstanceID)
 	case reasonSpotInterruption:
 		return newPermanentError("%s is an interrupted Spot Instance, so Quorate can neither fence it nor boot it. "+
 			"EC2 can restart it at any time. Wait for the restart, or terminate the instance", d.config.InstanceID)

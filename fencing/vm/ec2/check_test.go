@@ -183,7 +183,7 @@ func TestFindVMs(t *testing.T) {
 
 func TestConnectionErrorsAreReadable(t *testing.T) {
 	for usesRole, want := range map[bool]string{
-		false: "the EC2 API in eu-west-1. Cause: dial tcp: connection refused",
+		false: "the EC2 API in the region eu-west-1. Cause: dial tcp: connection refused",
 		true:  "hop limit of the instance to 2. Cause: dial tcp: connection refused",
 	} {
 		runWithFixture(t, func(t *testing.T, f *fixture) {

@@ -136,7 +136,7 @@ func TestInterruptedSpotInstanceIsNotOff(t *testing.T) {
 func TestUnknownInstanceIsNotOff(t *testing.T) {
 	runWithFixture(t, func(t *testing.T, f *fixture) {
 		f.settings["instance_id"] = "i-00000000"
-		f.expectFence(t, fencing.Refused, "was not found in eu-west-1")
+		f.expectFence(t, fencing.Refused, "was not found in the region eu-west-1")
 	})
 }
 

@@ -53,7 +53,8 @@ func (d *Device) explainError(action string, err error) error {
 	}
 	response, ok := errors.AsType[smithy.APIError](err)
 	if !ok {
-		return fmt.Errorf("no valid response from the EC2 API in %s.\n%w", d.config.Region, unwrapSDKError(err))
+		return fmt.Errorf("no valid response from the EC2 API in the region %s.\n"+
+			"%w", d.config.Region, unwrapSDKError(err))
 	}
 	code, message := response.ErrorCode(), textutil.TruncateDetail(response.ErrorMessage())
 	switch code {
@@ -92,7 +93,7 @@ func unwrapSDKError(err error) error {
 }
 
 func (d *Device) newNotFoundError() error {
-	return newPermanentError("the instance %s was not found in %s, so its power state is unknown. "+
+	return newPermanentError("the instance %s was not found in the region %s, so its power state is unknown. "+
 		"Check `instance_id` and `region`, and that the credentials belong to the AWS account of the instance",
 		d.config.InstanceID, d.config.Region)
 }

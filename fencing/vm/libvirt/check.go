@@ -59,7 +59,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			readiness.AddError(fmt.Errorf("the VM cannot be fenced because of an error on %w", err))
 		} else if err != nil {
 			readiness.AddError(fmt.Errorf("the VM cannot be confirmed off until every hypervisor responds. "+
-				"Repair the hypervisor, or remove it from `url` if the VM cannot run there.\n%w", err))
+				"Repair the hypervisor named below, or remove it from `url` if the VM cannot run there.\n%w", err))
 		}
 	}
 	if readiness.Ready() {

@@ -127,7 +127,7 @@ func (d *Device) explainTimeout(ctx context.Context, err error) error {
 	if !isDialTimeout && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return err
 	}
-	return fmt.Errorf("no response in time. If the hypervisor is only slow, raise `call_timeout` (%v).\n%w",
+	return fmt.Errorf("no response in time. If the hypervisor is only slow, raise `call_timeout` (currently %v).\n%w",
 		d.config.CallTimeout, err)
 }
 

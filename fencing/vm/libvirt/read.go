@@ -262,8 +262,8 @@ func (d *Device) checkIdentity(s survey) error {
 	}
 	for i, status := range s.statuses {
 		if status.exists && status.domain.Name != s.statuses[first].domain.Name {
-			return newPermanentError("the UUID %s is ambiguous. It belongs to %s on %s and to %s on %s. "+
-				"Undefine the outdated VM, or give the copy a new UUID", uuid,
+			return newPermanentError("the UUID %s is ambiguous. It belongs to both the VM %s on %s and the VM %s on "+
+				"%s. Undefine the outdated VM, or give the copy a new UUID", uuid,
 				s.statuses[first].domain.Name, d.hypervisors[first].Label, status.domain.Name, d.hypervisors[i].Label)
 		}
 	}

@@ -111,7 +111,7 @@ type TooLongError struct {
 }
 
 func (e *TooLongError) Error() string {
-	return fmt.Sprintf("the message %v has %d bytes, but the limit is %d", e.Type, e.Length, e.Limit)
+	return fmt.Sprintf("the qnetd message %v has %d bytes, but the limit is %d", e.Type, e.Length, e.Limit)
 }
 
 // CodeOf returns the error code with which corosync-qnetd responds to a message that fails with

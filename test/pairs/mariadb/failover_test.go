@@ -66,7 +66,7 @@ func TestReplicaMissingCommitsIsIneligible(t *testing.T) {
 	b.mustRun(b.Stop)
 	b.mustRun(b.Start)
 	b.waitRows(1)
-	b.waitStatusText("may lack commits that it acknowledged")
+	b.waitStatusText("may lack commits that it had acknowledged")
 	b.mustFollow(driver.Holder{Epoch: 1, Address: a.Host.IP()})
 	b.waitRows(1, 2)
 

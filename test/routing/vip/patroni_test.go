@@ -193,7 +193,7 @@ func TestPatroniIsSilent(t *testing.T) {
 	waitAddresses(t, a, true)
 	problems := []string{
 		"cannot query Patroni's REST API", "connection refused", "another program has added it",
-		"no interface is in its subnet", "Add a `patroni` section",
+		"no interface is in the virtual IP's subnet", "Add a `patroni` section",
 	}
 	status := lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 		text, err := a.TryRun(ctx, lab.Build(t, "cmd/witness-agent"), "status", "--config", running.config)

@@ -101,12 +101,13 @@ func TestResidency(t *testing.T) {
 	unprotected := w.WaitView(t, "the lack of a candidate", func(v patroni.ClusterView) bool {
 		return v.Health.Cause == health.CauseNoCandidate
 	})
-	must.Contain(t, unprotected.Health.Reason, "it is in DE, and data residency allows the primary only in IE")
+	must.Contain(t, unprotected.Health.Reason, "it is in the jurisdiction DE, but data residency allows the "+
+		"primary only in IE")
 
 	start := time.Now()
 	pg2.Host.KillAll(t)
 	blocked := w.WaitView(t, "a blocked failover", patroni.ClusterView.IsBlocked)
-	must.Contain(t, blocked.Health.Reason, "is blocked", "pg3 is not eligible: it is in DE")
+	must.Contain(t, blocked.Health.Reason, "is blocked", "pg3 is not eligible: it is in the jurisdiction DE")
 	explanation := w.Ctl(t, "cluster", "explain", "demo")
 	t.Log(explanation, w.Ctl(t, "cluster", "show", "demo"))
 	must.Contain(t, strings.Join(strings.Fields(explanation), " "), "data residency allows the primary only in IE")

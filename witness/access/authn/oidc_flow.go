@@ -178,7 +178,8 @@ func (p *Provider) redeemCode(
 		}
 		if userInfo["sub"] != token.Subject {
 			return account, expiresAt, fmt.Errorf(
-				"the userinfo endpoint %s returned a different user than the ID token names", metadata.UserInfoEndpoint,
+				"the userinfo endpoint %s returned a user that does not match the user in the ID "+
+					"token", metadata.UserInfoEndpoint,
 			)
 		}
 		claims = mergeUserInfo(claims, userInfo, nameClaim)

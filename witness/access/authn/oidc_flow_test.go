@@ -38,7 +38,7 @@ func TestProviderFlow(t *testing.T) {
 			claims: map[string]any{"groups": []string{"staff"}},
 			fault:  "none of the account's SSO groups",
 		},
-		"groups of another": {claims: map[string]any{"groups": nil}, fault: "a different user"},
+		"groups of another": {claims: map[string]any{"groups": nil}, fault: "does not match the user"},
 	} {
 		h, req := http.Header{}, newRequestWithCookies(nil)
 		req.URL.RawQuery = "to=%23/clusters/shop"

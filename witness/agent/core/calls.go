@@ -154,7 +154,7 @@ func (c *Core) checkReady(now time.Duration) error {
 	case !c.sessionKnown:
 		// The session is not on disk yet. If it got the lease, a restarted agent could not release
 		// it.
-		return errors.New("its witness-agent has just started and is still registering with the witnesses. " +
+		return errors.New("the member's witness-agent has just started and is still registering with the witnesses. " +
 			"This normally takes a few seconds")
 	case c.term != nil:
 		return c.checkReadyInTerm(c.term)
@@ -200,7 +200,7 @@ func (c *Core) checkReadyToAcquire(now time.Duration) error {
 		return errors.New("the service is " + string(c.status.Role))
 	case now < c.cooldownUntil:
 		return errors.New("the member failed recently, " +
-			"and waits before it tries to become the primary again. Cause: " + c.cooldownReason)
+			"and waits before it tries to become the primary again. Cause of the failure: " + c.cooldownReason)
 	case c.status.IneligibleReason != "":
 		return errors.New(c.status.IneligibleReason)
 	}

@@ -110,7 +110,7 @@ func (h Handler) refuseWrites(ctx context.Context, leaseErr error) (ExitCode, st
 	switch {
 	case err != nil:
 		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
-			"The witnesses could not be asked which host has the lease: %v", h.Resource, leaseErr, err)
+			"The query to the witnesses for the current lease holder also failed: %v", h.Resource, leaseErr, err)
 	case other != "":
 		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. "+
 			"%s holds the lease and is writing without replicating to this host. "+

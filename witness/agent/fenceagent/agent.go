@@ -84,7 +84,7 @@ func (a *agent) readHosts(ctx context.Context) (*hostList, error) {
 	if a.cluster != "" {
 		v.Hosts = slices.DeleteFunc(v.Hosts, func(h api.Host) bool { return h.Cluster != a.cluster })
 		if len(v.Hosts) == 0 {
-			return nil, fmt.Errorf("the witnesses have no cluster %q with configured hosts. "+
+			return nil, fmt.Errorf("the cluster %q is not configured on the witnesses, or has no hosts. "+
 				"Check the name with `witnessctl cluster list`", a.cluster)
 		}
 	}

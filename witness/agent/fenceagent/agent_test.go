@@ -109,7 +109,7 @@ func TestActions(t *testing.T) {
 			name: "monitor of no cluster of ours",
 			in:   "action=monitor\ncluster=other",
 			code: 1,
-			errs: `have no cluster "other"`,
+			errs: `cluster "other" is not configured`,
 		},
 		{name: "validate-all", in: "action=validate-all\nnodename=node1\nport=node1"},
 		{name: "status", in: "action=status\nplug=pg2"},

@@ -80,7 +80,7 @@ func (c *quorumClient) retryAndDecode(ctx context.Context, try func(context.Cont
 			// Strings are escaped, because names and messages end up in Pacemaker's log and on
 			// terminals.
 			if err := json.Unmarshal(escape.JSONStrings(raw), out); err != nil {
-				return fmt.Errorf("the response is not from a witness. Check the url parameter. Cause: %w", err)
+				return fmt.Errorf("the response is not from a witness. Check the `url` parameter. Cause: %w", err)
 			}
 			return nil
 		}

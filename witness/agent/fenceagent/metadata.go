@@ -108,7 +108,7 @@ var allActions = []action{
 	{"on", ` automatic="0"`, "power the node on"},
 	{"off", "", "power the node off and confirm that it is off"},
 	{"reboot", "", "power the node off, confirm that it is off, and power it on"},
-	{"status", "", "exit with 2 if the node is confirmed off, and with 0 otherwise"},
+	{"status", "", "exit with code 2 if the node is confirmed off, and with code 0 otherwise"},
 	{"list", "", "list the nodes that can be fenced, in the format NAME,ALIAS"},
 	{"list-status", "", "list the nodes with their power state: on, off or unknown"},
 	{"monitor", "", "check that the witnesses have a quorum and a way to fence every node"},

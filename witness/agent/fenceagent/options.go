@@ -149,7 +149,7 @@ func (o *options) validate() error {
 		}
 	}
 	if o.plug == "" && slices.Contains(nodeActions, o.action) {
-		add("the option plug is missing. The action %s requires it. Set `plug` to the name of the node", o.action)
+		add("the option plug is missing. The action `%s` requires it. Set `plug` to the name of the node", o.action)
 	}
 	if (o.certFile == "") != (o.keyFile == "") {
 		add("cert_file and key_file must be set together")

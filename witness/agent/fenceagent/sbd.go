@@ -161,7 +161,7 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 	}
 	for _, option := range []string{"two_node", "last_man_standing", "auto_tie_breaker"} {
 		if number("quorum."+option) != 0 {
-			return fmt.Errorf("corosync has %s set, so a node can keep quorum without the witnesses", option)
+			return fmt.Errorf("the corosync option %s is set, so a node can keep quorum without the witnesses", option)
 		}
 	}
 	if values["quorum.device.model"] != "net" {

@@ -139,7 +139,7 @@ func runAndCapture(ctx context.Context, maxOutput int64, argv []string) (string,
 	case isExitError && exit.Exited():
 		err = &ExitError{exit.ExitCode(), escape.Line(strings.TrimSpace(readTail(files[1], 300)))}
 	case err != nil && ctx.Err() != nil:
-		err = fmt.Errorf("the command did not finish in time: %w", ctx.Err())
+		err = fmt.Errorf("the command did not finish in time (%w)", ctx.Err())
 	}
 	return out, err
 }

@@ -151,7 +151,8 @@ func findWatchdog(root hw.Root) (string, error) {
 			obstacle = fmt.Errorf("another program uses /dev/%s. "+
 				"Check whether RuntimeWatchdogSec is set in the systemd configuration", name)
 		case strings.TrimSpace(string(nowayout)) == "1":
-			obstacle = fmt.Errorf("/dev/%s has the option nowayout, so stopping the agent would reset the host", name)
+			obstacle = fmt.Errorf("/dev/%s has the driver option `nowayout` set, so stopping the agent would reset "+
+				"the host", name)
 		default:
 			return "/dev/" + name, nil
 		}

@@ -141,7 +141,8 @@ func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
 // ones. If no clients are admitted, it warns about those that are connected now.
 func planReplicaAccess(p *plan, admitted, connected []string) {
 	if len(admitted) > 0 {
-		p.addChange(nil, "Block all client connections to the replica except from %s.", strings.Join(admitted, ", "))
+		p.addChange(nil, "Block all client connections to the replica, except connections from "+
+			"%s.", strings.Join(admitted, ", "))
 		return
 	}
 	p.addChange(nil,
@@ -173,7 +174,7 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 			"rollback. Cause: %s.", err)
 	}
 	if err := checkLinkRunning(link); err != nil {
-		p.Problemf("Repair the replica before you adopt the pair. Cause: %s.", err)
+		p.Problemf("Repair the replica before you adopt the pair. The problem is that %s.", err)
 	}
 	if link["SQL_Delay"] != "0" {
 		p.Problemf("The replica is delayed by %s s, so it could not take over in time. "+

@@ -140,8 +140,8 @@ func (s *redisServer) readStatus() error {
 		return unsupportedf("This server runs in cluster mode (cluster-enabled yes). Redis Cluster has its own " +
 			"failover and is not supported.")
 	case mode != "standalone":
-		return unsupportedf("%s runs in %s mode, and is not a data server. "+
-			"Specify the systemd unit of the data server with --unit.", s.unit.name, mode)
+		return unsupportedf("%s runs in %s mode, and is not a data server. Use --unit to specify the systemd unit of "+
+			"the server that stores the data.", s.unit.name, mode)
 	case isOlder(s.info["redis_version"], 7, 0):
 		return unsupportedf("Redis %s is not supported. Upgrade to 7.0 or later.", s.info["redis_version"])
 	}

@@ -108,7 +108,7 @@ var otherManagers = map[string]string{
 	"pacemakerd":          "Pacemaker",
 }
 
-const otherManagerAdvice = "Stop that tool from failing over this pair before you continue. " +
+const otherManagerAdvice = "Before you continue, turn off that tool's failover for this pair. " +
 	"Two failover managers for " +
 	"one pair can cause split-brain."
 

@@ -73,7 +73,7 @@ func Harden() (missing []string) {
 		"real-time priority":             setRealTimePriority(),
 	} {
 		if err != nil {
-			missing = append(missing, protection+": "+err.Error())
+			missing = append(missing, protection+" ("+err.Error()+")")
 		}
 	}
 	return missing

@@ -37,10 +37,11 @@ func (c *Config) Validate() error {
 	}
 	var errs []error
 	if c.Reset != "sysrq" && c.Reset != "none" {
-		errs = append(errs, fmt.Errorf("reset: must be sysrq or none, not %q", c.Reset))
+		errs = append(errs, fmt.Errorf("reset: the value must be `sysrq` or `none`, not %q", c.Reset))
 	}
 	if c.Watchdog != "" && filepath.Dir(c.Watchdog) != "/dev" {
-		errs = append(errs, fmt.Errorf("watchdog: must be a device such as /dev/watchdog0, not %q", c.Watchdog))
+		errs = append(errs, fmt.Errorf("watchdog: the value must be a device such as /dev/watchdog0, not "+
+			"%q", c.Watchdog))
 	}
 	if min(c.StopTimeout, c.WatchdogTimeout) < time.Second || max(c.StopTimeout, c.WatchdogTimeout) > 10*time.Minute {
 		errs = append(errs, errors.New("stop_timeout and watchdog_timeout must each be between 1s and 10m"))

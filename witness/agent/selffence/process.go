@@ -181,7 +181,7 @@ func (p *Process) Send(ctx context.Context, request Request) error {
 	case <-p.exited:
 		return ErrExited
 	case <-ctx.Done():
-		return fmt.Errorf("the self-fencing process is not responding: %w", ctx.Err())
+		return fmt.Errorf("the self-fencing process is not responding (%w)", ctx.Err())
 	}
 }
 

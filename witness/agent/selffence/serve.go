@@ -242,8 +242,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	}
 	switch {
 	case request.Term != term.Term:
-		w.sendReply(request.ID, "the self-fencing process rejected the request. The request refers to a different "+
-			"promotion of this service than the promotion that the process is monitoring")
+		w.sendReply(request.ID, "the self-fencing process rejected the request. The process is monitoring one "+
+			"promotion of this service, but the request refers to a different promotion")
 		return
 	case request.Disarm:
 		term.ended = true

@@ -32,7 +32,7 @@ type Barman struct {
 // validationErrors returns one message for each invalid setting.
 func (b *Barman) validationErrors() (errs []string) {
 	if !textutil.IsValidName(b.Server) || b.Server[0] == '-' || b.Server == "all" {
-		errs = append(errs, "barman.server: must be the name of a single Barman server")
+		errs = append(errs, "barman.server: the value must be the name of a single Barman server")
 	}
 	if b.ConfigFile != "" && !filepath.IsAbs(b.ConfigFile) {
 		errs = append(errs, "barman.config: must be an absolute path")

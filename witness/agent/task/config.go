@@ -74,16 +74,17 @@ func ValidateConfigs(all []*Config) error {
 // the cluster to seenClusters, so that a second task for the same cluster is detected.
 func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) {
 	if !textutil.IsValidName(c.Cluster) || c.Cluster[0] == '.' {
-		errs = append(errs, "cluster: must be the name of a cluster in the Quorate configuration")
+		errs = append(errs, "cluster: the value must be the name of a cluster in the Quorate configuration")
 	} else if seenClusters[c.Cluster] {
-		errs = append(errs, "cluster: must be unique, but an earlier entry in `tasks` already names this cluster")
+		errs = append(errs, "cluster: an earlier entry in `tasks` already names this cluster. Each cluster can have "+
+			"only one entry")
 	}
 	seenClusters[c.Cluster] = true
 	name, _ := os.Hostname()
 	name, _, _ = strings.Cut(name, ".")
 	c.Host = cmp.Or(c.Host, name)
 	if !textutil.IsValidName(c.Host) {
-		errs = append(errs, "host: must be the name of this host in the Quorate configuration")
+		errs = append(errs, "host: the value must be the name of this host in the Quorate configuration")
 	}
 	for _, name := range textutil.SortedKeys(c.Commands) {
 		if !textutil.IsValidName(name) {
@@ -97,8 +98,8 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 	}
 	for _, name := range textutil.SortedKeys(c.Confirm) {
 		if c.Commands[name] == nil {
-			errs = append(errs, fmt.Sprintf("confirm: %q is not listed in `commands`. Each name under `confirm` must "+
-				"match the name of the command whose effect it checks", name))
+			errs = append(errs, fmt.Sprintf("confirm: %q is not listed in `commands`. An entry under `confirm` "+
+				"checks the effect of a command, and must have the same name as that command", name))
 		}
 		if argv := c.Confirm[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
 			errs = append(errs, "confirm: "+name+" requires the absolute path of a program, followed by its arguments")
@@ -120,7 +121,8 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 		errs = append(errs, "`barman` and `pgbackrest` cannot both be set. A task reports the backups of only one tool")
 	}
 	if len(c.buildJobs()) == 0 && c.Barman == nil && c.Drift == nil {
-		errs = append(errs, "must have at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman`, "+
+		errs = append(errs, "the entry must have at least one of the keys `commands`, `pacemaker`, `pgbackrest`, "+
+			"`barman`, "+
 			"`network_drills` and `drift`")
 	}
 	return errs

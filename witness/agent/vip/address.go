@@ -56,7 +56,8 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 	case step.Remove:
 		if err := removeAddress(a.ip, found.link); err != nil {
 			return now + retryDelay,
-				newProblem("the virtual IP cannot be removed, so it stays for a few seconds until it expires", err)
+				newProblem("the virtual IP cannot be removed, so it stays on this host for a few seconds until the "+
+					"address expires", err)
 		}
 		a.logChange(false)
 		if isMisplaced {
@@ -65,8 +66,8 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 	case step.Announce:
 		a.announceProblem = Problem{}
 		if err := announceAddress(a.ip, link); err != nil {
-			a.announceProblem = newProblem("clients may not find the virtual IP, because it cannot be announced. "+
-				"Check that its network interface is up", err)
+			a.announceProblem = newProblem("clients may not find the virtual IP, because the agent cannot announce "+
+				"it. Check that the network interface is up", err)
 		}
 	}
 	return step.WakeAt, cmp.Or(problem, a.announceProblem)
@@ -105,11 +106,12 @@ func (a *address) chooseLink(found location) (link int, _ Problem) {
 		}
 		return iface.Index, Problem{}
 	case len(found.subnetLinks) == 0:
-		return 0, Problem{Message: "this host cannot take the virtual IP, because no interface is in its subnet. " +
+		return 0, Problem{Message: "this host cannot take the virtual IP, because no interface is in the virtual " +
+			"IP's subnet. " +
 			"Correct the address, or set `interface` in agent.yaml"}
 	case len(found.subnetLinks) > 1:
-		return 0, Problem{Message: "this host cannot take the virtual IP, because several interfaces are in its " +
-			"subnet. Set `interface` in agent.yaml"}
+		return 0, Problem{Message: "this host cannot take the virtual IP, because several interfaces are in the " +
+			"virtual IP's subnet. Set `interface` in agent.yaml"}
 	}
 	return found.subnetLinks[0], Problem{}
 }

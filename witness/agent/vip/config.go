@@ -70,12 +70,13 @@ func (c *Config) checkSettings(leaseMembers map[string]string) (problems []strin
 		problems = append(problems,
 			"member: the setting is missing. Set it to this host's member name from the Quorate configuration")
 	} else if isLease && c.Member != leaseMember {
-		problems = append(problems, fmt.Sprintf("member: must be %q, which is this host's member name for %s in "+
-			"`leases`", leaseMember, c.Cluster))
+		problems = append(problems, fmt.Sprintf("member: the value must be %q, to match the member name that "+
+			"`leases` sets for the cluster %s", leaseMember, c.Cluster))
 	}
 	if len(c.Interface) > maxInterfaceName || strings.ContainsAny(c.Interface, "/: \t") {
 		problems = append(problems,
-			fmt.Sprintf("interface: must be the name of a network interface, such as eth0, not %q", c.Interface))
+			fmt.Sprintf("interface: the value must be the name of a network interface, such as eth0, not "+
+				"%q", c.Interface))
 	}
 	if c.Patroni == nil {
 		return problems
@@ -86,8 +87,8 @@ func (c *Config) checkSettings(leaseMembers map[string]string) (problems []strin
 				"section")
 	}
 	if !isBaseURL(c.Patroni.URL) {
-		problems = append(problems, "patroni: url: must be the URL of this host's Patroni, without a path or a "+
-			"password, such as http://127.0.0.1:8008")
+		problems = append(problems, "patroni: `url` must be the URL of this host's Patroni, such as "+
+			"http://127.0.0.1:8008. It must not contain a path or a password")
 	}
 	return problems
 }

@@ -123,7 +123,8 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 		if err != nil {
 			s.answeredAt = 0 // The lease must be known before a restarted Patroni responds again.
 			s.patroniProblem = newProblem("the virtual IP would be removed if the witnesses became unreachable. "+
-				"Without them, the agent relies on Patroni, but it cannot query Patroni's REST API. Check that "+
+				"The agent would then have to ask Patroni who the leader is, but it cannot query Patroni's REST API. "+
+				"Check that "+
 				"Patroni is running, and check `patroni` in agent.yaml", err)
 			return
 		}

@@ -138,7 +138,8 @@ func (p *addressProbe) describeConnectFailure(err error) api.AddressCheck {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		failure, problem = api.FailureRefused, "refuses connections"
 	}
-	result := newAddressResult(api.AddressFailed, err, "port %s %s, although the primary %s answers at its own address",
+	result := newAddressResult(api.AddressFailed, err, "port %s %s, although the primary %s answers at its host's IP "+
+		"address",
 		p.port, problem, p.primary.Name)
 	result.Failure = failure
 	return result

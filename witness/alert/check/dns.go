@@ -42,7 +42,7 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 		}),
 	})
 	if _, ok := dns.IsDomainName(name); !ok && (name != "" || s.spec.Cluster == "") {
-		s.Add("name: must be a DNS name such as db.example.org. " +
+		s.Add("name: the value must be a DNS name such as db.example.org. " +
 			"To check the DNS name of a cluster's primary, set `cluster` instead")
 	}
 	if len(resolvers) > maxResolvers {
@@ -68,7 +68,8 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 		}
 		if len(want) == 0 {
 			return fmt.Errorf("the DNS check has no expected address for %s. By default, the check expects the "+
-				"addresses from Quorate's DNS server, which has none for that name. Correct the name, or set "+
+				"addresses that Quorate's DNS server returns, but that server has no address for this name. Correct "+
+				"the name, or set "+
 				"`expect` in the check's settings to the expected addresses",
 				strings.TrimSuffix(name, "."))
 		}

@@ -77,7 +77,7 @@ func (s *settingsParser) newTLSConfig(ca string, insecure bool) *tls.Config {
 		s.Add("ca: must contain a PEM certificate")
 	}
 	if insecure {
-		s.Add("insecure: cannot be combined with `ca`, because it turns certificate verification off. " +
+		s.Add("insecure: this setting turns certificate verification off, so it cannot be combined with `ca`. " +
 			"Remove one of the two settings")
 	}
 	return config
@@ -157,7 +157,7 @@ func (c *Checker) newTLSProbe(s *settingsParser) probe {
 	host := s.parseHost(address)
 	config.ServerName = cmp.Or(serverName, host)
 	if startTLS != "" && startTLS != "postgres" {
-		s.Add("starttls: the only supported protocol is postgres")
+		s.Add("starttls: the only supported value is `postgres`")
 	}
 	return func(ctx context.Context, r *alert.CheckResult) error {
 		raw, err := c.Dial(ctx, "tcp", address)
@@ -225,12 +225,12 @@ func (c *Checker) newHTTPProbe(s *settingsParser) probe {
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
 	switch {
 	case !isHTTP || u.Hostname() == "":
-		s.Add("url: is required, in the form https://HOST/PATH or http://HOST/PATH")
+		s.Add("url: a URL is required, in the form https://HOST/PATH or http://HOST/PATH")
 	case u.User != nil:
-		s.Add("url: must not contain credentials, because the URL is stored unencrypted. Use the `token` setting")
+		s.Add("url: the URL must not contain credentials, because it is stored unencrypted. Use the `token` setting")
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
-		s.Add("token: contains a line break or another character that is not allowed in an HTTP header")
+		s.Add("token: the token contains a line break or another character that is not allowed in an HTTP header")
 	}
 	config := s.newTLSConfig(ca, insecure)
 	return func(ctx context.Context, r *alert.CheckResult) error {

@@ -112,7 +112,7 @@ func (r retention) describe(now time.Time) string {
 	case api.RetentionUnknown:
 		return "no agent has reported a restorable backup in the last 15 minutes"
 	}
-	text := fmt.Sprintf("the backups reach back %s, and the tier requires %s",
+	text := fmt.Sprintf("the backups reach back %s, and the cluster's tier requires %s",
 		textutil.FormatDays(now.Sub(r.oldestAt)), textutil.FormatDays(r.required))
 	switch r.status {
 	case api.RetentionYoung:

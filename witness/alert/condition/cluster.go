@@ -61,7 +61,8 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 		}
 	}
 	if hosts, cost, remedies := state.UntestedHosts(c.Name); len(hosts) > 0 {
-		untested := alert.NewCondition(alert.UntestedDevice, c.Name, "the fence devices of %s are untested: %s",
+		untested := alert.NewCondition(alert.UntestedDevice, c.Name, "the fence devices of %s are untested. As a "+
+			"result, %s",
 			strings.Join(hosts, ", "), cost)
 		out = append(out, withSteps(untested, remedies...))
 	}
@@ -292,7 +293,7 @@ func fenceDeviceConditions(v witness.View, name string) []alert.Condition {
 	switch wrong := s.WrongDevices(name); {
 	case len(wrong) > 0:
 		c = withSteps(alert.NewCondition(alert.WrongDevice, name,
-			"fence device %s reports %s as off, but the host is running: %s",
+			"fence device %s reports %s as off, but the host is running. Evidence: %s",
 			wrong[0].Device, name, wrong[0].WrongReason),
 			host.WrongDeviceSteps(name, wrong...)...)
 		c.Severe = len(s.ReadyWitnesses(name)) == 0

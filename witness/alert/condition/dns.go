@@ -50,7 +50,7 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		for _, w := range s.DynamicRecordsByKey(name) {
 			if text := w.QuotaWarning().String(); text != "" {
 				remedy := api.Remedy{
-					Text: "delete obsolete records by using the client that has this DNS update key. Alternatively, " +
+					Text: "use the client that has this DNS update key to delete obsolete records. Alternatively, " +
 						"move permanent records into the Quorate configuration. To see the records, run:",
 					Command: "witnessctl dns show " + name,
 				}

@@ -216,7 +216,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "unauthenticated":
-			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections (%s allowed). "+
+			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections (%s allowed connections are in "+
+				"use). "+
 				"Configured hosts and known clients are not affected, because they have a separate limit",
 				u.Port, amount)
 			c.NextSteps = []api.Remedy{
@@ -228,8 +229,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "keys":
-			c.Text += " used. When the quota is full, etcd writes are rejected. Clusters in the Quorate " +
-				"configuration can still write"
+			c.Text += " used. When the quota is full, etcd writes are rejected, except those of clusters in the " +
+				"Quorate configuration"
 			c.NextSteps = []api.Remedy{
 				{
 					Text:    "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:",

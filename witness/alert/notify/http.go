@@ -285,7 +285,7 @@ func openNtfy(o *receiverBuilder) []target {
 	}
 	if address != "" && secret != "" {
 		o.Add("set either `url` or `secret`, not both. " +
-			"Each contains the URL of the ntfy topic, but `secret` is stored encrypted")
+			"Both settings accept the URL of the ntfy topic, but only `secret` is stored encrypted")
 	}
 	u.Path = "/" // The server accepts JSON only at its root path.
 	return []target{o.newHTTPTarget(u, func(m *message) []webhook.Request {

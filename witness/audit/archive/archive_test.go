@@ -273,14 +273,14 @@ func TestTampering(t *testing.T) {
 		"without the first": {func(l [][]byte) [][]byte { return l[1:] }, 0, "header line is missing"},
 		"without a checkpoint": {func(l [][]byte) [][]byte {
 			return slices.DeleteFunc(l, func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"checkpoint"`)) })
-		}, 43, "not an event was changed"},
+		}, 43, "another line of the file was changed"},
 		"a gap instead": {func(l [][]byte) [][]byte {
 			i := lineOf(9)
 			first, _ := parseLine(l[i])
 			return slices.Replace(l, i, i+1, encodeLine(Line{
 				Gap: &Gap{From: 9, To: 9, PrevHash: first.Hash, Reason: "lost"},
 			}))
-		}, 43, "not an event was changed"},
+		}, 43, "another line of the file was changed"},
 		"more after the end": {
 			func(l [][]byte) [][]byte { return append(l, l[lineOf(9)]) },
 			43,

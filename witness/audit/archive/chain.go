@@ -35,7 +35,7 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 		}
 		if line.Header.FirstSeq == 0 {
 			return nil, fmt.Errorf("the header line of the file is invalid. " +
-				"It gives 0 as the first event number, but events start at 1")
+				"It gives 0 as the first event number, but event numbers start at 1")
 		}
 		c.header = line.Header
 		c.seq = line.Header.FirstSeq - 1

@@ -298,11 +298,11 @@ func (v *verifier) verifyTrailer(trailer *Trailer) {
 		v.recordError("the end record of the export has no valid signature of witness %s", trailer.Witness)
 	case !trailer.matchesChain(c):
 		v.recordError("events were removed or changed after the export. "+
-			"Witness %s signed events %d to %d, and the file has events %d to %d",
+			"Witness %s signed events %d to %d, but the file has events %d to %d",
 			trailer.Witness, trailer.FirstSeq, trailer.LastSeq, c.header.FirstSeq, c.seq)
 	case trailer.Checksum != hex.EncodeToString(v.sum.Sum(nil)):
-		v.recordError("the file does not match the signature of witness %s. The events are intact, but a line that "+
-			"is not an event was changed, removed or added", trailer.Witness)
+		v.recordError("the file does not match the signature of witness %s. The events are intact, "+
+			"but another line of the file was changed, removed or added", trailer.Witness)
 	default:
 		v.report.Sealed = true
 		if c.seq >= c.header.FirstSeq {

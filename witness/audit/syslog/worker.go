@@ -38,7 +38,8 @@ func (w *worker) run(ctx context.Context) {
 			w.failingSince = time.Now()
 			pause = w.timing.retry
 			w.Log.Warn(
-				"cannot send events to an audit collector, and will retry as long as the collector is configured",
+				"cannot send events to an audit collector. The witness will retry as long as the collector "+
+					"is configured",
 				"collector", w.spec.Name, "err", err,
 			)
 		}

@@ -117,7 +117,7 @@ func ParsePatroniFilesInNamespace(files []Source, namespace string) (*Cluster, e
 		}
 		if parsed.Scope != "" && parsed.keyLocation().keyPrefix() != location.keyPrefix() {
 			fileErrs = append(fileErrs,
-				fmt.Errorf("this file is for the Patroni cluster /%s, but the first file is for /%s. "+
+				fmt.Errorf("this file is for the Patroni cluster /%s, but the first file that was read is for /%s. "+
 					"Adopt one cluster at a time", parsed.keyLocation().keyPrefix(), location.keyPrefix()))
 		}
 		for _, err := range fileErrs {

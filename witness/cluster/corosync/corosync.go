@@ -235,7 +235,7 @@ func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) 
 	} else if other, dup := names[spec.QnetdName()]; dup {
 		v.Add(path+".corosync_cluster_name",
 			"cluster %q has the same corosync cluster name %q as cluster %q. "+
-				"The witnesses could not tell their nodes apart",
+				"The witnesses would be unable to tell their nodes apart",
 			spec.Name, spec.QnetdName(), other)
 	}
 	names[spec.QnetdName()] = spec.Name

@@ -181,13 +181,13 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected but keeps the vote. "+
-				"With the algorithm %s and wait_for_all, a vote never expires. "+
+				"With the algorithm `%s` and `wait_for_all` turned on, a vote never expires. "+
 				"The node may still be running, so it must be confirmed off before the vote can move. "+
 				"Run `witnessctl fence off %s`. "+
 				"If wait_for_all is off in corosync.conf, set `wait_for_all: no` in Quorate instead",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
-			why = fmt.Sprintf("%s may still be using the vote, for up to %s after it disconnected (%s)", name,
+			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected (%s)", name,
 				node.SessionEnd.ACKLifetime().Round(100*time.Millisecond), describeEndCause(node.SessionEnd.Cause))
 		}
 		eval.AddFinding(rule, health.Wait, fmt.Sprintf("run=%d node=%d", quorum.RoundIndex, node.ID), why)
@@ -221,7 +221,7 @@ func evaluateProactiveFencing(eval *cluster.Evaluator) {
 	if eligible == 0 && len(failing) > 0 && len(nodesToFence(c)) > 0 {
 		eval.AddFinding("candidate.exists", health.No, "",
 			"the qdevice heuristics fail on "+nodeNames(c.Spec, failing)+
-				". No node could take over, so no node is fenced automatically")
+				". No node would be able to take over, so no node is fenced automatically")
 		return
 	}
 	for _, n := range nodesToFence(c) {
@@ -432,7 +432,7 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 	switch {
 	case isProtected && hasVote:
 		text = fmt.Sprintf("powering off %[1]s could cause an outage. That node is in the active partition of "+
-			"cluster %[3]s. This partition (%[2]s) has the quorum device's vote",
+			"cluster %[3]s (%[2]s), which has the quorum device's vote",
 			member, c.Primary, c.Name)
 	case isProtected:
 		text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. "+

@@ -51,7 +51,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
-			"no node of %[2]s could take over, because the qdevice heuristics fail on %[3]s. "+
+			"no node of %[2]s would be able to take over, because the qdevice heuristics fail on %[3]s. "+
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name, nodeNames(c.Spec, failing))
 		h.NextSteps = []api.Remedy{{

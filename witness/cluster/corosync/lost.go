@@ -58,7 +58,7 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 	case failed:
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "",
 			"failover of %s is blocked. Node %s could not be fenced and may still be running. "+
-				"Its watchdog (SBD) is not known to have reset it. Details: %s",
+				"The witnesses cannot confirm that its watchdog (SBD) has reset it. Details: %s",
 			c.Name, member.Name, noSBD), true
 	case awaited:
 		return health.New(c.Name, health.CauseFencing, "",

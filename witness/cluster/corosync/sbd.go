@@ -203,7 +203,7 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 			name, textutil.FormatAge(SBDReportLifetime))
 	case ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm):
 		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+
-			"With the algorithm %s, a disconnected node keeps the quorum device's vote",
+			"With the algorithm `%s`, a disconnected node keeps the quorum device's vote",
 			name, QuorumOf(c).Algorithm)
 	}
 	return nil

@@ -119,7 +119,8 @@ func (d DataLoss) withIsolation(accepting time.Duration) DataLoss {
 	if d.Seconds != nil {
 		d.Seconds = new(*d.Seconds + d.IsolatedSeconds)
 	}
-	d.Text = fmt.Sprintf("%s, plus up to %s of writes to the isolated primary", d.Text, formatApproximate(accepting))
+	d.Text = fmt.Sprintf("%s, plus up to %s of writes that the primary accepts while it is isolated",
+		d.Text, formatApproximate(accepting))
 	return d
 }
 

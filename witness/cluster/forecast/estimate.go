@@ -213,7 +213,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 	}
 	f.addFinding("forecast.loss", "",
 		"replication is asynchronous, so the loss could be larger. "+
-			"The estimate is the lag of the best replica, according to %s",
+			"The estimate is the lag of the most up-to-date replica, according to %s",
 		source)
 	if amount == "" {
 		f.lossText = "possibly the last writes"

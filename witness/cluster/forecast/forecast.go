@@ -44,7 +44,7 @@ type Forecast struct {
 	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 
 	Findings  []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
-	NextSteps []api.Remedy  `json:"next_steps" doc:"the steps that would improve the outcome"`
+	NextSteps []api.Remedy  `json:"next_steps" doc:"the steps that you can take to improve the outcome"`
 
 	Scenarios []Scenario `json:"scenarios" doc:"one forecast for each of three scenarios: the primary's host fails (host), the host and its BMC fail (host-and-bmc), or the whole site fails (site). The other fields of the forecast describe only the 'host' scenario"`
 	Warnings  []string   `json:"warnings,omitempty" doc:"additional risks, for example that all synchronous standbys are at the primary's site"`

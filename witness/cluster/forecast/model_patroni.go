@@ -154,7 +154,8 @@ func (patroniModel) checkCanCommit(p *Predictor, f *cluster.Failure, primary str
 			return nil
 		}
 	}
-	return fmt.Errorf("%s could not commit, because synchronous_mode_strict is on and no standby would be left",
+	return fmt.Errorf("%s would be unable to commit, because synchronous_mode_strict is on and no standby "+
+		"would be left",
 		primary)
 }
 

@@ -149,8 +149,8 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 	}
 	if p.model.commitPause(p, f) > 0 {
 		return newEffect(OutcomeStops, CauseWitnessQuorum,
-			"%s. Commits would hang. The primary would wait for its failed synchronous standby, and cannot stop "+
-				"waiting without a witness quorum",
+			"%s. Commits would hang. The primary would keep waiting for its failed synchronous standby, "+
+				"because dropping that standby requires a witness quorum",
 			noQuorum)
 	}
 	whenStale := c.Spec.PrimaryDNSPolicy.WhenStale

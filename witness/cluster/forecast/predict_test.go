@@ -58,7 +58,7 @@ func TestPredictPatroni(t *testing.T) {
 		{async(), loseHosts("h2"), "degraded replica-lost [] 0s, loss none"},
 		{async(), loseHosts("h1"), "fails-over primary-lost [pg2 pg3] 7s, loss possible"},
 		{async(), loseHosts("h3", "h1"), "fails-over primary-lost [pg2] 7s, loss possible: about 2.0 kB of WAL."},
-		{async(), isolated, "7s, loss possible: possibly the last writes, plus up to 6 s of writes to the isolated"},
+		{async(), isolated, "7s, loss possible: possibly the last writes, plus up to 6 s of writes that the primary"},
 		{async(), withBMC, "stops no-fencing [] 0s, loss possible"},
 		{async(), loseHosts("h1", "h2", "h3"), "stops all-members-lost [] 0s, loss unknown"},
 		{async("config", `{"pause":true}`), loseHosts("h1"), "stops maintenance"},

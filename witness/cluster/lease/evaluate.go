@@ -103,7 +103,8 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false,
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
 				" may still be running. " +
-				"It was running without the self-fencing (such as a watchdog) that cluster " + c.Name + " requires"})
+				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), " +
+				"but that member was running without it"})
 		recordBlockingRule(eval)
 	}
 }
@@ -312,7 +313,8 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
 				Text: fmt.Sprintf("%[1]s is not fenced, because it also runs the healthy primary of %[2]s. "+
-					"If %[1]s were powered off, %[2]s could not fail over: %[3]s", c.PrimaryHost, other.Name, f.Text),
+					"If %[1]s were powered off, %[2]s would be unable to fail over: %[3]s",
+					c.PrimaryHost, other.Name, f.Text),
 			}
 		}
 	}

@@ -24,7 +24,7 @@ func TestAFailoverRequestIsCheckedByTheWitnesses(t *testing.T) {
 		},
 		"the last replica fails": {
 			func(env *testEnv, _ *cluster.Request) { env.ExpireLease(env.T, env.newUpdate("job/b", ready).Session) },
-			"no replica of job could be promoted",
+			"no replica of job can be promoted",
 		},
 		"another primary moves to the host": {
 			func(env *testEnv, _ *cluster.Request) {

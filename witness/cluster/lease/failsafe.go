@@ -348,7 +348,7 @@ func reinstateLease(tx cluster.Tx, name string) {
 
 // FailsafeStatus tells an operator whether the primary would survive the loss of all witnesses.
 type FailsafeStatus struct {
-	Available bool   `json:"available" doc:"whether the primary has recently reached every replica directly, and would keep running without the witnesses"`
+	Available bool   `json:"available" doc:"true if the primary has recently reached every replica directly, and would therefore keep running without the witnesses"`
 	Reason    string `json:"reason"`
 }
 

@@ -295,7 +295,7 @@ func (r *State) isBelowHighWaterMark(candidate, other *Replica) bool {
 // forgets the writes that it had received but not applied, and those may have been acknowledged.
 func (r *State) checkNoDataLost(candidate *Replica) error {
 	if r.isBelowHighWaterMark(candidate, candidate) {
-		return fmt.Errorf("it may have lost data. Its replication position went back to %s, from an earlier %s",
+		return fmt.Errorf("it may have lost data. Its replication position went backwards to %s (it was %s before)",
 			candidate.Report.Position, candidate.HighWaterMark)
 	}
 	return nil
@@ -521,7 +521,8 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	if isConnected && other.Report.MayBePrimary {
 		return fmt.Errorf("%s may be running as the primary (%s). "+
 			"If this persists, repair its service or run `witnessctl fence off %s`",
-			otherSpec.Name, textutil.OrDefault(other.Report.Reason, "its agent has not checked yet"), otherSpec.Host)
+			otherSpec.Name, textutil.OrDefault(other.Report.Reason, "its agent has not checked "+
+				"the service yet"), otherSpec.Host)
 	}
 
 	// Rule 4: If the service has data, the other member has reported its position.
@@ -606,7 +607,8 @@ func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string)
 			return err
 		}
 		return errors.New(
-			"it cannot take over " + grouped.Name + ", which is in the same colocation group: " + err.Error(),
+			"it cannot take over " + grouped.Name + ", which is in the same colocation group. " +
+				"In that cluster, " + err.Error(),
 		)
 	}
 	return nil

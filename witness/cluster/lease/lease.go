@@ -66,7 +66,7 @@ func (k Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec
 		string(api.SelfFencingSoftware))
 	v.OneOf(path+".dns_when_no_primary", spec.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
 	if d := TTL(spec); d < minTTL || d > maxTTL || d%time.Second != 0 {
-		v.Add(path+".ttl", "the ttl of cluster %q is %s, but must be whole seconds between %s and %s",
+		v.Add(path+".ttl", "the ttl of cluster %q is %s, but must be a whole number of seconds between %s and %s",
 			spec.Name, d, minTTL, maxTTL)
 	}
 	if least := max(TTL(spec), minMaxLagTime); MaxLagTime(spec) < least {
@@ -215,7 +215,7 @@ func validateSentinelName(v *host.Validator, path string, spec *cluster.ClusterS
 	owners := v.Owners("sentinel name")
 	if other, isUsed := owners[spec.SentinelName]; isUsed {
 		v.Add(path, "cluster %q has the same `sentinel_name` as cluster %q. "+
-			"Sentinel clients select a cluster by this name, so give each cluster its own", spec.Name, other)
+			"Sentinel clients select a cluster by this name, so give each cluster a different name", spec.Name, other)
 	}
 	owners[spec.SentinelName] = spec.Name
 }

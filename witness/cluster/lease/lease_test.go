@@ -120,7 +120,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 	env.expireSessions("job/a")
 	env.advanceTime(time.Hour)
 	env.runDecisions("")
-	env.expectPrimary("job", "a", "without the self-fencing (such as a watchdog) that cluster job requires")
+	env.expectPrimary("job", "a", "Cluster job requires self-fencing (such as a watchdog)")
 }
 
 func TestSoftwareSelfFencingIsAnAssumption(t *testing.T) {
@@ -343,7 +343,7 @@ func TestConfigurationErrors(t *testing.T) {
 		}),
 		leaseSpec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.ColocationGroup = 1, "g" }),
 		leaseSpec("pg", "c", func(c *cluster.ClusterSpec) { c.Kind, c.MaxLag = "patroni", 1 }),
-	), "whole seconds", "quick", "no member", "same hosts", "same fencing policy", "max_lag does not apply",
+	), "whole number of seconds", "quick", "no member", "same hosts", "same fencing policy", "`max_lag` does not apply",
 		"would also stop the other")
 }
 

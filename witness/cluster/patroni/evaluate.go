@@ -98,7 +98,7 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 	eval.AddFinding("race.won", health.No, inputs, "no member has acquired the leader key within the expected time")
 	advice := ineligible
 	if len(eligible) > 0 {
-		advice = "Patroni could promote " + strings.Join(eligible, " or ") +
+		advice = "Patroni is allowed to promote " + strings.Join(eligible, " or ") +
 			", but has not done so. To find out why, check the Patroni log on the eligible replicas"
 	}
 	eval.Conclude("race.won", "%s has had no primary since %s lost that role. Details: %s. %s",
@@ -255,7 +255,7 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 	switch {
 	case options.canPowerOff:
 		eval.Conclude("fast.agree",
-			"%s is being fenced for a fast failover. A majority of the witnesses cannot reach it, and %s",
+			"%s is being fenced for a fast failover. A majority of the witnesses cannot reach the host, and %s",
 			hostName, secondSignal)
 		eval.Propose("fast.agree", eval.Verdict.Summary, cluster.PlannedAction{
 			Kind:        cluster.ActionFenceOff,

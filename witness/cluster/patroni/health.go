@@ -44,7 +44,7 @@ func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 			c.Name, ineligible)
 	case view.Now.Sub(since) > electionTimeout(c):
 		return health.New(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
-			"%s has had no primary for %s, although %s could be promoted", c.Name,
+			"%s has had no primary for %s, although %s can be promoted", c.Name,
 			textutil.FormatAge(view.Now.Sub(since)),
 			strings.Join(eligible, " and "))
 	}

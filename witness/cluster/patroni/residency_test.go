@@ -108,7 +108,8 @@ func TestFailoverIsBlockedWithoutAnAllowedReplica(t *testing.T) {
 	must.Equal(t, len(sc.State().PendingActions()), 0)
 	h := sc.View().Health("pg")
 	must.Equal(t, h.Status, health.Down)
-	must.Contain(t, h.Reason, "pg2 is not eligible: it is in h2, and data residency allows the primary only in h1")
+	must.Contain(t, h.Reason, "pg2 is not eligible: it is in the jurisdiction h2, but data residency allows the "+
+		"primary only in h1")
 	must.Contain(t, health.FormatSteps(h.NextSteps), "Start or add a replica in h1")
 }
 

@@ -92,10 +92,10 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 	}
 	ok := len(reachable) > 0
 	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", " +
-		"so the problem is not in the network of the witnesses"
+		"so the problem is not the witnesses' own network"
 	if !ok {
 		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. "+
-			"The problem may be in the network of the witnesses",
+			"The problem may be the witnesses' own network and not the primary",
 			c.Name)
 	}
 	return ok, health.Finding{
@@ -146,7 +146,8 @@ func checkCandidatePromotable(view cluster.View, c *cluster.Cluster) (bool, heal
 	}
 	return false, health.Finding{
 		Rule: rulePromotable, Verdict: health.No,
-		Text: fmt.Sprintf("no replica could acquire the leader key of %s, so fencing %s would not help. %s", c.Name,
+		Text: fmt.Sprintf("no replica would be able to acquire the leader key of %s, so fencing %s would not help. %s",
+			c.Name,
 			c.PrimaryHost, cluster.FormatIneligibleList(ineligible)),
 	}
 }

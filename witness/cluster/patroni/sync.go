@@ -45,7 +45,7 @@ func checkSyncSettings(settings eligibility.Settings) error {
 	case settings.Standby:
 		return errors.New("this is a Patroni standby cluster, and a standby cluster does not replicate synchronously")
 	case settings.LocalCommit:
-		return errors.New("synchronous_commit is local or off, so commits do not wait for a standby")
+		return errors.New("synchronous_commit is `local` or `off`, so commits do not wait for a standby")
 	}
 	return nil
 }

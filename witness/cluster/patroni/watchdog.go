@@ -104,7 +104,7 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 		return status
 	}
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
-		status.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed, because %v", c.Primary, err)
+		status.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed. Reason: %v", c.Primary, err)
 		status.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
 		status.NextSteps = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
 			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, " +

@@ -66,7 +66,7 @@ func findPrimary(c *cluster.Cluster, reports map[string]*api.PostgresReport) (st
 	case c.LacksLivePrimary():
 		return "", errors.New("the cluster has no primary")
 	case reports[c.Primary] == nil:
-		return "", fmt.Errorf("no agent has recently reported the slots of the primary %s", c.Primary)
+		return "", fmt.Errorf("no agent has recently reported the replication slots of the primary %s", c.Primary)
 	case !slices.Contains(writable, c.Primary):
 		return "", fmt.Errorf("the witnesses consider %s the primary, "+
 			"but its agent last reported it as a standby", c.Primary)

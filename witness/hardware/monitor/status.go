@@ -58,7 +58,7 @@ func (m *Monitor) usableReading(s *witness.State, name string) (_ *reading, reas
 	case interval == 0:
 		return nil, "hardware monitoring is off. Set `hardware_health.interval` to turn it on"
 	case t == nil:
-		return nil, "the BMC cannot be read, because the host has no fence device with the driver redfish"
+		return nil, "the BMC cannot be read, because the host has no fence device with the driver `redfish`"
 	case s.Host(name).IsOff():
 		return nil, "the host is fenced"
 	case s.DeviceTrust(name, t.device).WrongReason != "":

@@ -89,7 +89,7 @@ func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
 		return fmt.Errorf("hypervisor %s may still be reachable from witness %s. "+
-			"That witness could power off only the VM %s instead of the whole hypervisor",
+			"That witness might be able to power off just the VM %s, instead of the whole hypervisor",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}
 	return nil

@@ -128,7 +128,7 @@ func unfinishedStopAdvice(name string, devices []fencing.DeviceEvidence) string 
 		if places := devices[i].UnfinishedStop; places != "" {
 			return fmt.Sprintf(" Quorate could not confirm that a power-off finished on %s. "+
 				"The VM may still write data even if it is listed as off. "+
-				"Check there that the VM's process has exited, and then run "+
+				"Check on the hypervisor that the VM's process has exited, and then run "+
 				"`witnessctl fence confirm-off %s`.", places, name)
 		}
 	}

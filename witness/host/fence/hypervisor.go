@@ -99,8 +99,8 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("the platform does not confirm that hypervisor %s is down and that %s cannot be running on "+
-			"another hypervisor",
+		return fmt.Errorf("the platform does not confirm that hypervisor %s is down, or cannot rule out that %s "+
+			"is running on another hypervisor",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
 		return fmt.Errorf("the platform reports that the unreachable hypervisor is %s, not %s", reported, hypervisor)

@@ -390,14 +390,14 @@ func TestLocationIsDroppedWithItsSource(t *testing.T) {
 
 func TestInvalidHypervisorLevels(t *testing.T) {
 	for want, edit := range map[string]func(*witness.Config){
-		"Only the drivers libvirt and proxmox": func(c *witness.Config) { c.Devices[0].Driver = "ec2" },
-		"must contain a host name that":        func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
-		"Give it a higher level":               func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 9 },
-		"Give each hypervisor its own level":   func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
-		"cannot power off a hypervisor":        func(c *witness.Config) { c.Devices[1].Driver = "manual" },
-		"are both fenced through machine":      func(c *witness.Config) { c.Devices[1].Hypervisor = "" },
-		"are both powered off through":         func(c *witness.Config) { c.Devices[3].Settings["url"] = "kvm1" },
-		"are both fenced through VM h1":        func(c *witness.Config) { c.Devices[2].Settings["uuid"] = "H1" },
+		"Only the drivers `libvirt` and `proxmox`": func(c *witness.Config) { c.Devices[0].Driver = "ec2" },
+		"must contain a host name that":            func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
+		"Give it a higher level":                   func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 9 },
+		"Give each hypervisor its own level":       func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
+		"cannot power off a hypervisor":            func(c *witness.Config) { c.Devices[1].Driver = "manual" },
+		"are both fenced through machine":          func(c *witness.Config) { c.Devices[1].Hypervisor = "" },
+		"are both powered off through":             func(c *witness.Config) { c.Devices[3].Settings["url"] = "kvm1" },
+		"are both fenced through VM h1":            func(c *witness.Config) { c.Devices[2].Settings["uuid"] = "H1" },
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 			newPlatform(t, node)

@@ -61,7 +61,8 @@ func ParseNames(errs *options.Errors, key, setting string) []string {
 	}
 	for _, name := range list {
 		if !IsSafeName(name) {
-			errs.Add("%s: %q may contain only letters, digits and _ . : -", key, name)
+			errs.Add("%s: %q is not a valid name. "+
+				"A name may contain only letters, digits and the characters _ . : -", key, name)
 		}
 	}
 	return list

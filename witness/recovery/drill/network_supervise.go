@@ -78,8 +78,8 @@ func (v View) pollFailoverStep(e *recovery.Execution, step *recovery.Step, c *cl
 	case !slices.Contains(e.Fault.Hosts, c.PrimaryHost):
 		return newEndStep(e, step, true, "%s failed over from %s to %s (epoch %d)", c.Name, from, c.Primary, c.Epoch)
 	case v.Elapsed.Sub(step.Started) > e.Fault.Duration:
-		return newEndStep(e, step, false, "%s did not fail over during the network partition (%s), "+
-			"and %s is its primary. "+
+		return newEndStep(e, step, false, "%s did not fail over during the network partition, which lasted %s. "+
+			"Its primary is %s. "+
 			"The partition may have ended before the primary's lease expired, or the failover was blocked. "+
 			"Run `witnessctl cluster history %[1]s` to see what happened", c.Name, e.Fault.Duration, c.Primary)
 	}

@@ -177,8 +177,8 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		}
 	case KindRestore:
 		if s.Host == "" {
-			s.addUnmetRequirement(v, path, "a host. The agent on that host restores the backup to its scratch "+
-				"directory")
+			s.addUnmetRequirement(v, path, "the setting `host`. "+
+				"The agent on that host restores the backup to its scratch directory")
 		}
 	case KindPartition, KindDelay:
 		s.validateNetworkDrill(v, path, cfg)

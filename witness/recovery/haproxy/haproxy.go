@@ -391,7 +391,7 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 		open += n
 	}
 	if open > 0 {
-		return fmt.Errorf("HAProxy still has %s to members that are not the primary. "+
+		return fmt.Errorf("HAProxy still has %s open to members other than the primary. "+
 			"Run `show sess` on HAProxy's stats socket to list the sessions", textutil.FormatCount(open, "session"))
 	}
 	return nil

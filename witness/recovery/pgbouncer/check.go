@@ -141,7 +141,7 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	}
 	if j.isBehindFloatingAddress(ctx, p, db) {
 		return drain.PermanentError(fmt.Sprintf(
-			"Quorate might pause one pooler and resume another. "+
+			"Quorate might pause one pooler, but then resume a different pooler. "+
 				"Database %s connects to PostgreSQL on the pooler's own host. "+
 				"Quorate reaches the pooler at %s, which is not the address of a member. "+
 				"That address may be a virtual IP that moves to another pooler during the switchover. "+

@@ -108,7 +108,7 @@ func checkRejoined(s, primary *server) error {
 		return nil // The standby delays its replay on purpose.
 	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:
 		return fmt.Errorf("it has replayed WAL up to %s on timeline %d. "+
-			"It has not replayed the changes that %s wrote after %s",
+			"It has not replayed the changes that %s wrote after WAL position %s",
 			formatLSN(s.Replayed), s.Timeline, primary.Member, formatLSN(primary.Position))
 	}
 	return nil

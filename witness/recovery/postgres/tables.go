@@ -165,7 +165,8 @@ func (j *job) compareWithStandby(
 		return
 	}
 	j.addFinding(ruleTables, health.No,
-		"table %s has %s on %s, but %s on %s at the same WAL position. One of the two copies is corrupt",
+		"table %s differs between two members at the same WAL position. It has %s on %s, but %s on %s. One of the "+
+			"two copies is corrupt",
 		first.Name, formatTableStats(first), primary.Member, formatTableStats(onStandby), standby.Member)
 }
 

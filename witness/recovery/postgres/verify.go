@@ -84,7 +84,7 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	forkPosition, ok := findPromotionPoint(current, old)
 	if !ok {
 		j.addSummaryFinding(ruleTimeline, health.No,
-			"the new primary %s lacks all writes that %s made on timeline %d. "+
+			"the new primary %s has none of the writes that %s made on timeline %d. "+
 				"The new primary's timeline %d does not continue timeline %[3]d. "+
 				"Stop the clients, and preserve the data of %[2]s",
 			current.Member, old.Member, old.Timeline, current.Timeline)

@@ -67,13 +67,13 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 func parseTLS(settings map[string]string) (*tls.Config, error) {
 	mode := settings["tls"]
 	if mode == "prefer" {
-		return nil, errors.New("tls: must be `require` or `off`. " +
-			"Redis cannot negotiate TLS on a connection, so `prefer` is not supported")
+		return nil, errors.New("tls: the value `prefer` is not supported, because Redis cannot negotiate TLS on a " +
+			"connection. Use `require` or `off`")
 	}
 	if mode+settings["ca"]+settings["client_cert"] == "" {
 		if settings["password"] != "" {
 			return nil, errors.New("the password would be sent unencrypted. " +
-				"Set `ca` to use TLS, or set `tls: off` to allow this")
+				"Set `ca` to use TLS, or set `tls: off` to allow an unencrypted password")
 		}
 		plaintext := map[string]string{}
 		maps.Copy(plaintext, settings)

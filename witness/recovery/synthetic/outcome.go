@@ -47,8 +47,8 @@ func (o *Outage) Describe() string {
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". For %d of the lost transactions, "+
-			"the server had warned at commit that no replica had received them", o.LostUnreplicated)
+		text += fmt.Sprintf(". When it committed %d of the lost transactions, the server warned that no replica had "+
+			"received them", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)",

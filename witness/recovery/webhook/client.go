@@ -50,13 +50,13 @@ func (c *Client) Configure(errs *options.Errors, dial drain.Dial, settings map[s
 	fields["spki_sha256"] = &trust.SPKISHA256
 	errs.Parse(settings, fields)
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
-		errs.Add("token: contains a line break or another character that is not allowed in an HTTP header")
+		errs.Add("token: the value contains a line break or another character that is not allowed in an HTTP header")
 	}
 	// A secret that is still encrypted cannot be parsed.
 	if c.Secret != "" && !entry.IsSealed(c.Secret) {
 		var err error
 		if c.signer, err = standardwebhooks.NewWebhook(c.Secret); err != nil {
-			errs.Add("secret: must be whsec_ followed by a key in base64. " +
+			errs.Add("secret: the value must be the prefix whsec_ followed by a key in base64. " +
 				"To create a secret, run `echo whsec_$(openssl rand -base64 32)`")
 		}
 	}
@@ -79,9 +79,9 @@ func ParseURL(errs *options.Errors, setting, text string) *url.URL {
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
 	switch {
 	case !isHTTP || u.Hostname() == "":
-		errs.Add("%s: is required, in the form https://HOST/PATH or http://HOST/PATH", setting)
+		errs.Add("%s: the URL is missing or invalid. Use the form https://HOST/PATH or http://HOST/PATH", setting)
 	case u.User != nil:
-		errs.Add("%s: must not contain a user name or password. "+
+		errs.Add("%s: the URL must not contain a user name or password. "+
 			"Put credentials in their own settings, which are stored encrypted", setting)
 	default:
 		return u

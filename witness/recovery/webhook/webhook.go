@@ -41,8 +41,8 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 		d.confirmURL = ParseURL(errs, "confirm_url", confirmAddress)
 		if d.confirmURL.Scheme != d.url.Scheme || d.confirmURL.Host != d.url.Host {
 			errs.Add(
-				"confirm_url: must have the same scheme, host and port as the setting `url`, " +
-					"because the same token is sent to both URLs",
+				"confirm_url: this URL must have the same scheme, host and port as the setting `url`. " +
+					"The same token is sent to both URLs",
 			)
 		}
 	}

@@ -29,7 +29,7 @@ const secret = "whsec_hushKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw=="
 
 func TestSecretThatNoVerifierAcceptsIsRejected(t *testing.T) {
 	_, err := Open(nil, map[string]string{"url": "https://example.org", "secret": "hush, a random text"})
-	must.Contain(t, fmt.Sprint(err), "secret: must be whsec_")
+	must.Contain(t, fmt.Sprint(err), "secret: the value must be the prefix whsec_")
 	must.Equal(t, strings.Contains(err.Error(), "hush"), false)
 }
 

@@ -249,6 +249,6 @@ func TestMissingAddressIsTheFirstLikelyCause(t *testing.T) {
 	runFixture(t, "address", func(t *testing.T, f *fixture) {
 		f.runWith("address", 5*time.Second)
 		steps := f.w1.Status(f.node.View(), includeAll).Addresses[0].NextSteps
-		must.Contain(t, steps[0].Text, "The host of pg1", "ip address add 10.100.0.10 dev lo", "permanent")
+		must.Contain(t, steps[0].Text, "the host of pg1", "ip address add 10.100.0.10 dev lo", "permanent")
 	})
 }

@@ -264,24 +264,26 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 		steps = append(steps, api.Remedy{Text: fmt.Sprintf(format, args...)})
 	}
 	if failure == api.FailureRefused {
-		add("The database might not be listening on %s. Make it listen on all addresses of its host.", a.Address)
+		add("The database might not be listening on %s. Configure the database to listen on all addresses of its "+
+			"host.", a.Address)
 	}
 	isAnnounced := slices.ContainsFunc(a.Announcements, func(r api.Announcement) bool {
 		return r.State == api.RouteCurrent
 	})
 	switch {
 	case a.Method == cluster.MethodVIP && failure == api.FailureNoResponse:
-		add("The host of %s may not have the address. "+
+		add("The service address may be missing on the host of %s. "+
 			"Check the virtual IP in agent.yaml on that host, and read the log of witness-agent.", a.Member)
 	case a.Method == cluster.MethodVIP:
-		add("Another host may have %s. Run `ip address` on each host of the cluster, "+
+		add("Another host may be using the address %s. Run `ip address` on each host of the cluster, "+
 			"and stop any other program that manages the address.", a.Address)
 	case !isAnnounced:
 		add("No witness reports that it announces the route to the current primary. Restore the BGP sessions.")
 	default:
 		// This cause comes first, because it is the likeliest one after a change of the primary.
 		if failure == api.FailureNoResponse {
-			add("The host of %s may lack the address. Run `ip address add %s dev lo` on every host of the cluster. "+
+			add("The service address may be missing on the host of %s. "+
+				"Run `ip address add %s dev lo` on every host of the cluster. "+
 				"To keep the address after a reboot, also add it to each host's permanent network configuration.",
 				a.Member, a.Address)
 		}

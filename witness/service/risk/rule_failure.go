@@ -166,7 +166,8 @@ func describeStop(c *usedCluster, f *failure) finding {
 		out.needsFullAccess = true
 		out.detail = f.Reason // Most clusters have the same reason.
 		effect = "breaks the witness quorum and stops {services}"
-		out.remedy = "Move a witness, so that most witnesses survive the loss of " + f.lost.Describe() + "."
+		out.remedy = "Move a witness, so that a majority of the witnesses would survive the loss " +
+			"of " + f.lost.Describe() + "."
 		if f.lost.Kind() == service.KindWitness {
 			out.remedy = "Keep at least three healthy witnesses running, each at a different site."
 		}

@@ -179,7 +179,8 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			}
 			f.subject = "not-measured"
 			f.text = "It is unknown how long commits on {clusters} wait for a synchronous standby."
-			f.remedy = "Run a witness at the site of each member, because the witnesses measure the round-trip times."
+			f.remedy = "Run a witness at the site of each member, so that the round-trip times between the sites can " +
+				"be measured."
 			a.addUnknown(f)
 		}
 	}

@@ -47,8 +47,8 @@ func (b *builder) addManualSteps() {
 		b.addText("Use this procedure if a command reports that a request is waiting for approval. " +
 			"Replace REQUEST with the number that the command printed.")
 		b.addDangerousStep("Ask a second user with the approver role to run this command.",
-			"The second user has found the runbook step that created the request, "+
-				"and has independently checked the precondition of that step.",
+			"Before approving, the second user must find the runbook step that created the request, and must "+
+				"independently check the precondition of that step.",
 			newCommand("fence approve", "REQUEST", "--reason", "checked the precondition independently"))
 	}
 }

@@ -84,9 +84,9 @@ func (p *clusterProcedures) addConfirmOffSteps() {
 	}
 	p.addDangerousStep("Tell the witnesses that the host is off, so that the failover can continue. "+
 		"This command does not ask for confirmation."+p.approvalNote(),
-		"You have verified that the host has no power, and that it cannot start again. "+
+		"Continue only if you have verified that the host has no power and cannot start again. "+
 			"If the host is still running, two primaries accept writes (split-brain) and you lose data. "+
-			"Even if it is off, the failover loses the writes that no replica has received.", commands...)
+			"Even if the host is off, the failover loses the writes that no replica has received.", commands...)
 }
 
 // addLossyPromotion adds the procedure that promotes a replica which lacks some writes.
@@ -116,7 +116,8 @@ func (p *clusterProcedures) addLossyPromotion() {
 	} else {
 		text += " The command does not ask for confirmation." + p.approvalNote()
 	}
-	const precondition = "You have verified that the host of the old primary is off, and that it cannot start again. " +
+	const precondition = "Continue only if you have verified that the host of the old primary is off " +
+		"and cannot start again. " +
 		"A host that does not respond may still accept writes, which causes split-brain. " +
 		"The owner of the service must have accepted the permanent loss of all writes that the replica has not " +
 		"received."
@@ -162,10 +163,11 @@ func (p *clusterProcedures) addSwitchover() {
 	p.addText("Use this procedure to move the primary role to another member while the primary is healthy. " +
 		"Writes stop briefly.")
 	if p.traits.SinglePrimary {
-		p.addStep("Note which member is the primary, because a rollback needs that name.", p.showCommand())
+		p.addStep("Write down the name of the current primary. You need that name for a rollback.", p.showCommand())
 	} else {
 		p.addText("The switchover requires witness-agent on every node.")
-		p.addStep("Note on which node Pacemaker runs the resources, because a rollback needs that name.")
+		p.addStep("Write down the name of the node that runs the Pacemaker resources. You need that name for a " +
+			"rollback.")
 	}
 	p.addStep("Switch over. The command shows its steps and asks for confirmation.",
 		p.switchoverCommands("To move the primary to", "planned switchover")...)

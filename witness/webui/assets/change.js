@@ -52,7 +52,7 @@ export function Change({ names: [id] }) {
 
 function renderDifferences({ change, changes, summary }) {
   if (change.restored_from) {
-    return html`<p>The witnesses were restored from ${change.restored_from}. Later changes are lost, and their content is unknown.
+    return html`<p>The witnesses were restored from ${change.restored_from}. Any configuration changes made after that point are lost, and Quorate cannot list them.
       ${' '}Compare <code>witnessctl config show</code> with your configuration files.</p>`
   }
   if (change.status == 'pending') {

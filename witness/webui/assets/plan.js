@@ -47,8 +47,8 @@ export function executionActions(execution, clusters) {
       simpleOperation(
         'Pause',
         'Running steps finish, but no new steps start. ' +
-          'A switchover that has already paused clients at a proxy still continues. To stop it, use Abort. ' +
-          'If the pauses add up to one hour, the plan is aborted automatically.',
+          'A switchover that has already paused clients at a proxy still continues. To stop that switchover, use Abort. ' +
+          'If the plan stays paused for a total of one hour, it is aborted automatically.',
       ),
     ),
     action(

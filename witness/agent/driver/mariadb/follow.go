@@ -142,7 +142,7 @@ func (s *server) startUnlessDiverged(
 	sameOrigin := formatLastGTIDs(holder.Base) == "" && holder.Base[unloggedHistory] == saved.Inherited[unloggedHistory]
 	if formatLastGTIDs(localPosition) == "" && !sameOrigin {
 		return "", s.recordFollowError("This member has no GTID position, and may be missing data. " +
-			"Replication cannot copy any data that " + holder.Member + " stored before it began to record GTIDs" +
+			"Replication cannot copy the older data that " + holder.Member + " stored before it began to record GTIDs" +
 			rebuildAdvice)
 	}
 	mine, theirs := mergePositions(localPosition, saved.Inherited), mergePositions(primary.appliedPosition(),

@@ -35,11 +35,14 @@ func (s *server) checkDisks(st serverState) error {
 		}
 		switch {
 		case fs.Flags&unix.ST_RDONLY != 0:
-			return statusError("The server cannot commit because the file system of " + dir + " is read-only")
+			return statusError("The server cannot commit because the file system that contains " + dir + " is " +
+				"read-only")
 		case fs.Bavail*uint64(fs.Bsize) < minFreeBytes:
-			return statusError("The server cannot commit because the disk of " + dir + " is full. Free some space")
+			return statusError("The server cannot commit because the disk that contains " + dir + " is full. Free " +
+				"some space")
 		case fs.Files > 0 && fs.Ffree == 0:
-			return statusError("The server cannot create files because the disk of " + dir + " has no free inodes")
+			return statusError("The server cannot create files because the disk that contains " + dir + " has no " +
+				"free inodes")
 		}
 	}
 	return nil

@@ -149,7 +149,7 @@ func (s *server) binlogFilter(ctx context.Context, st serverState) string {
 // failed.
 func (s *server) findBinlogGap(ctx context.Context, st serverState, saved savedState) (reason string, err error) {
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		return filter + " kept writes out of its binary log", nil
+		return "the option " + filter + " kept writes out of the binary log", nil
 	}
 	// A gap that was recorded earlier is still waiting for its marker.
 	if saved.BinlogGapReason != "" && !saved.MarkerCreated {
@@ -160,7 +160,7 @@ func (s *server) findBinlogGap(ctx context.Context, st serverState, saved savedS
 	}
 	reset, err := s.wasBinlogReset(ctx, st, saved.Anchor)
 	if reset {
-		return "its binary log was reset (RESET MASTER or gtid_binlog_state)", nil
+		return "the binary log was reset (by RESET MASTER or by setting gtid_binlog_state)", nil
 	}
 	return "", err
 }
@@ -175,7 +175,7 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 	}
 	if reason == "" && err != nil {
 		return statusError("The replicas may lack writes, so failover is blocked. " +
-			"The agent cannot check whether the primary's binary log was reset: " + err.Error())
+			"The agent cannot check whether the primary's binary log was reset. Cause: " + err.Error())
 	}
 	if reason == "" {
 		return nil

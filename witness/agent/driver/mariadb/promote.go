@@ -166,7 +166,7 @@ func (s *server) drainRelayLog(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the replica has not applied its whole relay log. "+
 			"It has received GTID %s but applied only %s. "+
-			"The agent stopped waiting for the remaining transactions: %w",
+			"The agent stopped waiting for the remaining transactions (%w)",
 			formatLastGTIDs(st.receivedPosition()), formatLastGTIDs(st.appliedPosition()), err)
 	}
 	return nil

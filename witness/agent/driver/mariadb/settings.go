@@ -50,7 +50,7 @@ var recommendedSettings = []struct {
 }{
 	{"gtid_strict_mode", []string{"ON"}, "Diverged data can go unnoticed"},
 	{"sync_binlog", []string{"1"}, "A power loss can remove commits from the binary log"},
-	{"innodb_flush_log_at_trx_commit", []string{"3", "1"}, "A power loss can lose acknowledged commits"},
+	{"innodb_flush_log_at_trx_commit", []string{"3", "1"}, "Acknowledged commits can be lost in a power failure"},
 }
 
 // parseOptions parses the output of my_print_defaults, and spells the options like global
@@ -114,7 +114,8 @@ func unsafeStartOptions(file row) (problems []string) {
 func disqualifyingSettings(st serverState) (problems []string) {
 	for _, name := range []string{"log_bin", "log_slave_updates"} {
 		if st.vars[name] != "ON" {
-			problems = append(problems, "Other members cannot replicate all data from this server. Enable "+name+
+			problems = append(problems, "Some of this server's data cannot be replicated to other members. "+
+				"Enable "+name+
 				" in its option file and restart the server")
 		}
 	}
@@ -163,7 +164,8 @@ func (c Config) settingWarnings(st serverState, file row) (warnings []string) {
 	}
 	if st.vars["event_scheduler"] == "DISABLED" && c.EventScheduler {
 		warnings = append(warnings,
-			"Scheduled events cannot run on this server. Remove event_scheduler=DISABLED and restart the server")
+			"Scheduled events cannot run on this server. Remove event_scheduler=DISABLED from the option file and "+
+				"restart the server")
 	}
 	doesNotAcknowledge := st.isIOThreadRunning() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
 	if c.Synchronous && doesNotAcknowledge {

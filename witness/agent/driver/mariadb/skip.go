@@ -75,7 +75,8 @@ func checkNotAppliedUnderFilter(st serverState, saved savedState) error {
 	if saved.Filter == "" || saved.FilteredAt.Covers(st.appliedPosition()) {
 		return nil
 	}
-	return statusError("The replica may lack changes because it replicated while " + saved.Filter + " was set")
+	return statusError("The replica may lack changes because it replicated while the option " + saved.Filter + " was " +
+		"set")
 }
 
 // trackSkips records in the state file that a replica has a filter or has skipped changes, so that

@@ -140,7 +140,7 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 		out.WritesBlocked = errorText(s.checkGlobalLock(st))
 		if filter := st.replicationFilter(); filter != "" {
 			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. "+
-				"It has a replication filter or skip setting. Remove "+filter)
+				"It is configured to filter or skip replicated changes. Remove the setting "+filter)
 		}
 	} else {
 		describeReplication(st, saved, &out)
@@ -172,7 +172,7 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 const (
 	rebuildAdvice = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
 	catchUpAdvice = ". Wait until the replica has caught up with the primary, " +
-		"or accept the data loss with STOP SLAVE; RESET SLAVE ALL"
+		"or accept the data loss by running STOP SLAVE; RESET SLAVE ALL"
 )
 
 // statusError is a problem that a check has found. Its text consists of full sentences, and is
@@ -253,8 +253,8 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 		return statusError("Replication was stopped before all changes were applied. " +
 			"MariaDB discards the unapplied changes in the relay log when replication starts again" + catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
-		return statusError("The replica has not caught up since it was started. It may lack commits that it " +
-			"acknowledged to the primary before it was restarted" + catchUpAdvice)
+		return statusError("The replica has not caught up since it was started. It may lack commits that it had " +
+			"acknowledged before the restart" + catchUpAdvice)
 	}
 	checked := saved.Epoch != 0 && !restarted
 	if checked && caughtUp && st.isIOThreadRunning() {

@@ -158,8 +158,8 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
 			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. This node needs the "+
-				"lease before it can fence a failed node with %s. But Pacemaker does not start the resource that "+
-				"acquires the lease until the failed node is fenced. Set `pacemaker.ticket` in agent.yaml on every "+
+				"lease before it can fence a failed node with %s. However, Pacemaker waits for that fencing before "+
+				"it starts the resource that acquires the lease. Set `pacemaker.ticket` in agent.yaml on every "+
 				"node, so that the agent acquires the lease without waiting for Pacemaker",
 				resource.ID)
 		}

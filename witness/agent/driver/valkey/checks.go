@@ -21,7 +21,7 @@ var requiredCommands = []struct {
 	{command{"REPLICAOF", "127.0.0.1", "quorate-probe"}, true, "the agent cannot promote or demote the server"},
 	{command{"CLIENT", "KILL", "ADDR", "0.0.0.0:0"}, true, "the agent cannot disconnect clients after a demotion"},
 	{listSource, false, "the agent cannot verify the addresses that replicas announce"},
-	{getMark, false, "the server's replication position is unknown after a restart"},
+	{getMark, false, "the agent cannot determine the server's replication position after a restart"},
 	{
 		command{"BGSAVE", "quorate-probe"},
 		false,
@@ -84,7 +84,7 @@ func (s *server) probeCommands(ctx context.Context, version string) (commandChec
 			continue
 		}
 		renamed[name] = isUnknownCommand(replies[i])
-		problem := fmt.Sprintf("%s: %v", required.impact, explainReply(required.probe, replies[i]))
+		problem := fmt.Sprintf("%s, because %v", required.impact, explainReply(required.probe, replies[i]))
 		if required.essential {
 			check.essential = append(check.essential, problem)
 		} else {
@@ -119,7 +119,8 @@ func checkPersistence(st serverState, findings *report) {
 		addProblem("the server could not save its last snapshot. " +
 			"Check the free space and the server's log, then run BGSAVE")
 	case (takesSnapshots || st.hasAOF()) && isDiskFull(st.settings["dir"]):
-		addProblem("the server cannot save its data, because the file system of %s is full", st.settings["dir"])
+		addProblem("the server cannot save its data, because the file system that contains %s is "+
+			"full", st.settings["dir"])
 	case st.hasAOF() && st.info["aof_last_bgrewrite_status"] == "err":
 		findings.addWarning("the server could not rewrite its append-only file. " +
 			"Check the free space and the server's log")
@@ -154,7 +155,8 @@ func (s *server) checkSettings(st serverState, findings *report) {
 	}
 	if !s.Synchronous && st.settings.number("min-replicas-to-write") > 0 {
 		findings.addWarning("min-replicas-to-write is set, so a new primary rejects writes until a replica connects. " +
-			"Set it to 0, or set `synchronous: true` in agent.yaml so that the agent manages the setting")
+			"Set min-replicas-to-write to 0, or set `synchronous: true` in agent.yaml so that the agent manages the " +
+			"setting")
 	}
 	if s.Synchronous && st.settings.number("min-replicas-max-lag") > maxReplicaSilence {
 		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. "+

@@ -313,7 +313,7 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:
 		return api.PossibleLossPrefix + split +
-			". It is unknown whether such writes existed, because the server has restarted"
+			". The server has restarted, so the agent cannot tell whether there were any such writes"
 	}
 	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the server has restarted",
 		split, own[common.history]-common.offset)

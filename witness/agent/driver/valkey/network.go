@@ -113,7 +113,7 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	_, err := chain[0].Verify(options)
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
 		// The original detail contains the current time, and would change with every check.
-		invalid.Detail = "check its validity period and usage"
+		invalid.Detail = "check the certificate's validity period and key usage"
 		return invalid
 	}
 	return err
@@ -219,7 +219,8 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 			}
 			listenPort := cmp.Or(st.plainPort(), st.tlsPort())
 			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s: %v. Check the firewall and "+
-				"the settings bind (%s) and port (%d)", to, err, st.settings["bind"], listenPort))
+				"the server's settings `bind` (currently %s) and `port` (currently "+
+				"%d)", to, err, st.settings["bind"], listenPort))
 		}
 	}
 	if len(closed) == len(self.Addresses) {

@@ -51,7 +51,7 @@ func waitUntil(ctx context.Context, text string, done func() (bool, error)) erro
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s. The agent stopped waiting: %w", text, ctx.Err())
+			return fmt.Errorf("%s. The agent stopped waiting (%w)", text, ctx.Err())
 		case <-time.After(pollInterval):
 		}
 	}

@@ -308,7 +308,7 @@ func checkSupported(info fields) error {
 		return errors.New("this server is KeyDB, which is not supported. " + supported)
 	case mode == "sentinel":
 		return errors.New("the socket belongs to a Sentinel. " +
-			"Set `socket` in agent.yaml to the unixsocket of the data server")
+			"Set `socket` in agent.yaml to the `unixsocket` path of the Redis or Valkey server that stores the data")
 	case mode == "cluster":
 		return errors.New("cluster mode (cluster-enabled yes) is not supported, because it has its own failover")
 	case r.major < 7:

@@ -58,7 +58,7 @@ func (c *Config) validate() error {
 	var errs []error
 	if c.Address == "" && !filepath.IsAbs(c.Socket) {
 		errs = append(errs, fmt.Errorf("socket: %q is not an absolute path. "+
-			"Use the server's unixsocket, such as /run/valkey/valkey-server.sock", c.Socket))
+			"Use the value of the server's `unixsocket` setting, such as /run/valkey/valkey-server.sock", c.Socket))
 	}
 	if len(c.StartCommand) == 0 {
 		errs = append(errs, errors.New("start: the setting is missing. "+
@@ -70,8 +70,8 @@ func (c *Config) validate() error {
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {
-			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. The agent cannot use a command that "+
-				"is disabled with an empty name. Specify the command's new name, or remove the command from "+
+			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. An empty name disables a command, "+
+				"so the agent cannot use it. Specify the command's new name, or remove the command from "+
 				"`rename_commands`", name))
 		}
 	}

@@ -156,7 +156,7 @@ func receiveReply[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	case wire.ServerError:
 		return none, &RefusedError{Code: m.Code, During: request}
 	}
-	return none, fmt.Errorf("the handshake got an unexpected reply (%v in response to %v). "+
+	return none, fmt.Errorf("the proxy received an unexpected reply during the handshake (%v in response to %v). "+
 		"Check that the address is the quorum device port of a witness", m.Type(), request)
 }
 

@@ -154,8 +154,8 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
 		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). The proxy cannot switch to another "+
-			"witness, so this node gives up the quorum device's vote. Keeping the vote would be unsafe, because the "+
-			"disconnected witness does not reserve the vote and may already have given it to another "+
+			"witness, so this node gives up the quorum device's vote. The disconnected witness does not reserve the "+
+			"vote while the proxy reconnects, and may already have given it to another "+
 			"partition", c.witnessName(l.witness), reason))
 		return
 	}
@@ -258,7 +258,8 @@ func (c *Core) handleSessionMessage(l *link, m wire.Message) {
 		seq, _ := m.Seq()
 		// A reply that matches no request has no send time, so it cannot confirm the session.
 		if len(l.pendingEchoes) == 0 || l.pendingEchoes[0].seq != seq {
-			c.handleLinkFailure(l, fmt.Sprintf("the witness replied to heartbeat (echo request) %d out of order", seq))
+			c.handleLinkFailure(l, fmt.Sprintf("the witness replied out of order to a heartbeat (echo request "+
+				"%d)", seq))
 			return
 		}
 		sentAt := l.pendingEchoes[0].sentAt
@@ -309,7 +310,8 @@ func (c *Core) handleReply(
 	switch {
 	case !known || request != nil && request.kind != kind:
 		c.handleLinkFailure(l, fmt.Sprintf(
-			"protocol error: the witness replied to the request %v %d, which the proxy did not send", kind, seq,
+			"protocol error: the witness replied to a request (%v, sequence number %d) which the proxy did not "+
+				"send", kind, seq,
 		))
 	case request != nil && c.removePendingRequest(*request):
 		c.sendLocal(buildReply(*request))

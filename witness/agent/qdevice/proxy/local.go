@@ -78,7 +78,7 @@ func (c *Core) handleLocalMessage(m wire.Message) {
 		return
 	case wire.StartTLS:
 		c.endSession("corosync-qdevice requested TLS. " +
-			"Set tls: off in corosync.conf, because the proxy handles TLS to the witnesses")
+			"Set `tls: off` in corosync.conf, because the proxy handles TLS to the witnesses")
 		return
 	case wire.Init:
 		c.handleInit(m)

@@ -43,7 +43,7 @@ func (p *Proxy) Open() error {
 	}
 	for _, w := range p.Witnesses {
 		if _, _, err := net.SplitHostPort(w); err != nil {
-			problems = append(problems, fmt.Errorf("--witness %q must have the form host:port: %w", w, err))
+			problems = append(problems, fmt.Errorf("--witness %q must have the form host:port (%w)", w, err))
 		}
 	}
 	if p.Cluster == "" {

@@ -66,7 +66,7 @@ func (c *Config) ValidationErrors() (errs []string) {
 	}
 	errs = append(errs, c.validateFiles()...)
 	if len(c.listSources()) == 0 {
-		errs = append(errs, "drift: must have at least one of the keys "+
+		errs = append(errs, "drift: this section must have at least one of the keys "+
 			"`postgresql`, `mariadb`, `redis`, `corosync`, `nftables` and `files`")
 	}
 	return errs
@@ -75,7 +75,8 @@ func (c *Config) ValidationErrors() (errs []string) {
 // validateFiles fills in the names of the files, and returns one message for each invalid setting.
 func (c *Config) validateFiles() (errs []string) {
 	if len(c.Files) > maxFiles {
-		errs = append(errs, fmt.Sprintf("drift.files: has %d entries, but the limit is %d", len(c.Files), maxFiles))
+		errs = append(errs, fmt.Sprintf("drift.files: the list has %d entries, but the limit is "+
+			"%d", len(c.Files), maxFiles))
 	}
 	seen := map[string]bool{}
 	for i := range c.Files {

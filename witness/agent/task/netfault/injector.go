@@ -132,8 +132,8 @@ func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) 
 		return "", errors.New("this host is still isolated. The simulated fault was removed, but neither the " +
 			"witnesses nor the other members respond. Check the network and the firewall of this host")
 	}
-	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can reach %d of %d addresses of "+
-		"the witnesses and the other members",
+	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can reach the witnesses and the "+
+		"other members at %d of %d addresses",
 		i.Host, responding, len(f.targets))
 	if queue != nil {
 		text += ". The agent delayed " + textutil.FormatCount(queue.released.Load(), "packet")

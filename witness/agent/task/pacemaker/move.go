@@ -34,7 +34,8 @@ var resourceID = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9._-]*$`)
 // ValidationErrors returns one message for each invalid setting.
 func (c *Config) ValidationErrors() (errs []string) {
 	if len(c.Resources) == 0 {
-		errs = append(errs, "pacemaker.resources: must list the primitives, groups or promotable clones to move")
+		errs = append(errs, "pacemaker.resources: this setting must list the primitives, groups or promotable clones "+
+			"to move")
 	}
 	for i, id := range c.Resources {
 		if !resourceID.MatchString(id) {
@@ -108,8 +109,8 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
 		return move, fmt.Errorf("the recovery plan step reached the wrong host. This host is the Pacemaker node %s, "+
-			"but the step must run on the member %s. Correct `host` in agent.yaml, "+
-			"or the member's `node_id` in the Quorate configuration", move.localNode, task.Target.Member)
+			"but the step must run on the member %s. Correct either `host` in agent.yaml or the member's `node_id` "+
+			"in the Quorate configuration", move.localNode, task.Target.Member)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
 		return move, err

@@ -50,14 +50,14 @@ func (c *Config) ValidationErrors() (errs []string) {
 	c.User = cmp.Or(c.User, "postgres")
 	c.Database = cmp.Or(c.Database, "postgres")
 	if !textutil.IsValidName(c.Stanza) {
-		errs = append(errs, "pgbackrest.stanza: must be the name of a stanza")
+		errs = append(errs, "pgbackrest.stanza: the value must be the name of a stanza")
 	}
 	if c.Repo < 1 {
-		errs = append(errs, "pgbackrest.repo: must be a repository number of 1 or higher")
+		errs = append(errs, "pgbackrest.repo: the value must be a repository number of 1 or higher")
 	}
 	for _, p := range [][2]string{{"config", c.ConfigFile}, {"scratch_dir", c.ScratchDir}, {"bin_dir", c.BinDir}} {
 		if p[1] != "" && !plainPath.MatchString(p[1]) {
-			errs = append(errs, "pgbackrest."+p[0]+": must be an absolute path that contains only letters, "+
+			errs = append(errs, "pgbackrest."+p[0]+": the value must be an absolute path that contains only letters, "+
 				"digits and the characters / . _ + -")
 		}
 	}
@@ -111,12 +111,13 @@ func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, e
 		return out, err
 	}
 	if latest.Label == oldLabel {
-		return out, fmt.Errorf("no backup was taken. pgbackrest exited with 0, but the newest backup is still %s. "+
+		return out, fmt.Errorf("no backup was taken. pgBackRest exited with code 0, but the newest backup is still "+
+			"%s. "+
 			"Check the log of pgBackRest, and any wrapper script around it", latest.Label)
 	}
 	if latest.Error {
 		return out, fmt.Errorf("the full backup %s was taken, but the database has corrupt pages. "+
-			"To list the files, run `pgbackrest info --stanza=%s --set=%[1]s`", latest.Label, c.Stanza)
+			"To list the affected files, run `pgbackrest info --stanza=%s --set=%[1]s`", latest.Label, c.Stanza)
 	}
 	took := time.Since(began)
 	out.Text = fmt.Sprintf("took the full backup %s (%s) in %s%s",

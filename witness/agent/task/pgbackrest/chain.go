@@ -80,7 +80,8 @@ func (c *Config) checkWALChain(
 		count := textutil.FormatCount(len(missing), "segment")
 		examples := textutil.JoinFirst(missing, 3)
 		finding.Text = fmt.Sprintf("the WAL archive has a gap. %s after the backup %s %s missing (%s). "+
-			"A restore of that backup would stop at the gap without an error, and lack all later changes",
+			"A restore of that backup would stop at the gap without an error, and the restored database would lack "+
+			"all later changes",
 			count, b.Label, textutil.IsOrAre(len(missing)), examples)
 	}
 	return finding, lastSegment, nil

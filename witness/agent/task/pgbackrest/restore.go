@@ -101,7 +101,7 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	if fresh := slices.DeleteFunc(after.histories, existedBefore); len(fresh) > 0 {
 		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. "+
 			"Production standbys could switch to that timeline. If production failed over or switched over during "+
-			"the test, keep the file. If production did neither, remove the file from %s before a standby "+
+			"the test, keep the file. Otherwise, remove the file from %s before a standby "+
 			"restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{
 			Rule:    "restore.archive",

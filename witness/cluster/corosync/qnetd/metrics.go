@@ -35,7 +35,7 @@ func newMetrics(s *Server) metrics {
 		}),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "quorate_qnetd_commit_duration_seconds",
-			Help: "Time from proposing a batch of client messages to the Raft leader until the result arrives.",
+			Help: "Time between sending a batch of client messages to the Raft leader and receiving the result.",
 			Buckets: prometheus.ExponentialBuckets(0.001,
 				2, 13), // This covers 1 ms to proposeTimeout.
 		}),

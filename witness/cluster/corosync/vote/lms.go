@@ -158,7 +158,7 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 	for _, p := range parts {
 		result.addStep("vote.partitions", true,
 			"the partition with ring ID %s has %d connected nodes and a score of %d. "+
-				"The score counts connected nodes and the results of their qdevice heuristics",
+				"The score is based on the number of connected nodes and on the results of their qdevice heuristics",
 			p.ring, p.connected, p.score)
 	}
 	count := len(parts)
@@ -174,8 +174,8 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 	}
 	best := highestBy(parts, func(p partition) int { return p.score })
 	if len(best) == 1 {
-		result.addStep("vote.score", true, "the partition with ring ID %s wins, because it has the best score from "+
-			"connected nodes and qdevice heuristics", best[0].ring)
+		result.addStep("vote.score", true, "the partition with ring ID %s wins, because it has the best score. "+
+			"The score is based on connected nodes and qdevice heuristics", best[0].ring)
 		return best[0].ring, count
 	}
 	// As upstream does, this compares all partitions, and not only those with the best score.

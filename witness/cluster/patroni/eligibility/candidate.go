@@ -92,7 +92,7 @@ func (c *Cluster) CheckNotDiverged(m *Member) error {
 	}
 	for _, f := range c.Forks {
 		if f.Timeline == m.Timeline && m.Position > f.End {
-			return fmt.Errorf("%w, with %d bytes of WAL past the end of timeline %d",
+			return fmt.Errorf("%w from the primary, with %d bytes of WAL past the end of timeline %d",
 				errDiverged, m.Position-f.End, m.Timeline)
 		}
 	}
@@ -151,13 +151,13 @@ func (c *Cluster) checkSynchronous(m *Member) error {
 // check_timeline is set and the member is on an older timeline.
 func (c *Cluster) checkLagAndTimeline(m *Member) error {
 	if lag := c.Optime - m.Position; lag > c.Settings.MaxLag {
-		return fmt.Errorf("it is %d bytes behind, and maximum_lag_on_failover is %d", lag, c.Settings.MaxLag)
+		return fmt.Errorf("it is %d bytes behind, but maximum_lag_on_failover is %d", lag, c.Settings.MaxLag)
 	}
 	current := c.currentTimeline()
 	checksTimeline := c.Settings.CheckTimeline && !c.Settings.Standby
 	isOnOldTimeline := m.Timeline > 0 && m.Timeline < current
 	if checksTimeline && isOnOldTimeline {
-		return fmt.Errorf("it is still on timeline %d, and check_timeline requires timeline %d", m.Timeline, current)
+		return fmt.Errorf("it is still on timeline %d, but check_timeline requires timeline %d", m.Timeline, current)
 	}
 	return nil
 }

@@ -26,7 +26,8 @@ func (t Tags) WatchdogMargin() (int64, error) {
 	}
 	// Patroni accepts both spellings (watchdog/base.py, parse_mode).
 	if mode := strings.ToLower(looseValue{section["mode"]}.asText()); mode != "required" && mode != "require" {
-		return 0, errors.New("watchdog.mode is not set to required, so Patroni can become primary without a watchdog")
+		return 0, errors.New("`watchdog.mode` is not set to `required`, so Patroni can become primary " +
+			"without a watchdog")
 	}
 	value, set := section["safety_margin"]
 	if !set {
