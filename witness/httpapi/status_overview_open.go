@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -104,7 +105,7 @@ func viewRequestApproval(
 	s := v.State
 	who := callerOf(ctx).identity
 	text := fmt.Sprintf("%s of %s is waiting for approval from a second user%s",
-		r.Kind, r.Host+r.Cluster, requestReason(r.Reason))
+		message.ActionName(string(r.Kind)), r.Host+r.Cluster, requestReason(r.Reason))
 	out := api.PendingApproval{
 		Request:     id,
 		Text:        escape.Line(text),
