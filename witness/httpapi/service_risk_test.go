@@ -29,7 +29,7 @@ services:
 	must.Contain(t, d.expectStatus(http.StatusOK, "GET", "/v1/risks", "", "Who", "viewer"), both, "host:o1")
 	for who, query := range map[string]string{"bot": "", "viewer": "?service=shop"} {
 		body := d.expectStatus(http.StatusOK, "GET", "/v1/risks"+query, "", "Who", who)
-		must.Contain(t, body, "it stops shop for")
+		must.Contain(t, body, "shop will be down for")
 		must.Equal(t, strings.Contains(body, "payroll") || strings.Contains(body, "o1"), false, body)
 	}
 	d.expectStatus(http.StatusNotFound, "GET", "/v1/risks?service=payroll", "", "Who", "bot")

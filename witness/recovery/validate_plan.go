@@ -115,7 +115,7 @@ func (c checker) checkStep(path string, plan *PlanSpec, step *StepSpec) {
 			step.ID, maxTimeout)
 	}
 	if len(step.Message) > textutil.MaxNoteBytes {
-		c.Add(path+".message", "the message must be at most %d characters long", textutil.MaxNoteBytes)
+		c.Add(path+".message", "the message must be at most %d bytes long", textutil.MaxNoteBytes)
 	}
 	spec := c.config.Cluster(step.Cluster)
 	if step.Cluster != "" && !slices.Contains(plan.Clusters, step.Cluster) {

@@ -266,7 +266,7 @@ func TestAmbiguousUUIDIsRefused(t *testing.T) {
 func TestMissingPrivilegeIsPermanent(t *testing.T) {
 	for procedure, want := range map[fakelibvirt.Procedure]string{
 		fakelibvirt.Destroy:           "org.libvirt.api.domain.stop for the VM db1",
-		fakelibvirt.ManagedSaveRemove: "`hibernate` (org.libvirt.api.domain.*) for the VM db1",
+		fakelibvirt.ManagedSaveRemove: "org.libvirt.api.domain.hibernate for the VM db1",
 		fakelibvirt.GetState:          "domain.read",
 	} {
 		runWithFixture(t, func(t *testing.T, f *fixture) {
