@@ -199,7 +199,8 @@ func (z *zoneIndex) addSet(rs *RRset) error {
 	}
 	n := z.ensureNode(name)
 	if n.findSet(rs.Type) != nil {
-		return fmt.Errorf("zone %s: %s %s appears twice in the DNS data. Only the first definition is served",
+		return fmt.Errorf("zone %s: the record set %s %s appears twice in the DNS data. Only the first definition is "+
+			"served",
 			z.apex, name, typeName(rs.Type))
 	}
 	s := &recordSet{typ: rs.Type, answerRules: &answerRules{setPolicy: setPolicy{

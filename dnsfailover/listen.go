@@ -153,8 +153,8 @@ func listenHint(err error) string {
 	case errors.Is(err, syscall.EACCES):
 		return ". Ports below 1024 require the capability CAP_NET_BIND_SERVICE"
 	case errors.Is(err, syscall.EADDRINUSE):
-		return ". The address is used by another program. " +
-			"Find it with `ss -lnup` and stop it, or choose another address"
+		return ". The address is used by another program. Find that program with `ss -lnup` and stop it, or choose " +
+			"another address"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return ". No network interface has this address. Correct the address, or wait until the network is up"
 	}

@@ -166,8 +166,8 @@ func (n *notifier) sendNotify(ctx context.Context, state *notifyState) {
 		n.countOutcome("acknowledged")
 		state.answered = true
 		state.refused = false
-		state.reason = "the secondary acknowledged NOTIFY but did not transfer the zone. " +
-			"Check that it can reach a witness over TCP"
+		state.reason = "the secondary acknowledged NOTIFY but did not transfer the zone. Check that the secondary " +
+			"can reach a witness over TCP"
 		// The error is ignored here, because a secondary that does not know the key cannot sign its
 		// refusal.
 	case reply != nil && reply.Rcode != dns.RcodeSuccess:

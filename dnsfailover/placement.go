@@ -41,8 +41,8 @@ func (t typesByName) checkPlacement(apex string, rs *RRset) error {
 	isDelegated := rs.Name != apex && t.hasType(rs.Name, dns.TypeNS)
 	isAllowedAtDelegation := address || rs.Type == dns.TypeNS || rs.Type == dns.TypeDS
 	if isDelegated && !isAllowedAtDelegation {
-		errs = append(errs, errors.New("the name is delegated to other name servers. "+
-			"Only NS, DS and glue (A, AAAA) records are allowed here"))
+		errs = append(errs, errors.New("the name is delegated to other name servers. Only NS, DS and glue (A, AAAA) "+
+			"records are allowed at a delegated name"))
 	}
 	for name := rs.Name; name != apex && isWithin(name, apex); {
 		name = parentName(name)

@@ -92,7 +92,7 @@ func (ix *index) traceQuery(name, typ string, age time.Duration, client netip.Ad
 		t.ExtendedError = fmt.Sprintf("%d (%s) %s", a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
 	}
 	if a.dropOverUDP {
-		t.ExtendedError += " (no response is sent over UDP)"
+		t.ExtendedError += " (over UDP, this query gets no response)"
 	}
 	t.Steps = append(t.Steps, ix.traceName(q.Name, qtype))
 	for _, rr := range a.answer {

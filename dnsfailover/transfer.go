@@ -54,8 +54,8 @@ func (t *TransferConfig) buildKeyring() (keyring, error) {
 		}
 	}
 	if len(t.Notify) > 0 && !t.isEnabled() {
-		errs = append(errs, errors.New("secondary DNS servers are notified of changes, but none is allowed to "+
-			"transfer the zones. Set `dns.transfer.keys` or `dns.transfer.allow`"))
+		errs = append(errs, errors.New("secondary DNS servers are configured to receive NOTIFY, but none is allowed "+
+			"to transfer the zones. Set `dns.transfer.keys` or `dns.transfer.allow`"))
 	}
 	return ring, errors.Join(errs...)
 }

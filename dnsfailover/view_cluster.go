@@ -195,9 +195,9 @@ func (z *Zone) dropReservedServerAddrs() error {
 	for i := range z.NS {
 		if c := z.enclosingCluster(z.NS[i].Name); c != nil {
 			z.NS[i].Addrs = nil
-			errs = append(errs, fmt.Errorf("name server %s gets no address record. "+
-				"The names below %s are reserved for the DNS records of a database cluster. "+
-				"Rename the name server", z.NS[i].Name, c.domainName()))
+			errs = append(errs, fmt.Errorf("name server %s gets no address record. The names below %s are reserved "+
+				"for the DNS records of a database cluster. Give the name server a name outside that "+
+				"domain", z.NS[i].Name, c.domainName()))
 		}
 	}
 	return errors.Join(errs...)

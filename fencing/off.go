@@ -207,8 +207,9 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 			kind = EvidenceFeedsOff
 		default:
 			op.failureReasons = append(op.failureReasons,
-				fmt.Sprintf("Device %s (fencing level %d) reports off, which does not count as fencing. "+
-					"The device's driver did not report whether the host itself or only a power outlet is off",
+				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing. Quorate "+
+					"must know whether the reading refers to the host itself or to a power outlet, and the device's "+
+					"driver did not specify which",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}
@@ -274,7 +275,7 @@ func (op *operation) buildResult(outcome Outcome, kind EvidenceKind, level int, 
 // describeFailures returns the reasons why the devices confirmed nothing, as text for the operator.
 func (op *operation) describeFailures() string {
 	if len(op.failureReasons) == 0 {
-		return "The operation ended before any device was tried"
+		return "The operation ended before Quorate tried any fence device"
 	}
 	return strings.Join(op.failureReasons, ". ")
 }

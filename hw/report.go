@@ -120,9 +120,8 @@ func (r *Report) findProblems(watchdogRequired bool, known ...HardwareProblem) [
 		out = append(out, HardwareProblem{
 			Text: fmt.Sprintf("the appliance rebooted because the witness was unhealthy (reboots in a row: %d). "+
 				"The appliance waits longer before each further reboot", r.Restarts),
-			NextStep: "check the earlier console output on the syslog server, if `syslog` is set. " +
-				"If the reboots continue, install another version " +
-				"or replace the machine",
+			NextStep: "if the setting `syslog` is configured, check the syslog server for the console output from " +
+				"before the reboot. If the reboots continue, install another Quorate version or replace the machine",
 		})
 	}
 	if r.Disk != nil {
@@ -157,8 +156,8 @@ func findDiskProblems(disk *Disk) []HardwareProblem {
 		out = append(out, HardwareProblem{
 			Severe: true,
 			Text:   "the data directory is read-only, so the witness cannot vote and serves only reads",
-			NextStep: "check the kernel log for disk errors. " +
-				"If the disk has failed, replace the disk and add the witness again:",
+			NextStep: "check the kernel log for disk errors. If the disk has failed, replace the disk and add this " +
+				"witness to the witness cluster again:",
 			Command: "dmesg --level=err,warn",
 		})
 	}

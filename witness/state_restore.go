@@ -99,9 +99,9 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	last := time.UnixMilli(max(backupWall, s.Wall))
 	if now.Before(last.Add(-time.Minute)) { // Allow for a small difference between clocks.
 		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
-			"The backup contains a later time (%s). "+
+			"The clock must not be behind the latest time in the backup (%s). "+
 			"Counters such as DNS serials are derived from the time and must not go backward. "+
-			"Set the clock, or pass the time with --clock", format(now), format(last))
+			"Correct the system clock, or pass the current time with --clock", format(now), format(last))
 	}
 	// The index grows by SerialsPerSecond for each second of wall time. No witness cluster commits
 	// entries that fast, so the result is above every index that an earlier cluster has reached.
@@ -113,7 +113,7 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
 	return 0, fmt.Errorf("cannot restore at the current time (%s). "+
 		"During an earlier restore, the clock was set to a future time. "+
-		"Counters such as DNS serials are derived from the time and would go backward. "+
+		"Counters such as DNS serials were derived from that future time, and would now go backward. "+
 		"Pass a time of %s or later with --clock, even if that time is in the future",
 		format(now), format(reached.Add(time.Second)))
 }

@@ -187,18 +187,19 @@ func Unmarshal(raw []byte) (*State, error) {
 	}
 	if snap.Format != snapshotFormat {
 		return nil, fmt.Errorf("cannot read the witness's saved state. "+
-			"It has format %d, and this version supports format %d. "+
-			"Use the version of Quorate that wrote it",
+			"The state has format %d, but this version of Quorate supports only format %d. "+
+			"Use the version of Quorate that wrote the state",
 			snap.Format, snapshotFormat)
 	}
 	if snap.Level > entry.MaxFeatureLevel {
 		return nil, fmt.Errorf("cannot read the witness's saved state, because a newer version wrote it. "+
-			"It uses feature level %d, and this version supports only level %d. Start the newer version of Quorate",
+			"The state uses feature level %d, but this version supports only level %d. "+
+			"Start the newer version of Quorate",
 			snap.Level, entry.MaxFeatureLevel)
 	}
 	if snap.Config == nil || snap.KV == nil {
 		return nil, fmt.Errorf("cannot read the witness's saved state, because it is incomplete. " +
-			"It must contain a configuration and a key-value store")
+			"The configuration or the key-value store is missing from it")
 	}
 	s := &State{digest: snap.Digest, changes: snap.configChanges, Log: entry.Log{
 		Index:         snap.Index,

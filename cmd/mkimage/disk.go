@@ -33,7 +33,8 @@ func runDiskCommand(args []string) error {
 	f := flag.NewFlagSet("mkimage disk", flag.ExitOnError)
 	appliance := &image.Appliance{Created: image.BuildTime()}
 	f.StringVar(&appliance.Arch, "arch", "amd64", "architecture: amd64 or arm64")
-	f.StringVar(&appliance.Version, "version", "dev", "version of the image; the boot loader starts the newest version")
+	f.StringVar(&appliance.Version, "version", "dev", "version of the image (if several versions are installed, "+
+		"the boot loader starts the newest)")
 	f.StringVar(&appliance.DebianDir, "debian", "", "directory created by image/debian.sh (default out/debian-ARCH)")
 	f.StringVar(&appliance.KernelArgs, "kernel-args", "", "additional arguments for the kernel command line")
 	f.IntVar(&appliance.CompressionLevel, "compression-level", maxZstdLevel, "zstd compression level, 1 to 22")
@@ -41,7 +42,7 @@ func runDiskCommand(args []string) error {
 	out := f.String("out", "", "output file (default out/quorate-ARCH.img)")
 	key := f.String("key", "",
 		"private key file for signing updates. The appliance accepts only updates signed with this key. "+
-			"Without a key, it cannot be updated over the network")
+			"Without this flag, the appliance cannot be updated over the network")
 	secureBootDir := f.String("secure-boot", "",
 		"directory with the Secure Boot keys that 'mkimage keys' created. "+
 			"These keys sign the image and are enrolled in the firmware")

@@ -26,7 +26,8 @@ func runKeysCommand(args []string) error {
 	owner := f.String("owner", "Quorate", "owner name that the firmware shows for the keys")
 	var trust []*x509.Certificate
 	f.Func("trust", "additional certificate file (PEM or DER) to trust; can be repeated. "+
-		"Expansion cards with their own firmware need Microsoft's certificate", func(file string) error {
+		"Add Microsoft's certificate if the machine has expansion cards with their own "+
+		"firmware", func(file string) error {
 		raw, err := os.ReadFile(file)
 		if err != nil {
 			return err
@@ -41,6 +42,6 @@ func runKeysCommand(args []string) error {
 		return err
 	}
 	fmt.Printf("Created the Secure Boot keys in %s. "+
-		"Store PK.key and KEK.key offline, and keep db.key to sign new versions.\n", *dir)
+		"Store PK.key and KEK.key offline. You need db.key to sign each new version of the image.\n", *dir)
 	return nil
 }

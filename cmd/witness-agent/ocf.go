@@ -47,7 +47,8 @@ Exit codes, as defined by OCF:
 				s, _, err := agent.ReadLeaseState(dir, name)
 				if errors.Is(err, os.ErrNotExist) {
 					return fmt.Errorf("witness-agent has no state file for the lease %s. "+
-						"Check that the agent is running with that lease, and that its `state_dir` is %s", name, dir)
+						"Check that the agent is running with that lease, "+
+						"and that the agent's `state_dir` is %s", name, dir)
 				} else if err == nil && !s.HoldsLease {
 					return fmt.Errorf("this node does not hold the lease %s", name)
 				}

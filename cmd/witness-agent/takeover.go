@@ -64,7 +64,6 @@ Exit codes:
 	}
 	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
 	c.Flags().StringSliceVar(&ignore, "ignore", nil,
-		"resources to exclude from the check because they do not have to fail over, such as those pinned to the "+
-			"other node")
+		"resources to skip because they do not need to fail over, such as resources that are pinned to the other node")
 	return c
 }

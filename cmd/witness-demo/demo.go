@@ -116,7 +116,8 @@ func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 		return d.keepRunning(ctx)
 	}
 	if d.opts.BrowserWait > 0 {
-		d.printLine("Open the web UI to watch the failover. If you do not, the failover starts anyway in "+
+		d.printLine("Open the web UI to watch the failover. The failover starts when you open the UI, "+
+			"or at the latest in "+
 			"%s.", d.opts.BrowserWait)
 		_ = d.waitUntil(ctx, d.opts.BrowserWait, "the web UI is opened", d.checkUIOpened) // Opening it is optional.
 	}

@@ -159,8 +159,8 @@ func (p *route53) GetRecords(ctx context.Context, zone string, names ...string) 
 				continue
 			}
 			if set.SetIdentifier != nil || set.AliasTarget != nil {
-				return nil, p.errorf("cannot replace %s %s because it has a routing policy or is an alias. "+
-					"Delete the record in Route 53",
+				return nil, p.errorf("cannot replace %s %s because it has a routing policy or is an alias. Delete "+
+					"the record in Route 53 so that Quorate can create its own",
 					*set.Name, set.Type)
 			}
 			for _, r := range set.ResourceRecords {

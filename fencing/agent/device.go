@@ -301,8 +301,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if reading.State == fencing.PowerUnknown {
 		ready.Errors = append(ready.Errors,
-			"the power state is unknown, because the fence agent's exit code and printed status do not agree on a "+
-				"state. It returned: "+reading.Raw)
+			"the power state is unknown. The fence agent's exit code and output must both indicate on, or both "+
+				"indicate off. The fence agent returned: "+reading.Raw)
 	}
 	// The profile rates the risk that this agent reports a power-off that did not happen. A medium
 	// risk can be avoided with the right settings. The other ratings are low, high and unassessed.

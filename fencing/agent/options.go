@@ -32,7 +32,7 @@ var reservedOptions = map[string]string{
 	"plug":          "Use the setting `plug` instead",
 	"port":          "Use the setting `plug` instead",
 	"port_as_ip":    "Use the setting `option.ip` instead",
-	"delay":         "Fencing must not be delayed after the witnesses have decided to fence",
+	"delay":         "The option would delay a power-off that the witnesses have already decided on",
 	"debug":         "The debug file would contain the password",
 	"debug_file":    "The debug file would contain the password",
 	"boto3_debug":   "The debug file would contain the password",

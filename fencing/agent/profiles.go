@@ -125,8 +125,8 @@ var knownAgents = map[string]agentProfile{
 	"fence_aliyun":         cloudProfile,
 	"fence_virsh": {
 		evidence: fencing.EvidenceObservedOff, risk: riskHigh,
-		riskReason: "This agent reports off for every response that it does not recognize, and for a guest that " +
-			"has migrated to another host. Use the libvirt driver instead",
+		riskReason: "This agent reports a guest as off if the guest has migrated to another host, or if the agent " +
+			"does not recognize the response. Use the libvirt driver instead",
 	},
 	"fence_dummy": {
 		evidence: fencing.EvidenceObservedOff, risk: riskHigh,

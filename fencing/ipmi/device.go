@@ -123,9 +123,8 @@ func (d *Device) connectAndVerifyGUID(ctx context.Context) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: the fence device is configured for the wrong machine. "+
-		"The BMC at %s has GUID %s, but %s is configured. "+
-		"No command was sent",
+	return fmt.Errorf("%w: the fence device is configured for the wrong machine. The BMC at %s has GUID %s, but the "+
+		"setting `guid` is %s. No command was sent",
 		fencing.ErrPermanent, d.address, formatGUID(d.session.guid[:]), formatGUID(d.guid))
 }
 
@@ -177,8 +176,8 @@ func (d *Device) sendChassisControl(ctx context.Context, command chassis.Chassis
 	code, refused := completionCodeOf(err)
 	// The BMC answered with an error code, but only after the request had been resent.
 	if refused && sendCount > 1 {
-		return fmt.Errorf("the BMC may have executed the %s command. "+
-			"The first attempt got no response, and the second was rejected: %w",
+		return fmt.Errorf("the BMC may have executed the %s command. The BMC rejected the retry, but the first "+
+			"attempt got no response and may have succeeded: %w",
 			name, err)
 	}
 	// This code means "not supported in present state" (IPMI 2.0, table 5-2). BMCs return it for a

@@ -33,9 +33,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	ready.Reading.Identity += d.describeOutletLabels(ctx)
 	if d.hasOutletZero(ctx) {
-		ready.AddWarning("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0. "+
-			"If the printed labels start at 1, subtract 1 from the printed number and use the result in "+
-			"`outlets`", d.outlets[0].name)
+		ready.AddWarning("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0. If "+
+			"the labels on the PDU start at 1, subtract 1 from each number when you set `outlets` (for example, "+
+			"write 0 for the outlet labeled 1)", d.outlets[0].name)
 	}
 	if d.config.Version != "3" {
 		ready.AddWarning("SNMP version %s sends the write community unencrypted. "+
@@ -43,8 +43,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			d.config.Version, d.config.Address)
 	}
 	if d.config.SysName == "" {
-		ready.AddWarning("the identity of the PDU is not pinned, so Quorate cannot detect a wrong address. " +
-			"Fencing could then switch off outlets of another PDU. Set `sysname` to the PDU's SNMP sysName")
+		ready.AddWarning("the identity of the PDU is not pinned, so Quorate cannot detect a wrong address. If " +
+			"`address` points to another PDU, fencing could switch off that PDU's outlets. Set `sysname` to the " +
+			"PDU's SNMP sysName")
 	}
 	return ready, nil
 }

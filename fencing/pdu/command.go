@@ -81,8 +81,8 @@ func (d *Device) prepareToSwitch(ctx context.Context) error {
 //     The command would then switch that outlet too.
 func (d *Device) checkSafeToWrite(ctx context.Context) error {
 	if i := slices.Index(d.hadValidState, false); i >= 0 && d.model.statusIsCommandOID() {
-		return d.wrapError(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. "+
-			"The PDU reported neither on nor off, so it may not be model %s. Check the setting `model`",
+		return d.wrapError(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. The PDU "+
+			"reported neither on nor off, so the configured model (%s) may be wrong. Check the setting `model`",
 			d.outlets[i].name, d.model.name))
 	}
 	if !d.model.runsMarkedActions {
@@ -99,7 +99,8 @@ func (d *Device) checkSafeToWrite(ctx context.Context) error {
 		}
 		if n, ok := integerValue(values[0]); ok && n >= 1 && n <= maxMarkValue {
 			return d.wrapError(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). "+
-				"Any command from Quorate would also trigger that action. Run or cancel the action on the PDU first",
+				"This PDU runs all pending actions with the next command, so a command from Quorate would also "+
+				"trigger that action. Run or cancel the action on the PDU first",
 				o.row, n))
 		}
 	}

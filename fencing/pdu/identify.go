@@ -34,8 +34,8 @@ func (d *Device) verifyIdentity(ctx context.Context, id gosnmp.SnmpPDU, name str
 		return d.wrongModelError(ctx, objectID)
 	}
 	if d.config.SysName != "" && name != d.config.SysName {
-		return d.wrapError(fmt.Errorf("%w: the address belongs to the wrong PDU. "+
-			"Its sysName is %q, but %q is configured. No command was sent",
+		return d.wrapError(fmt.Errorf("%w: the address belongs to the wrong PDU. Its sysName is %q, but the setting "+
+			"`sysname` is %q. No command was sent",
 			fencing.ErrPermanent, name, d.config.SysName))
 	}
 	variant, err := d.detectVariant(ctx, candidates)

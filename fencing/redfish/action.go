@@ -24,8 +24,8 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. "+
-				"The command cannot be sent to the configured `chassis` either. Cause: %w",
+			"the BMC does not support %s for this system. The fallback, which sends the command to the configured "+
+				"`chassis`, is not possible either. Cause: %w",
 			resetType, chassisErr,
 		)
 	}

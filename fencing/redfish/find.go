@@ -192,8 +192,8 @@ func (d *Device) checkNotAmbiguousVM() error {
 	if err != nil || !strings.EqualFold(host.getTrimmedString("UUID"), d.config.UUID) {
 		return nil
 	}
-	return fmt.Errorf("%w: the system to fence is ambiguous. %s is a virtual machine on %s, and both have uuid %s. "+
-		"Remove `uuid`, and set `system` to the path of the system that Quorate should power off",
+	return fmt.Errorf("%w: the system to fence is ambiguous. The virtual machine %s and its physical host %s both "+
+		"have uuid %s. Remove `uuid`, and set `system` to the path of the system that Quorate should power off",
 		fencing.ErrPermanent, d.systemPath, path, d.config.UUID)
 }
 

@@ -64,8 +64,8 @@ func (d *Device) verifyIdentity(sys system) error {
 	identified := d.identityVerified || d.matchesPins(sys)
 	isOff := powerState(sys.power) == fencing.PowerOff
 	if d.isPinned() && !identified && !isOff {
-		return fmt.Errorf("%w: cannot verify the identity of the machine. "+
-			"%s reports no %s to compare with the settings. No command was sent",
+		return fmt.Errorf("%w: cannot verify the identity of the machine. %s reports no %s to compare with the fence "+
+			"device's settings. No command was sent",
 			fencing.ErrPermanent, describeSystem(d.systemPath, sys), strings.Join(d.pinnedSettings(), " and no "))
 	}
 	if sys.isNetworkCard() {

@@ -125,8 +125,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 		}
 	}
 	if d.group != nil && len(d.outlets) == 0 {
-		ready.AddWarning("%s does not list its outlets, so they cannot be checked individually. "+
-			"Use the setting `outlets` instead of `group`", d.group.name)
+		ready.AddWarning("%s does not list its outlets, so Quorate cannot check that each outlet is off. List the "+
+			"outlets in the setting `outlets`, and remove the setting `group`", d.group.name)
 	}
 	if d.config.Insecure {
 		ready.AddWarning("the PDU's certificate is not verified. "+
@@ -134,8 +134,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 			"To pin the certificate, set `cert_sha256` to %s", d.conn.transport.certFingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.AddWarning("the identity of the PDU is not pinned, so Quorate cannot detect a wrong address. "+
-			"Fencing could then switch off outlets of another PDU. Set `serial` to %q", d.serial)
+		ready.AddWarning("the identity of the PDU is not pinned, so fencing could switch off outlets of another "+
+			"PDU. Set `serial` to %q, so that Quorate can detect if the address leads to a different PDU", d.serial)
 	}
 	return ready, nil
 }

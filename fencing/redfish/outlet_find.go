@@ -68,8 +68,8 @@ func (d *OutletDevice) findGroup() error {
 	// The group's own power state is not trusted alone. Every member is read as well, so the group
 	// and its members together must fit into the parts of one reading.
 	if n := len(group.last.members); n >= fencing.MaxParts {
-		return fmt.Errorf("%w: outlet group %s has too many outlets for one host (%d). "+
-			"List the host's outlets in the setting `outlets`",
+		return fmt.Errorf("%w: outlet group %s has too many outlets (%d) for one host. List the host's outlets in "+
+			"the setting `outlets`",
 			fencing.ErrPermanent, uri, n)
 	}
 	var members []*powerTarget
@@ -115,9 +115,8 @@ func (d *OutletDevice) findPDU() error {
 	}
 	serial := o.getString("SerialNumber")
 	if d.config.Serial != "" && serial != d.config.Serial {
-		return fmt.Errorf("%w: the fence device is configured for the wrong PDU. "+
-			"%s has serial %q, but %q is configured. "+
-			"No command was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
+		return fmt.Errorf("%w: the fence device is configured for the wrong PDU. %s has serial %q, but the setting "+
+			"`serial` is %q. No command was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
 	}
 	d.pdu, d.serial = uri, serial
 	return nil

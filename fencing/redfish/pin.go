@@ -64,8 +64,8 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 	switch {
 	case d.lastSystem.uuid == "" && d.lastSystem.serial == "" && d.lastSystem.power != "On":
 		return []string{
-			problem + ". The machine reports no UUID or serial number while it is off. " +
-				"Run `witnessctl fence test` again when it is on",
+			problem + ". The machine reports no UUID or serial number while it is off. To get a value to pin, run " +
+				"`witnessctl fence test` again when the machine is on",
 		}
 	case len(suggestions) > 0:
 		return []string{

@@ -87,7 +87,7 @@ func TestRecordedResourceTrees(t *testing.T) {
 			tree:    "forgets-identity",
 			off:     "system",
 			goes:    "system",
-			checked: "again when it is on",
+			checked: "again when the machine is on",
 		},
 		"B: another one, on": {
 			tree:    "forgets-identity",
@@ -131,7 +131,7 @@ func TestRecordedResourceTrees(t *testing.T) {
 		"D: a virtual machine, its host's": {
 			tree:    "virtual-machine",
 			pin:     redfish.Config{System: path + "VM1", UUID: "5e7f0001-0000-4000-8000-000000000001"},
-			says:    "virtual machine on /redfish/v1/Systems/Server",
+			says:    "its physical host /redfish/v1/Systems/Server",
 			checked: "virtual machine",
 			unready: true,
 		},

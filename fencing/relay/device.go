@@ -262,7 +262,7 @@ func (d *Device) describeAvailableOutputs(ctx context.Context) string {
 	}
 	switch count := n - d.protocol.firstOutput; count {
 	case 0:
-		return fmt.Sprintf("Check that the device model is %s", d.config.Model)
+		return fmt.Sprintf("Check that the relay matches the setting `model` (%s)", d.config.Model)
 	case 1:
 		return fmt.Sprintf("The relay has only output %d", d.protocol.firstOutput)
 	default:

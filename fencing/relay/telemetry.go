@@ -147,9 +147,9 @@ func checkTasmotaMeter(responses []byte, _ int) error {
 	if !hasMeter || !stopsWhileOff {
 		return nil
 	}
-	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. " +
-		"The relay's power meter stops while the relay is off. " +
-		"To keep the meter running, send the Tasmota command `SetOption21 1` to the relay")
+	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. Quorate " +
+		"detects stuck contacts with the relay's power meter, but the meter stops while the relay is off. To keep " +
+		"the meter running, send the Tasmota command `SetOption21 1` to the relay")
 }
 
 // channelValue returns the Tasmota meter value of one relay: the element at index if data is a

@@ -134,7 +134,7 @@ func ParseLibvirt(settings map[string]string, purpose Purpose) (Config, error) {
 	switch c.Transport {
 	case LibvirtSSH:
 		if c.User == "" || c.Password+c.ClientKey == "" {
-			errs.Add("qemu+ssh requires `user`, and either `client_key` or `password`")
+			errs.Add("a qemu+ssh URL requires the setting `user`, and either `client_key` or `password`")
 		}
 		c.parseHostKeys(&errs, hostKeys)
 	case LibvirtTLS:
@@ -224,8 +224,8 @@ func parseLibvirtURI(uri string) (LibvirtTransport, LibvirtHost, error) {
 		}
 	}
 	if err != nil || len(query) > 0 {
-		return "", LibvirtHost{}, errors.New("has an unsupported parameter. " +
-			"The only parameter is `socket`, for qemu+ssh and qemu+unix")
+		return "", LibvirtHost{}, errors.New("has an unsupported parameter. Only `socket` is supported, and only " +
+			"in qemu+ssh and qemu+unix URLs")
 	}
 	if transport == LibvirtUnix && u.Host == "" {
 		host.Label = host.Socket

@@ -139,7 +139,7 @@ func (c Contract) IsSelfFenced(status HostStatus) (bool, time.Duration, error) {
 			"Quorate relies on the watchdog only after the other fencing levels have been tried")
 	case c.Kind == Software && !c.Nowayout:
 		return false, 0, errors.New("the host may still be running, because its software watchdog can be disarmed. " +
-			"Load softdog with nowayout=1")
+			"To prevent disarming, load softdog with nowayout=1")
 	case status.Now < status.LastRenewal:
 		return false, 0, errors.New("the host may still be running. " +
 			"The time of the watchdog reset is unknown, because the host's last lease renewal has a timestamp " +

@@ -278,10 +278,12 @@ func (m *Supervisor) Close(orderly bool) {
 		}
 	}
 	if orderly {
-		warnIfError("cannot record the clean shutdown, so the next start may report a crash", m.clearRunningMark())
+		warnIfError("cannot record the clean shutdown, so the witness may wrongly report a crash at its next start",
+			m.clearRunningMark())
 	}
 	if m.watchdog != nil && orderly {
-		warnIfError("cannot disarm the watchdog at shutdown, so it may reboot this machine", m.watchdog.Close())
+		warnIfError("cannot disarm the watchdog at shutdown, so the watchdog may reboot this machine",
+			m.watchdog.Close())
 	}
 	if m.led != nil {
 		warnIfError("cannot reset the status LED at shutdown, so it may show a wrong state", m.led.Close())

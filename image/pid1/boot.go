@@ -116,8 +116,8 @@ func run(ctx context.Context) (*supervisor, error) {
 	// After an upgrade, the new version runs on trial, and trialName is not empty. The trial makes
 	// that version the default once the witness is healthy, and otherwise reboots to roll it back.
 	trialName := sup.loader.trialName()
-	logIfError("an upgrade or rollback may be missing from the event log, "+
-		"because the running version cannot be recorded",
+	logIfError("an upgrade or rollback may be missing from the event log, because this machine cannot save which "+
+		"version it is running",
 		recordRunningVersion(sup.loader, update.NormalizeVersion(version), trialName != ""))
 	if trialName != "" {
 		go sup.runVersionTrial(ctx, trialName, shutDown)
@@ -127,7 +127,7 @@ func run(ctx context.Context) (*supervisor, error) {
 	context.AfterFunc(ctx, func() { sup.transitionStartedAt.Store(sup.uptimeSeconds()) })
 	logSecureBootState()
 	logIfError("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot. "+
-		"The init process cannot accept requests from the witness",
+		"These commands need the appliance's init process, which cannot accept requests",
 		sup.serveWitnessRequests(ctx, settings.WitnessSocket, shutDown))
 	return sup, sup.configureAndRunWitness(ctx, drivers)
 }

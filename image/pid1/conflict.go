@@ -54,7 +54,7 @@ func (c *addressConflict) Error() string {
 	if c.isProbe {
 		verb = "is requesting"
 	}
-	return fmt.Sprintf("address conflict: machine %s %s the address %s, so this machine (%s) will not use it",
+	return fmt.Sprintf("address conflict: machine %s %s the address %s, so this machine (%s) will not use that address",
 		c.claimant, verb, c.address, c.ownMAC)
 }
 
@@ -126,9 +126,9 @@ func waitForSwitchPort(
 			return
 		}
 		if !logged {
-			logf("the switch port may still be blocked, so the network setup is delayed. "+
-				"The hosts %v did not respond on %s. This machine waits up to %s for the switch to forward traffic, "+
-				"and then checks that no other machine uses the address %s",
+			logf("the network setup is delayed. The hosts %v did not respond on the interface %s, so the switch port "+
+				"may still be blocked. This machine waits up to %s for the switch to forward traffic, and then "+
+				"checks that no other machine uses the address %s",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}
@@ -222,7 +222,7 @@ func (s *machineSettings) defendAddress(ctx context.Context, conn *neighborConn,
 		default:
 			reportProblem(subject[false], hw.HardwareProblem{
 				Severe: true,
-				Text: fmt.Sprintf("two machines have the address %s: %s (%s) and %s",
+				Text: fmt.Sprintf("two machines have the address %s: %s (%s) and the machine with the MAC address %s",
 					addr, s.hostname(), conn.mac, found.claimant),
 				NextStep: "power off the other machine or give it a different address. " +
 					"To find that machine, look up its MAC address on the switch",

@@ -40,9 +40,9 @@ func (s *machineSettings) configureDynamic(ctx context.Context, link netlink.Lin
 		return address, errors.Join(err, err6)
 	}
 	if address.Is6() {
-		logf("no DHCP server responds, so this witness will use the IPv6 address %s. "+
-			"If the other witnesses have only IPv4, reboot this machine when a DHCP server is available, "+
-			"or set `address`",
+		logf("no DHCP server responds, so this witness will use the IPv6 address %s. If the other witnesses have "+
+			"only IPv4, reboot this machine when a DHCP server is available, or configure a static IPv4 address with "+
+			"the setting `address`",
 			address)
 	}
 	return address, nil
@@ -55,7 +55,8 @@ func (s *machineSettings) reuseSavedLease(ctx context.Context, link netlink.Link
 	if err != nil {
 		return netip.Addr{}, errors.Join(dhcpErr, err)
 	}
-	logf("continuing with the previous address %s, because DHCP provided none. Cause: %v", s.witnessAddr, dhcpErr)
+	logf("continuing with the previous address %s, because DHCP did not provide an address. Cause: "+
+		"%v", s.witnessAddr, dhcpErr)
 	address, err := s.applyDHCPSettings(ctx, link, *leased)
 	if err == nil {
 		s.workers.Go(func() { s.renewLease(ctx, link, nil) })

@@ -136,7 +136,7 @@ func (s *machineSettings) importSettingsFile(isWitness bool) (map[string]string,
 	}
 	s.Settings = *next
 	if err != nil {
-		logf("cannot record the settings change for the event log: %v", err)
+		logf("the settings change will be missing from the event log, because the event cannot be saved: %v", err)
 	}
 	if err := s.saveSettings(); err != nil {
 		return overrides, err
@@ -235,8 +235,8 @@ func removeFromBoot(names []string) error {
 		return errors.Join(errs...)
 	})
 	if err != nil {
-		return fmt.Errorf("secrets may remain on the boot partition, because deleting %s failed. "+
-			"Delete the listed files manually. Cause: %w", strings.Join(names, " "), err)
+		return fmt.Errorf("secrets may remain on the boot partition, because deleting %s failed. Delete these files "+
+			"manually. Cause: %w", strings.Join(names, " "), err)
 	}
 	return nil
 }

@@ -127,7 +127,8 @@ func (sup *supervisor) watchButton(ctx context.Context, button string, shutDown 
 			switch {
 			case down:
 				began = time.Now()
-				logf("the reset button is pressed. Hold it for %s and release it to perform a factory reset",
+				logf("the reset button is pressed. To perform a factory reset, hold the button for %s and then "+
+					"release it",
 					resetHoldTime)
 			case time.Since(began) < resetHoldTime:
 				logf("the reset button was released early, so no factory reset is performed")

@@ -152,8 +152,9 @@ func (s *machineSettings) configureAddresses(
 		case witnessAddr.IsValid() && prefix.Addr() != witnessAddr && errors.As(err, new(*addressConflict)):
 			// A conflict on an additional address must not keep the witness from voting.
 			reportProblem("second address", hw.HardwareProblem{
-				Text:     err.Error(),
-				NextStep: "correct the setting `address`. Until then, the witness runs with its other addresses",
+				Text: err.Error(),
+				NextStep: "correct the setting `address`. Until you do, the witness runs without the conflicting " +
+					"address",
 			})
 			needsDroppedAddress := func(gateway netip.Addr) bool {
 				return prefix.Contains(gateway) && !prefix.Contains(witnessAddr)

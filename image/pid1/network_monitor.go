@@ -78,7 +78,7 @@ func (s *machineSettings) watchNetwork(ctx context.Context, isIsolated func() bo
 	for initial, isolatedFor := s.uplink.Load(), time.Duration(0); retry.Sleep(ctx, linkPollInterval); {
 		current := s.uplink.Load()
 		if !slices.Equal(initial.Address, current.Address) {
-			return fmt.Errorf("DHCP assigned a new address to replace %s", initial.Address[0])
+			return fmt.Errorf("DHCP assigned this machine a new address in place of %s", initial.Address[0])
 		}
 		ifaces, err := ethernetInterfaces()
 		if err != nil {
@@ -105,8 +105,8 @@ func (s *machineSettings) watchNetwork(ctx context.Context, isIsolated func() bo
 			})
 		}
 		if !hasCarrier(link) && len(spare) > 0 {
-			return fmt.Errorf("the network interface in use, %s, has no link. "+
-				"The unused interface %s has a link", link.Attrs().Name, spare[0].Attrs().Name)
+			return fmt.Errorf("the network interface in use, %s, has no link, but the unused interface %s has a "+
+				"link", link.Attrs().Name, spare[0].Attrs().Name)
 		}
 		isolatedFor += linkPollInterval
 		if !isIsolated() {

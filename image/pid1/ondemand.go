@@ -82,7 +82,7 @@ func unpackProgram(loader bootLoader, launcherPath string) error {
 		return fmt.Errorf("this appliance cannot %s, because the program %s cannot be read from the disk. "+
 			"Upgrade the appliance or replace it. Cause: %w", program.Purpose, program.Name, err)
 	}
-	logf("the program %s is unpacked, so this appliance can %s", program.Name, program.Purpose)
+	logf("unpacked the program %s, which this appliance needs to %s", program.Name, program.Purpose)
 	return nil
 }
 

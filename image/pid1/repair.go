@@ -25,8 +25,8 @@ func cleanBootPartition() error {
 	defer bootWriteMu.Unlock()
 	device := findPartition(bootPartitionName)
 	if err := unix.Unmount(bootDir, 0); err != nil {
-		logf("continuing without a file system check of the boot partition, "+
-			"because it cannot be accessed exclusively: %v", err)
+		logf("continuing without a file system check of the boot partition, because the check cannot get exclusive "+
+			"access to the partition: %v", err)
 		return nil
 	}
 	repairBootFilesystem(device)
@@ -38,8 +38,8 @@ func cleanBootPartition() error {
 func repairBootFilesystem(device string) {
 	f, err := os.OpenFile(device, os.O_RDWR, 0)
 	if err != nil {
-		logf("continuing without a file system check of the boot partition, "+
-			"because it cannot be accessed exclusively: %v", err)
+		logf("continuing without a file system check of the boot partition, because the check cannot get exclusive "+
+			"access to the partition: %v", err)
 		return
 	}
 	defer f.Close()

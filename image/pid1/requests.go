@@ -97,8 +97,8 @@ func runRepairRequest(ctx context.Context, file string, raw []byte) error {
 func grantMachineIDAccess() {
 	for _, file := range hw.IdentityFiles {
 		if err := os.Chown(file, uid, gid); err != nil && !errors.Is(err, os.ErrNotExist) {
-			logf("if this disk is copied to another machine, the witness may not detect the copy. "+
-				"The witness cannot be given access to the machine's UUID or serial number: %v", err)
+			logf("if this disk is copied to another machine, the witness may not detect the copy. Detection uses the "+
+				"machine's UUID or serial number, which cannot be made readable for the witness: %v", err)
 		}
 	}
 }

@@ -186,8 +186,8 @@ func finishRestore() {
 	if fileExists(restoringFile) && fileExists(restoreDir) {
 		toRemove = append(toRemove, restoreDir)
 	} else if len(keys) > 0 {
-		logf("the backup is not restored because this machine is already a witness. " +
-			"Deleting the backup key from the `restore` directory, so that the key does not remain on the disk")
+		logf("the backup is not restored because this machine is already a witness. For security, the key that " +
+			"decrypts backups is being deleted from the `restore` directory")
 	}
 	if len(toRemove) > 0 {
 		zeroErr := withWritableMount(bootDir, func() error { return zeroFiles(keys) })
@@ -195,7 +195,7 @@ func finishRestore() {
 		if err := errors.Join(zeroErr, removeErr); err != nil {
 			reportProblem("restore", hw.HardwareProblem{
 				Severe: true,
-				Text:   "a backup key may still be on the partition QUORATE: " + err.Error(),
+				Text:   "the key that decrypts backups may still be on the partition QUORATE: " + err.Error(),
 				NextStep: "delete the `restore` directory from that partition, " +
 					"because anyone with the key can decrypt your backups",
 			})
@@ -252,8 +252,8 @@ func ensureTrustedClock(ctx context.Context, providedText, source string) error 
 	}
 	if providedText == "" {
 		if clockIsEstimated.Load() {
-			return fmt.Errorf("the clock of this machine may be wrong, and a restore or recovery depends on it. "+
-				"Add a time server to the `ntp` setting, or provide the current time in %s", source)
+			return fmt.Errorf("the clock of this machine may be wrong, and a restore or recovery needs the correct "+
+				"time. Add a time server to the `ntp` setting, or provide the current time in %s", source)
 		}
 		return nil
 	}

@@ -95,7 +95,8 @@ func (r *witnessRuntime) applySettings(next *settings.Settings, address netip.Ad
 			logf("%s has the address %s", s.hostname(), address)
 			// If the next boot uses the same address, it shortens the check for address conflicts.
 			saveErr := writeIfChanged(lastAddressFile, []byte(address.String()))
-			logIfError("the next boot will take longer, because the current IP address cannot be saved", saveErr)
+			logIfError("the next boot will take longer, because the current IP address cannot be saved for "+
+				"reuse", saveErr)
 			s.startClockSync(ctx)
 			markNetworkUp()
 		})

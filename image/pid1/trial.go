@@ -93,7 +93,7 @@ func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDow
 				return
 			}
 			logf("the new version is healthy and is now the default boot entry")
-			logIfError("cannot record the successful upgrade for the event log",
+			logIfError("the upgrade succeeded, but may be missing from the event log",
 				recordRunningVersion(sup.loader, update.NormalizeVersion(version), false))
 			sup.versionConfirmed.Store(true)
 			return

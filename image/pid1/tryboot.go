@@ -163,9 +163,9 @@ func (t *trybootLoader) setDefaultPartition(part int) error {
 func (t *trybootLoader) stageVersion(running, _ string, from versionSource) error {
 	runningPart, defaultPart := t.bootPartitions()
 	if runningPart == 0 || runningPart != defaultPart {
-		return fmt.Errorf("the update was refused, because a rollback would be impossible if the update failed. "+
-			"The running version %s is not the SD card's default boot entry. "+
-			"Write the appliance image to the SD card again", running)
+		return fmt.Errorf("the update was refused, because a rollback would be impossible if the update failed. A "+
+			"rollback boots the SD card's default boot entry, which is not the running version %s. Write the "+
+			"appliance image to the SD card again", running)
 	}
 	f, err := t.open(systemA + systemB - runningPart)
 	if err != nil {
@@ -207,8 +207,8 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	readBack := make([]byte, len(firstSector))
 	err = to.Sync()
 	if _, rerr := to.ReadAt(readBack, 0); err == nil && !bytes.Equal(readBack, firstSector) {
-		err = errors.Join(errors.New("the first sector does not contain the data that was just written to it, so the "+
-			"SD card may be faulty"), rerr)
+		err = errors.Join(errors.New("the SD card may be faulty, because reading back the first sector returned "+
+			"different data than was written"), rerr)
 	}
 	return err
 }

@@ -47,7 +47,8 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 		logf("version %s is installed. The machine will reboot into it", event.Version)
 	}
 	if terr := queueEvent(event); terr != nil {
-		logf("cannot record the update to version %s for the event log: %v", event.Version, terr)
+		logf("the update to version %s may be missing from the event log, because it cannot be recorded: "+
+			"%v", event.Version, terr)
 	}
 	return event.Version, err
 }
@@ -65,7 +66,8 @@ func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	key, err := os.ReadFile(updateKeyFile)
 	if err != nil {
 		return errors.New(
-			"this appliance cannot be updated over the network because its image was built without a signing key",
+			"this appliance cannot be updated over the network because its image was built without a key for " +
+				"verifying updates",
 		)
 	}
 	f, err := os.Open(updateFile)
@@ -128,9 +130,9 @@ func stageEFIFile(dir, running, version string, efi versionSource) error {
 	}
 	isRunning := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
 	if !slices.ContainsFunc(files, isRunning) {
-		return fmt.Errorf("the update was refused, because a rollback would be impossible. "+
-			"The running version's file quorate-%s.efi is missing from EFI/Linux on the boot partition. "+
-			"If you renamed the file, restore its name", running)
+		return fmt.Errorf("the update was refused, because a rollback would be impossible. A rollback needs the "+
+			"running version's file quorate-%s.efi, which is missing from EFI/Linux on the boot partition. If you "+
+			"renamed the file, restore its name", running)
 	}
 	for _, f := range files {
 		if !isRunning(f) {

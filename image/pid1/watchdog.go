@@ -138,8 +138,8 @@ func (sup *supervisor) shouldStopFeeding(file string) bool {
 	if sup.rebootPending && !wasPending {
 		startedAt := sup.transitionStartedAt.Load()
 		if startedAt != 0 && sup.uptimeSeconds()-startedAt > int64(transitionTimeout/time.Second) {
-			logf("the watchdog will reboot this machine because it has been stuck for %s while booting or "+
-				"shutting down", transitionTimeout)
+			logf("the watchdog will reboot this machine because its boot or shutdown has been stuck for "+
+				"%s", transitionTimeout)
 		} else {
 			logf("the watchdog will reboot this machine because the witness has not recovered")
 		}

@@ -77,8 +77,8 @@ func GenerateKeys(dir, owner string, trust []*x509.Certificate) error {
 		}
 		for _, c := range certs {
 			if err := list.Append(signature.CERT_X509_GUID, *util.BytesToGUID(ownerGUID), c.Raw); err != nil {
-				return fmt.Errorf("cannot add the certificate of %s to the trusted Secure Boot certificates. "+
-					"Check that it is not given twice. Cause: %w", c.Subject, err)
+				return fmt.Errorf("cannot add the certificate of %s to the trusted Secure Boot certificates. Check "+
+					"that you did not specify the same certificate twice. Cause: %w", c.Subject, err)
 			}
 		}
 		_, signed, err := signature.SignEFIVariable(efiVariables[name], list, signer.key, signer.cert)

@@ -66,9 +66,9 @@ func Load(dir string) (*Signer, error) {
 func (s *Signer) Sign(efi []byte) ([]byte, error) {
 	program, err := authenticode.Parse(bytes.NewReader(efi))
 	if err != nil {
-		return nil, fmt.Errorf("cannot sign a boot file for Secure Boot, because it is not a valid EFI program. "+
-			"The file is the systemd-boot loader or the unified kernel image. "+
-			"Download and unpack the Debian packages again, then rebuild the image. Cause: %w", err)
+		return nil, fmt.Errorf("cannot sign the image for Secure Boot. Either the systemd-boot loader or the unified "+
+			"kernel image is not a valid EFI program. Download and unpack the Debian packages again, then rebuild "+
+			"the image. Cause: %w", err)
 	}
 	if _, err := program.Sign(s.key, s.cert, pkcs7.NoAttr()); err != nil {
 		return nil, fmt.Errorf("cannot sign the boot loader or the kernel image for Secure Boot. "+

@@ -239,7 +239,7 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 		}
 	}
 	if s.Join != "" && s.Name == "" {
-		add("name", "a name is required to join. Choose a name that no witness has used before")
+		add("name", "a name is required to join the witness cluster. Choose a name that no witness has used before")
 	}
 	// A truncated token must be detected now, before the file that contains it is removed.
 	if s.Join != "" {
@@ -290,11 +290,12 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 	for _, address := range s.Anycast {
 		switch {
 		case !address.IsGlobalUnicast() || address.Is4In6() || address.Zone() != "":
-			add("anycast", "%s is not a valid anycast address. Use an address from `bgp.dns_anycast`", address)
+			add("anycast", "%s is not a valid anycast address. Use one of the addresses in the setting "+
+				"`bgp.dns_anycast`", address)
 		case s.IsOnLink(address):
 			// This could be the address of the gateway or of another witness, which would become unreachable.
-			add("anycast", "%s is in the appliance's own subnet, so clients in that subnet would bypass the routers. "+
-				"Use an address outside that subnet", address)
+			add("anycast", "%s is in the appliance's own subnet, so clients in that subnet would bypass the routers "+
+				"that anycast relies on. Use an address outside that subnet", address)
 		}
 	}
 	if s.UnhealthyTimeout != 0 && s.UnhealthyTimeout < minUnhealthyTimeout {

@@ -209,10 +209,9 @@ func (o *setupRequest) parseSettings(currentAddress netip.Addr) (*settings.Setti
 		case changesInterface && o.Bootstrap:
 			errs = append(errs, settings.ValidationError{
 				Setting: "address",
-				Text: "enter a static address. The address must be known now, " +
-					"because it goes into the certificate of the first witness. " +
-					"The current DHCP address cannot be used, because it may change on the interface, bond or VLAN " +
-					"that you selected",
+				Text: "enter a static address. The certificate of the first witness is created now and must contain " +
+					"its final address. DHCP may assign a different address once this machine switches to the " +
+					"interface, bond or VLAN that you selected",
 			})
 		case !changesInterface && (!currentAddress.IsValid() || currentAddress.IsLinkLocalUnicast()):
 			errs = append(errs, settings.ValidationError{

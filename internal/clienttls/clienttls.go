@@ -40,8 +40,8 @@ func Parse(settings map[string]string) (Policy, error) {
 	if !slices.Contains([]string{"", "off", "prefer", "require"}, mode) {
 		errs = append(errs, fmt.Errorf("tls: %q is not valid. Use off, prefer or require", mode))
 	} else if needsTLS && (mode == "off" || mode == "prefer") {
-		errs = append(errs, fmt.Errorf("tls: the value `%s` conflicts with `ca` and `client_cert`, which require TLS. "+
-			"Set `tls: require`, or remove those settings", mode))
+		errs = append(errs, fmt.Errorf("tls: the value `%s` conflicts with `ca` and `client_cert`, which require "+
+			"TLS. Set `tls: require`, or remove `ca` and `client_cert`", mode))
 	}
 	if !policy.hasCA && len(policy.names) > 0 {
 		errs = append(errs, errors.New("`server_name` requires `ca`, which is needed to verify the server's name. "+

@@ -217,7 +217,7 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 			"apc-rpdu",
 			"3",
 			map[string]string{"sysname": "pdu-b"},
-			`Its sysName is "pdu-a", but "pdu-b" is configured`,
+			"Its sysName is \"pdu-a\", but the setting `sysname` is \"pdu-b\"",
 		},
 		"no such outlet": {"apc-rpdu", "3,24", nil, "no outlet 24. Its outlets are 1 to 8"},
 		"no such outlet, v1": {

@@ -67,7 +67,7 @@ func TestBGP(t *testing.T) {
 
 	manifest := fmt.Sprintf(speakerManifest, router.Host.IP(), routerlab.IPv6(router.Host))
 	callAPI("PUT", "/v1/config?by=test", manifest)
-	v.waitForConsole("witness-bgp is unpacked")
+	v.waitForConsole("unpacked the program witness-bgp")
 	for address, want := range map[string]string{
 		routerlab.ServiceIPv4: speakerIPv4, routerlab.AnycastIPv4: speakerIPv4, routerlab.AnycastIPv6: speakerIPv6,
 	} {

@@ -47,7 +47,8 @@ func (r *dhcpRack) checkInvalidSettings() {
 	expectOnScreenAndPage("unknown setting", `"vlan":"seven"`)
 	r.flashAndStart(4, "name: w4\naddress: 10.0.2.11/24\njoin: "+validToken)
 	page := expectOnScreenAndPage(fmt.Sprintf(
-		"machine %s has the address 10.0.2.11, so this machine (%s) will not use it", machineMAC(1), machineMAC(4),
+		"machine %s has the address 10.0.2.11, so this machine (%s) will not use that address",
+		machineMAC(1), machineMAC(4),
 	))
 	r.pollCtlOutput("doctor", fmt.Sprintf(`machine %s tried to use the address 10.0.2.11, which belongs to w1 \(%s\)`,
 		machineMAC(4), machineMAC(1)))
@@ -91,7 +92,7 @@ func (r *dhcpRack) checkInvalidSettings() {
 	r.flashAndStart(4, "", seedOptions(expiredToken)...)
 	expectOnScreenAndPage("this invitation has expired")
 	r.restartMachine(4, "", seedOptions(invite(""))...)
-	r.waitForScreen(4, "which is in the past")
+	r.waitForScreen(4, "the clock is behind")
 	r.waitForScreen(1, "witness w4 at 10.0.2.14:7400 was added")
 
 	// The new witness is lost at once. Its replacement occupies the address of the third machine

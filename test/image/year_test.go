@@ -171,7 +171,7 @@ func (r *dhcpRack) checkOnSiteChanges() {
 	_, err = fmt.Fprint(c,
 		`{"execute":"qmp_capabilities"}{"execute":"set_link","arguments":{"name":"virtio-net-pci.0","up":false}}`)
 	must.NoError(r.t, err)
-	r.waitForScreen(3, "eth0, has no link. The unused interface eth1")
+	r.waitForScreen(3, "eth0, has no link, but the unused interface eth1")
 	r.pollCtlOutput("appliance show w3", "interface +eth1")
 }
 

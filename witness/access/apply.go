@@ -207,7 +207,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 			maxPrincipals)
 	case len(c.By)+len(c.Reason) > maxTextBytes:
 		return entry.Errorf(entry.CodeInvalid,
-			"the reviewer and the reason of an access review must have at most %d bytes together", maxTextBytes)
+			"the reviewer's name and the reason for an access review must not exceed %d bytes in total", maxTextBytes)
 	}
 	for _, name := range c.Principals {
 		if tx.State.Principal(name) == nil {

@@ -121,7 +121,7 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 	otherMemberIndex := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(target) })
 	if !isCovered && otherMemberIndex >= 0 {
 		return newDenial("access.scope", "%s cannot act as member %s of %s, because its credential is for member %s. "+
-			"Correct the member name in the client's configuration, or use the credential of %[2]s",
+			"Correct the member name in the client's configuration, or use the credential of member %[2]s",
 			caller.Name, target.Member, target.Cluster, grants[otherMemberIndex].Member)
 	}
 	if !isCovered {
@@ -263,8 +263,8 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	requesterHost, known := "", false
 	if target.Requester != "" {
 		if requesterHost, known = s.Scopes.RequesterHost(target.Requester, target.Host); !known {
-			return newDenial("access.requester", "the requester %q is not a configured host, address or member. "+
-				"Set the requester to the cluster member that asks for the fencing", target.Requester)
+			return newDenial("access.requester", "the requester %q is not a configured host, address or member. Set "+
+				"the requester to the cluster member on whose behalf the host is fenced", target.Requester)
 		}
 	}
 	_, isInCluster := s.Placements[target.Host]

@@ -353,12 +353,12 @@ func (s *Directory) AllowedMembers(caller Caller) map[string][]string {
 func (s *Directory) ExplainKeyDenial(name, key string) Decision {
 	const rule = "access.keys"
 	if cluster, _ := s.Scopes.ClusterOfKey(key + "/"); cluster != "" {
-		return newDenial(rule, "the client has no role for the keys of cluster %s. "+
-			"Grant the role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
+		return newDenial(rule, "the client has no role that allows access to the etcd keys of cluster %s. Grant the "+
+			"role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
-		return newDenial(rule, "the etcd keys /%s/%s/ belong to no configured Patroni cluster. "+
-			"Use `witnessctl cluster adopt` to configure the cluster and create its certificate and role",
+		return newDenial(rule, "the etcd keys /%s/%s/ belong to no configured Patroni cluster. Use `witnessctl "+
+			"cluster adopt` to add the Patroni cluster that uses these keys, and to create its certificate and role",
 			textutil.TruncateName(parts[1]), textutil.TruncateName(parts[2]))
 	}
 	return newDenial(rule, "only an admin can use the etcd key %s, because it belongs to no configured cluster",

@@ -76,7 +76,8 @@ func (s *Directory) SignedOutSessions(credentialID string) SignOut {
 // history.
 func (tx Tx) signOut(c SignOut) *entry.Error {
 	if c.CredentialID == "" || len(c.CredentialID) > maxTextBytes || len(c.SessionStarts) > maxSignedOutSessions {
-		return entry.Errorf(entry.CodeInvalid, "the list of sessions to sign out is invalid")
+		return entry.Errorf(entry.CodeInvalid, "cannot sign out, because the request has an invalid credential ID or "+
+			"lists too many sessions")
 	}
 	merged := tx.State.SignedOutSessions(c.CredentialID).WithSessions(c.SessionStarts...)
 	all := tx.State.signedOut.Set(c.CredentialID, merged)

@@ -41,8 +41,8 @@ type RequestStatusBody struct {
 	api.RequestOutcome
 	Request       *api.Request `json:"request"`
 	Action        *api.Action  `json:"action,omitempty" doc:"the power action that was started for this request, including the power states that the fence devices reported"`
-	PowerOff      *api.Action  `json:"off,omitempty" doc:"the completed power-off step of a reboot, including the power states that the fence devices reported; absent until the power-on step has started"`
-	Explain       string       `json:"explain,omitempty" doc:"a command that shows why the request was refused or failed"`
+	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot: the completed power-off action, including the power states that the fence devices reported; present only after the reboot has moved on to powering the host on"`
+	Explain       string       `json:"explain,omitempty" doc:"a command that you can run to see why the request was refused or failed"`
 	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`
 	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
 }
@@ -54,7 +54,7 @@ type RoleCheckResponse struct {
 	Cluster string   `json:"cluster"`
 	Role    string   `json:"role"`
 	HasRole bool     `json:"yes"`
-	Members []string `json:"members" doc:"the members that currently have the requested role"`
+	Members []string `json:"members" doc:"the members that currently have the role that the request asks about"`
 	Epoch   uint64   `json:"epoch"`
 	Text    string   `json:"text" doc:"the reason for the result"`
 

@@ -23,18 +23,18 @@ type ConfigApplyResponse struct {
 	Changes []manifest.Change `json:"changes"`
 	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name; the change is applied only if the request lists each affected service in the 'confirm' parameter"`
 
-	Risks *risk.Change `json:"risks,omitempty" doc:"the risks that the change adds and removes; present only if a dry run finds changes and business services are configured"`
+	Risks *risk.Change `json:"risks,omitempty" doc:"the risks to business services that the change adds or removes; present only for a dry run that finds differences, and only if business services are configured"`
 
 	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"the conditions that the change must meet to pass change review; absent if the change is not subject to review"`
 	Pending      uint64                  `json:"pending,omitempty" doc:"the ID of the change, if it is waiting for approval from a second user"`
-	Unreviewed   uint64                  `json:"unreviewed,omitempty" doc:"the ID of the emergency change, which a second user must still review"`
+	Unreviewed   uint64                  `json:"unreviewed,omitempty" doc:"the ID of the change, if it was applied as an emergency change and a second user must still review it"`
 }
 
 // ChangeBody describes one change of the configuration that was subject to change review.
 type ChangeBody struct {
 	api.Meta
 	Change  api.ConfigChange `json:"change"`
-	Summary []string         `json:"summary" doc:"the differences as lines of text, with secrets masked; the list may be truncated, and the field 'change.differences' has the total number"`
+	Summary []string         `json:"summary" doc:"the configuration differences as lines of text, with secrets masked; the list may be truncated, so see the field 'change.differences' for the total number of differences"`
 
 	Changes      []manifest.Change       `json:"changes" doc:"all differences that would be applied if the change were approved; empty unless the change is pending"`
 	Losses       []host.Loss             `json:"losses" doc:"the disruptions to running services if the change were approved now; empty unless the change is pending"`

@@ -8,7 +8,7 @@ import (
 // ZonesBody lists the configured DNS zones.
 type ZonesBody struct {
 	api.Meta
-	DNSIndex uint64          `json:"dns_index" doc:"the Raft log index of the last change to a DNS response"`
+	DNSIndex uint64          `json:"dns_index" doc:"the Raft log index at which the DNS answers of the witnesses last changed"`
 	Zones    []zone.ZoneSpec `json:"zones"`
 }
 

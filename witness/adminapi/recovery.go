@@ -9,5 +9,5 @@ import (
 type PlanBody struct {
 	api.Meta
 	Plan      recovery.PlanSpec `json:"plan"`
-	Generated bool              `json:"generated" doc:"true if the plan has no configured steps, so Quorate generated them"`
+	Generated bool              `json:"generated" doc:"true if Quorate generated the steps because the plan's configuration lists none"`
 }

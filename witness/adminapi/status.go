@@ -37,7 +37,7 @@ type StatusBody struct {
 	PendingActions []*api.Action     `json:"pending" doc:"the actions that have not finished yet, such as a power-off in progress"`
 
 	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"the former addresses of witnesses, which are no longer in use"`
-	Routing         *api.RoutingSummary `json:"routing,omitempty" doc:"the number of BGP sessions and service addresses in each state; GET /v1/routing has the details"`
+	Routing         *api.RoutingSummary `json:"routing,omitempty" doc:"the number of BGP sessions in each state, and the number of service IP addresses in each state; GET /v1/routing has the details"`
 }
 
 // TopologyBody is the map of the sites and hosts that the caller may see. It includes the witnesses

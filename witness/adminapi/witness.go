@@ -25,7 +25,7 @@ type ApplianceBody struct {
 // SettingsTrialBody reports the progress of a change of the appliance settings that is being tried.
 type SettingsTrialBody struct {
 	api.Meta
-	Trial *hw.Trial `json:"trial,omitempty" doc:"the change to the appliance settings that is being tested, and will then be kept or rolled back; absent if the settings are unchanged"`
+	Trial *hw.Trial `json:"trial,omitempty" doc:"the new appliance settings that are being tested before they are kept or rolled back; absent if the settings are unchanged"`
 }
 
 // WitnessesBody lists the witnesses and, for a membership change, the effects of that change.
@@ -54,6 +54,6 @@ type PlacementCheckBody struct {
 // DriftBody lists the differences between the witnesses.
 type DriftBody struct {
 	api.Meta
-	Findings []drift.Difference    `json:"findings" doc:"the differences that were found by comparing the witnesses' reports, severe ones first"`
-	Reports  []drift.WitnessReport `json:"reports" doc:"the reports that were compared; each witness reports its own data"`
+	Findings []drift.Difference    `json:"findings" doc:"the differences between the witnesses (drift), with severe differences first"`
+	Reports  []drift.WitnessReport `json:"reports" doc:"the data that each witness reported about itself for the comparison"`
 }

@@ -102,9 +102,8 @@ func (c *execDriver) Promote(ctx context.Context, self driver.Holder) error {
 		c.store.update(func(r *execRecord) { r.Supervisor = findProcess(supervised.PID) })
 	}
 	if c.UsePIDNamespace && !supervised.HasPIDNamespace {
-		c.log.Warn("cannot create a PID namespace. " +
-			"Child processes of the command may survive if witness-agent is killed. " +
-			"Use --no-namespace to accept this risk and hide this warning")
+		c.log.Warn("cannot create a PID namespace. Without one, child processes of the command may survive if the " +
+			"agent is killed. Use --no-namespace to accept this risk and hide this warning")
 	}
 	go func() {
 		for {

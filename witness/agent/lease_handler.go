@@ -183,7 +183,8 @@ func (h *leaseHandler) saveRecord() error {
 	if err != nil {
 		err = fmt.Errorf("the agent cannot write its state file: %w", err)
 	}
-	h.warnOnce("disk", "the agent will not acquire the lease until it can save its state", err)
+	h.warnOnce("disk", "the agent will not acquire the lease until it can save its state, so this member cannot be "+
+		"promoted", err)
 	return err
 }
 

@@ -149,7 +149,7 @@ var witnessKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "a witness was rolled back to an earlier state",
-		IfIgnored: "the witness counts toward the quorum again once it has recovered its state from the other " +
+		IfIgnored: "the witness does not count toward the quorum until it has recovered its state from the other " +
 			"witnesses",
 		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
 			"witnesses. After a rollback, the witness may have forgotten that it already voted in a Raft leader " +
@@ -167,9 +167,9 @@ var witnessKinds = []Kind{
 		Escalates:   true,
 		Title:       "a witness has lost its Raft log",
 		IfIgnored:   "the other witnesses continue to reject this witness",
-		Impact: "The witness does not count toward the quorum. Without its Raft log, " +
-			"it has forgotten its votes and could vote twice in one Raft leader election. " +
-			"The other witnesses therefore do not let it rejoin under the same name.",
+		Impact: "The witness has lost its Raft log and does not count toward the quorum. Without that log, it has " +
+			"forgotten its votes and could vote twice in one Raft leader election. The other witnesses therefore do " +
+			"not let it rejoin under the same name.",
 		LikelyCauses: "The witness started with an empty or different data directory, " +
 			"for example because its disk is " +
 			"not mounted.",
@@ -259,8 +259,8 @@ var witnessKinds = []Kind{
 			"cannot see which addresses your clients use, so this alert appears even if you have updated them " +
 			"all.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears: "after one day. However, if the alert is about an old address in the `--server` list of witnessctl, " +
-			"it clears when you correct that list",
+		Clears: "after one day. If the old address is in the `--server` list that you pass to witnessctl, the alert " +
+			"instead clears when you correct that list",
 		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents and any DNS " +
 			"forwarders.",
 	},
@@ -286,8 +286,8 @@ var witnessKinds = []Kind{
 			"failures.",
 		LikelyCauses: "The witness has detected a problem with its power supply, temperature, disk or watchdog. On a " +
 			"Quorate appliance, network and clock problems also raise this alert.",
-		Clears: "when the witness no longer detects the problem. If the problem was a disk that stopped responding, " +
-			"you must also restart the witness",
+		Clears: "when the witness no longer detects the problem. If a disk had stopped responding, the alert clears " +
+			"only after you also restart the witness",
 		Steps: "Run `witnessctl status`, and follow the steps shown for the problem. See also " +
 			"docs/guides/appliance.md.",
 	},
@@ -297,11 +297,10 @@ var witnessKinds = []Kind{
 		Escalates: true,
 		Title:     "a background job on a witness has crashed",
 		IfIgnored: "the witness keeps running and restarts the job, but the job may crash again",
-		Impact: "The feature that the crashed job provides may not work. " +
+		Impact: "A background job on the witness has crashed, so the feature that depends on the job may not work. " +
 			"If the job handles failover decisions or fencing, automatic failover may be unavailable.",
-		LikelyCauses: "A bug in Quorate caused a panic in a background job or a request. " +
-			"The alert names the Go function " +
-			"that crashed.",
+		LikelyCauses: "A bug in Quorate caused a panic in a background job or while the witness was handling a " +
+			"request. The alert names the Go function that crashed.",
 		Clears: "ten minutes after the last panic",
 		Steps: "Find the stack trace in the log of the witness, and report it as a bug.\n" +
 			"If the panic started after you changed a health check, recovery plan, alert receiver or DNS zone, " +
@@ -331,8 +330,9 @@ var witnessKinds = []Kind{
 			"a client has sent an unauthorized DNS update or presented an untrusted certificate.",
 		Clears: "ten minutes after the last rejection",
 		Steps: "Run `witnessctl status` to see which client is rejected and why.\n" +
-			"If the client's settings do not match the Quorate configuration, update the Quorate configuration. If " +
-			"the client's certificate is untrusted, issue a new certificate.",
+			"If a corosync node is rejected because its settings differ from the Quorate configuration, update the " +
+			"Quorate configuration to match the node. If the client's certificate is untrusted, issue a new " +
+			"certificate.",
 	},
 	{
 		ID:          WitnessBackupStale,
@@ -367,10 +367,12 @@ var witnessKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the witnesses have different settings",
 		IfIgnored: "failover behavior may depend on which witness is the Raft leader",
-		Impact: "The Raft leader uses its own settings, so failover behavior may change when another witness " +
-			"becomes the leader.",
-		LikelyCauses: "A setting that should be identical in every witnessd.yaml differs between the witnesses.",
-		Clears:       "within a minute after you make the setting the same on all witnesses",
+		Impact: "The witness that is the Raft leader makes failover decisions with its own settings. Because the " +
+			"settings differ between the witnesses, failover behavior may change when another witness becomes the " +
+			"leader.",
+		LikelyCauses: "The witnessd.yaml files of the witnesses have different values for a setting that should be " +
+			"the same on all witnesses.",
+		Clears: "within a minute after you make the setting the same on all witnesses",
 		Steps: "On the witness whose setting differs from the others, correct the setting in witnessd.yaml.\n" +
 			"Restart that witness.",
 	},

@@ -23,7 +23,8 @@ var checkKinds = []Kind{
 		Severity:    Critical,
 		NotifyAfter: 3 * time.Second,
 		Title:       "a health check fails on most witnesses",
-		IfIgnored:   "the service probably stays unavailable. A failed health check does not trigger a failover",
+		IfIgnored: "the service probably stays unavailable, because a failed health check does not " +
+			"trigger a failover",
 		Impact: "The service is probably unavailable to clients, because its health check fails on more than half of " +
 			"the witnesses. A failed health check raises an alert, but never triggers a failover.",
 		LikelyCauses: "The service is down or unreachable, or the check is misconfigured.",
@@ -50,10 +51,11 @@ var checkKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the TLS certificate of a monitored service expires soon",
 		IfIgnored: "clients refuse to connect to the service after the certificate expires",
-		Impact: "Clients will refuse to connect to the service once a certificate in its chain has expired. The " +
-			"health check's `warn_days` setting determines how many days before the expiry this alert is raised.",
+		Impact: "Clients will refuse to connect to the service once a certificate in its chain has expired. This " +
+			"alert is an advance warning. The health check's `warn_days` setting specifies the number of days of " +
+			"notice.",
 		LikelyCauses: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
-		Clears:       "when the service presents a newer certificate to the health check",
+		Clears:       "when the health check finds that the service uses a newer certificate",
 		Steps: "Renew the certificate that the alert names.\n" +
 			"Make the service load the new certificate.",
 	},
@@ -76,19 +78,20 @@ var checkKinds = []Kind{
 	{
 		ID:        BackupRetentionShort,
 		Severity:  Warning,
-		Title:     "the backups of a cluster expire earlier than its tier allows",
+		Title:     "the backups of a cluster do not cover the required retention period",
 		IfIgnored: "you cannot recover data that was deleted or corrupted before the oldest backup was taken",
-		Impact: "The database cannot be restored as far back as required. Its backups cover a shorter period than " +
-			"the `backup_retention` setting of the cluster's tier requires.",
-		LikelyCauses: "The retention period in pgBackRest or Barman is shorter than the tier requires, or someone " +
-			"has deleted a backup. If the backup tool keeps a fixed number of backups, extra backups may have made " +
-			"the older backups expire early.",
-		Clears: "when the oldest restorable backup is old enough. After you extend the retention policy, you may " +
-			"have to wait for up to the full `backup_retention` period",
+		Impact: "The database cannot be restored as far back as required. The cluster's service tier sets the " +
+			"required period in `backup_retention`, but the backups cover a shorter period.",
+		LikelyCauses: "The retention period in pgBackRest or Barman is shorter than the `backup_retention` setting " +
+			"of the service tier, or someone has deleted a backup. If the backup tool keeps a fixed number of " +
+			"backups, taking extra backups may have caused the tool to delete the oldest ones early.",
+		Clears: "when the restorable backups cover the whole `backup_retention` period. After you extend the " +
+			"retention policy, it can take up to that period to accumulate enough backups",
 		Steps: "Run `witnessctl cluster backups CLUSTER` to see how far the backups reach back.\n" +
 			"For pgBackRest, set `repo1-retention-full-type=time`, and set `repo1-retention-full` to the required " +
 			"number of days. For Barman, set `retention_policy` to a recovery window of that length.\n" +
-			"Acknowledge the alert. It stays open until the oldest backup is as old as `backup_retention` requires.",
+			"Acknowledge the alert, because it stays open until the backups cover the whole `backup_retention` " +
+			"period.",
 	},
 	{
 		ID:          LagHigh,
@@ -130,14 +133,13 @@ var checkKinds = []Kind{
 	{
 		ID:        BaselineAnomaly,
 		Severity:  Warning,
-		Title:     "a latency or replication lag is far above its usual value",
+		Title:     "latency or replication lag is much higher than usual",
 		IfIgnored: "the service may fail if the slowdown gets worse",
 		Impact: "Clients may see slow responses, and the slowdown may be an early sign of a failure. The " +
 			"alert names the affected value: a round-trip time, connection time, check duration, " +
 			"replication lag or lease renewal interval.",
-		LikelyCauses: "Network routing, disk performance or load has changed. " +
-			"This alert is raised when a measurement was " +
-			"unusually high during 15 of the last 20 minutes.",
+		LikelyCauses: "Network routing, disk performance or load has changed. This alert is raised when a " +
+			"measurement was unusually high for 15 of the last 20 minutes.",
 		Clears: "when the value returns to normal. If the value stays high for three weeks, Quorate treats it " +
 			"as the new normal",
 		Steps: "Run `witnessctl check baselines` to compare the current measurement with its usual value at this " +

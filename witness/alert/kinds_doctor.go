@@ -36,8 +36,8 @@ var DoctorKinds = []Kind{
 		Clears:       "when all witnesses have the same data",
 		Steps: "Save the logs of the witnesses that disagree, so that you can attach them to a bug report.\n" +
 			"Stop the witness whose data differs from the data on the other witnesses.\n" +
-			"After you have stopped that witness, add its machine to the witness cluster again, under a new witness " +
-			"name. See docs/guides/replace-witness.md.",
+			"Replace the stopped witness by adding the same machine to the witness cluster under a new witness name. " +
+			"See docs/guides/replace-witness.md.",
 	},
 	{
 		ID:           "config",
@@ -50,13 +50,15 @@ var DoctorKinds = []Kind{
 		Steps:        "Correct witnessd.yaml. See docs/getting-started/install.md for an example.",
 	},
 	{
-		ID:        "data-dir-permissions",
-		Severity:  Warning,
-		Title:     "the data directory has the wrong owner or mode",
-		IfIgnored: "other users may be able to read the witness's keys, or the witness cannot start",
-		Impact:    "Other users may be able to read the witness's keys, or the witness cannot start.",
-		LikelyCauses: "The data directory belongs to another user or is accessible to other users. Alternatively, " +
-			"the configured path is not a directory.",
+		ID:       "data-dir-permissions",
+		Severity: Warning,
+		Title:    "the data directory has the wrong owner or mode",
+		IfIgnored: "other users may be able to read the witness's secret keys, or the witness may be " +
+			"unable to start",
+		Impact: "If other users can access the data directory, they may be able to read the witness's secret keys. " +
+			"If the witness cannot access the directory, the witness cannot start.",
+		LikelyCauses: "The data directory is not owned by the user that runs witnessd, or is accessible to other " +
+			"users. Alternatively, the configured path is not a directory.",
 		Clears: "when only the user that runs witnessd can access the data directory",
 		Steps: "Make the data directory belong to the user that runs witnessd, " +
 			"and remove access for all other users.",
@@ -96,13 +98,14 @@ var DoctorKinds = []Kind{
 		Steps:  "Move the data directory to a faster or dedicated disk.",
 	},
 	{
-		ID:           "raft-log",
-		Severity:     Critical,
-		Title:        "the Raft log of a witness cannot be read",
-		IfIgnored:    "the witness cannot start, and the other witnesses continue without it",
-		Impact:       "The witness cannot start, so it does not count toward the quorum.",
-		LikelyCauses: "The data directory belongs to another witness, or contains a damaged Raft log or identity file.",
-		Clears:       "when the Raft log can be read",
+		ID:        "raft-log",
+		Severity:  Critical,
+		Title:     "the Raft log of a witness cannot be read",
+		IfIgnored: "the witness cannot start, and the other witnesses continue without it",
+		Impact:    "The witness cannot start, so it does not count toward the quorum.",
+		LikelyCauses: "The data directory contains the data of a different witness. Alternatively, the Raft log or " +
+			"the file that identifies the witness is damaged.",
+		Clears: "when the Raft log can be read",
 		Steps: "Run `witnessctl doctor`, and follow the steps in its error message. See also " +
 			"docs/guides/replace-witness.md.",
 	},
@@ -133,7 +136,8 @@ var DoctorKinds = []Kind{
 		Severity:  Warning,
 		Title:     "another witness is unreachable or has high latency",
 		IfIgnored: "the Raft leader may change frequently",
-		Impact:    "The quorum may be at risk, or the Raft leader may change frequently.",
+		Impact: "If a witness is unreachable, the witness cluster is closer to losing its quorum. If the latency is " +
+			"high, the Raft leader may change frequently.",
 		LikelyCauses: "The other witness is stopped, or a firewall blocks its peer port (the port for traffic " +
 			"between witnesses). Alternatively, the network latency is too high for the Raft heartbeat interval " +
 			"(`timing.heartbeat`).",

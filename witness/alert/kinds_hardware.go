@@ -19,7 +19,8 @@ var hardwareKinds = []Kind{
 		Impact: "The host is running, but it may stop if another power supply or power feed fails. " +
 			"Fencing through the host's BMC would then fail, because the BMC would lose power too.",
 		LikelyCauses: "A power supply has failed or was removed, its cable is unplugged, or its power feed is down.",
-		Clears:       "after the repair, as soon as a witness has read the BMC's full hardware status again",
+		Clears: "when a witness next reads the full hardware status from the host's BMC and finds the " +
+			"problem fixed",
 		Steps: "Run `witnessctl hardware health HOST` to see which power supply is affected.\n" +
 			"Check the cable and the power feed, and replace the power supply if it has failed.\n" +
 			"If the host runs a primary and the repair will take a long time, switch over to another host.",
@@ -33,8 +34,8 @@ var hardwareKinds = []Kind{
 		Impact:    "The host may lose its data if another drive fails. Its storage may also be slower than usual.",
 		LikelyCauses: "A drive or a controller has failed, a drive reports that it is about to fail, or a volume is " +
 			"being rebuilt.",
-		Clears: "after the repair and the rebuild, as soon as a witness has read the BMC's full hardware " +
-			"status again",
+		Clears: "when a witness next reads the full hardware status from the host's BMC and finds the storage " +
+			"repaired and rebuilt",
 		Steps: "Run `witnessctl hardware health HOST` to see which parts are affected.\n" +
 			"If the host runs a primary, consider a switchover to another host.\n" +
 			"Replace the affected part, and wait until the volume has been rebuilt.",
@@ -49,9 +50,11 @@ var hardwareKinds = []Kind{
 			"licensed features may stop working.",
 		LikelyCauses: "The contract's end date is approaching. Its `warn_before` setting (90 days by default) " +
 			"determines how early this alert is raised.",
-		Clears: "when the contract has a later end date or is removed from the configuration",
+		Clears: "when you configure a later end date for the contract, or remove the contract from the " +
+			"configuration",
 		Steps: "Run `witnessctl hardware lifecycle` to see what the contract covers and what it costs.\n" +
-			"Renew the contract, set `ends` to the new date, and run `witnessctl apply`.",
+			"Renew the contract. In the contract's configuration, set `ends` to the new end date, and then run " +
+			"`witnessctl apply`.",
 	},
 	{
 		ID:           ContractExpired,
@@ -62,9 +65,11 @@ var hardwareKinds = []Kind{
 		IfIgnored:    "repairs may take longer, or licensed features may stop working",
 		Impact:       "The vendor may refuse repairs or support, and licensed features may stop working.",
 		LikelyCauses: "The contract was not renewed, or its new end date is not in the configuration.",
-		Clears:       "when the contract has a later end date or is removed from the configuration",
+		Clears: "when you configure a later end date for the contract, or remove the contract from the " +
+			"configuration",
 		Steps: "Run `witnessctl hardware lifecycle` to see what the contract covers and what it costs.\n" +
-			"If the contract was renewed, set `ends` to the new date, and run `witnessctl apply`.\n" +
+			"If the contract was renewed, set `ends` in its configuration to the new end date, and run `witnessctl " +
+			"apply`.\n" +
 			"If you no longer need the contract, remove it from the configuration.",
 	},
 }

@@ -20,11 +20,11 @@ var memberDriftKinds = []Kind{
 		Title:       "the members of a cluster are configured differently",
 		IfIgnored:   "the service may behave differently or be unreachable after a failover",
 		Impact: "After a failover, the service may behave differently or be unreachable. A database setting, a " +
-			"version, the corosync configuration, a firewall rule or a file differs between the members.",
+			"software version, the corosync configuration, a firewall rule or a file differs between the members.",
 		LikelyCauses: "A change or an upgrade was applied to only some members, or a member has not been " +
 			"restarted since a change.",
-		Clears: "when all members have reported their configuration, and any remaining differences are listed in " +
-			"`drift.expected`",
+		Clears: "when all members have reported their configuration, and the configurations match, apart from the " +
+			"intended differences listed in `drift.expected`",
 		Steps: "Run `witnessctl cluster drift CLUSTER` to see the value on each member.\n" +
 			"Correct the member that has the wrong value.\n" +
 			"If the difference is intended, add it to `drift.expected` in the cluster's configuration. " +
@@ -43,6 +43,7 @@ var memberDriftKinds = []Kind{
 		Clears: "when every member's agent has reported all the settings that Quorate compares",
 		Steps: "Run `witnessctl cluster drift CLUSTER` to see what was not compared.\n" +
 			"Run `journalctl -u witness-agent` on the affected host to see the agent's error.\n" +
-			"Check that `agent.yaml` lists every witness, and that all members have the same key file.",
+			"Check that `agent.yaml` lists every witness, and that all agents use the same key file to hash the " +
+			"configuration values.",
 	},
 }

@@ -19,22 +19,24 @@ const routingNotifyAfter = 5 * time.Second
 const (
 	bgpSessionCauses = "The router is down or unreachable, a firewall blocks TCP port 179, or the router has no " +
 		"neighbor entry for the witness. Alternatively, the router and the witness disagree on the AS number or the " +
-		"password. " +
-		"A wrong password looks like an unreachable router, because the router ignores the packets."
+		"password. If the password is wrong, the router ignores the witness's packets and therefore appears to be " +
+		"unreachable."
 	bgpSessionSteps = "Run `witnessctl routing status` to see the last error of each session.\n" +
 		"On the router, run `vtysh -c 'show bgp summary'` (FRR) or `birdc show protocols all` (BIRD).\n" +
-		"Compare the addresses, the AS numbers and the password on the router with `routers` and `bgp` in " +
-		"Quorate's configuration."
-	serviceAddressCauses = "If you use BGP, a router may be unable to resolve the next hop, or may have no import " +
-		"policy that accepts the address. The address may also be missing from the loopback interface (`lo`) of the " +
-		"primary's host. If you use a virtual IP, witness-agent may not have added the address, or another host may " +
-		"still have it. With either method, the database might not be listening on the address."
+		"Check that the addresses, the AS numbers and the password on the router match the `routers` and `bgp` " +
+		"sections of Quorate's configuration."
+	serviceAddressCauses = "If the service address is announced through BGP, a router may be unable to resolve the " +
+		"route's next hop, or may have no import policy that accepts the route. The address may also be missing from " +
+		"the loopback interface (`lo`) of the primary's host. If the service address is a virtual IP, the agent may " +
+		"not have added it to the primary's host, or it may still be assigned to another host. With either method, " +
+		"the database might not be listening on the address."
 	serviceAddressSteps = "Run `witnessctl routing check` to see the result from each witness, and the likely " +
 		"causes.\n" +
-		"On the primary's host, run `ip address` and `ss -ltn`. The host must have the address, and the database " +
-		"must listen on it.\n" +
+		"On the primary's host, run `ip address` and `ss -ltn`. Check that the service address is assigned to the " +
+		"host, and that the database listens on that address.\n" +
 		"With BGP, run `ip route get ADDRESS` on each router. If the route does not lead to the primary, check the " +
-		"import policy. If the primary is behind another router, also set `ebgp-multihop` (FRR) or `multihop` (BIRD)."
+		"router's import policy. If the router reaches the primary only through a second router, also set " +
+		"`ebgp-multihop` (FRR) or `multihop` (BIRD)."
 )
 
 // routingKinds lists the kinds of condition for the routing of clients.
@@ -59,12 +61,13 @@ var routingKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: routingNotifyAfter,
 		Escalates:   true,
-		Title:       "some witnesses have not reached the primary at a service address for 10 seconds",
+		Title:       "some witnesses have been unable to reach the primary at a service address for 10 seconds",
 		IfIgnored:   "clients in the same networks as the affected witnesses may be unable to reach the primary",
 		Impact: "The service address works from some witnesses and fails from others. Clients that use the same " +
 			"routers as the affected witnesses probably cannot reach the primary.",
-		LikelyCauses: "One router cannot resolve the next hop, or has no import policy that accepts the address. " +
-			"Alternatively, a firewall blocks the connections from the affected witnesses.",
+		LikelyCauses: "One router cannot resolve the next hop of the BGP route to the service address, or has no " +
+			"import policy that accepts this route. Alternatively, a firewall blocks the connections from the " +
+			"affected witnesses.",
 		Clears: "when no witness reports the service address as failing",
 		Steps:  serviceAddressSteps,
 	},
@@ -76,11 +79,12 @@ var routingKinds = []Kind{
 		Title:       "a router has had no BGP session with any witness for 10 seconds",
 		IfIgnored: "clients behind the router cannot reach the service addresses, or are still routed to the old " +
 			"primary after a failover",
-		Impact: "The router receives no routes from the witnesses. If it uses BGP graceful restart, it may keep the " +
-			"last routes until `bgp.restart_time` has passed. After that, clients behind the router cannot reach the " +
-			"service addresses or the anycast addresses. Failovers are not affected.",
+		Impact: "The router receives no routes from the witnesses. If the router uses BGP graceful restart, it may " +
+			"keep its existing routes until `bgp.restart_time` has passed. After that, clients behind the router " +
+			"cannot reach the service addresses or the anycast addresses. Database failovers still work, but the " +
+			"router does not learn the route to a new primary.",
 		LikelyCauses: bgpSessionCauses,
-		Clears:       "when all sessions of the router are established",
+		Clears:       "when all BGP sessions between the router and the witnesses are established",
 		Steps:        bgpSessionSteps,
 	},
 	{
@@ -91,8 +95,8 @@ var routingKinds = []Kind{
 		Escalates:   true,
 		Title:       "a BGP session has been down for 10 seconds",
 		IfIgnored:   "the router loses its routes to the primaries if its remaining sessions fail too",
-		Impact: "The router still receives the routes from another witness, so clients are not affected. The " +
-			"router has fewer sessions to fall back on.",
+		Impact: "Clients are not affected, because the router still receives the routes from another witness. The " +
+			"router would lose the routes if its remaining BGP sessions also failed.",
 		LikelyCauses: bgpSessionCauses,
 		Clears:       "when the session is established",
 		Steps:        bgpSessionSteps,
@@ -104,8 +108,8 @@ var routingKinds = []Kind{
 		Escalates:   true,
 		Title:       "the BGP speaker of a witness has had a problem for 10 seconds",
 		IfIgnored:   "the service addresses become unreachable if no witness announces them",
-		Impact: "The affected witnesses announce none or only some of their routes. They still vote, so failovers " +
-			"are not affected.",
+		Impact: "The affected witnesses are not announcing some or all of their BGP routes. These witnesses still " +
+			"count toward the quorum, so failovers are not affected.",
 		LikelyCauses: "The program `witness-bgp` is not installed, exits repeatedly, or cannot use its " +
 			"configuration. Alternatively, the witness cannot add an anycast address to its host.",
 		Clears: "when the BGP speaker (`witness-bgp`) is running on all witnesses",
@@ -119,8 +123,8 @@ var routingKinds = []Kind{
 		NotifyAfter: routingNotifyAfter,
 		Title:       "a witness has not served the DNS anycast address for 10 seconds",
 		IfIgnored:   "fewer witnesses answer the DNS queries to the anycast address",
-		Impact: "The routers send the DNS queries for the anycast address to the other witnesses. If all witnesses " +
-			"have this problem, DNS queries may fail or return outdated records.",
+		Impact: "This witness does not serve DNS at the anycast address, so the routers send the queries to the " +
+			"other witnesses. If all witnesses have this problem, DNS queries may fail or return outdated records.",
 		LikelyCauses: "The witness has no quorum, or its DNS server cannot answer at the anycast address.",
 		Clears:       "when the witness can answer DNS queries again",
 		Steps: "Run `witnessctl doctor` to check whether the witness has a quorum.\n" +

@@ -39,8 +39,8 @@ var serviceKinds = []Kind{
 		Clears:       "when the cluster has a new primary and the old primary has rejoined",
 		Steps: "Wait for the failover to finish.\n" +
 			"Run `witnessctl cluster history CLUSTER` to find out why the primary failed.\n" +
-			"Run `witnessctl cluster explain CLUSTER` to see whether Quorate will power the old primary's host " +
-			"back on automatically. If Quorate will not, power the host on with `witnessctl fence on HOST`.",
+			"Run `witnessctl cluster explain CLUSTER` to see whether Quorate will power the old primary's host back " +
+			"on automatically. If not, power the host on with `witnessctl fence on HOST`.",
 	},
 	{
 		ID:          Unprotected,
@@ -64,9 +64,9 @@ var serviceKinds = []Kind{
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
 		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
 			"as a site outage, the failover may need an operator or may risk split-brain.",
-		LikelyCauses: "The cluster is not protected against the failure of the primary's BMC or of the primary's " +
-			"whole site. This alert is also raised if a fence device is untested, or if the configuration allows a " +
-			"failover without proof that the old primary has stopped.",
+		LikelyCauses: "The cluster might not fail over automatically if the primary's host failed together with its " +
+			"BMC, or if the primary's whole site failed. This alert is also raised if a fence device is untested, or " +
+			"if the configuration allows a failover without proof that the old primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -77,15 +77,16 @@ var serviceKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a cluster can no longer use one of its failover safeguards",
 		IfIgnored:   "after a site failure, the cluster may stay down until an operator intervenes",
-		Impact: "When Quorate cannot power off a failed primary, it relies on synchronous replication or a watchdog " +
-			"to stop that primary's writes. One of these safeguards no longer works, so a failover may be blocked.",
+		Impact: "A failover may be blocked if Quorate cannot power off the failed primary. In that situation, " +
+			"Quorate relies on synchronous replication or a watchdog to stop the old primary from committing writes, " +
+			"but one of these two safeguards no longer works.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
-		Clears: "when synchronous replication or the watchdog works again. It also clears when you remove the broken " +
-			"safeguard from the cluster's `accepted_evidence` setting",
+		Clears: "when synchronous replication or the watchdog works again. The alert also clears when you remove the " +
+			"broken safeguard from `accepted_evidence`, the cluster's list of safeguards that a failover may rely on",
 		Steps: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
-			"If you turned off synchronous replication or the watchdog on purpose, remove it from the cluster's " +
-			"`accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
+			"If you turned off synchronous replication or the watchdog on purpose, remove that safeguard from the " +
+			"cluster's `accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
 			"Run `witnessctl cluster show CLUSTER` to see which failures the cluster now survives.",
 	},
 	{
@@ -109,12 +110,13 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "VMs that must not fail together share a hypervisor or an availability zone",
-		IfIgnored:   "a single failure could stop several members at once, or a member together with a witness",
-		Impact: "If the hypervisor or the availability zone fails, the cluster loses several members at once, " +
-			"or a member together with a witness. There might be no member left to take over.",
+		IfIgnored:   "a single failure could stop several cluster members, or both a member and a witness",
+		Impact: "If the hypervisor or the availability zone fails, several cluster members stop at once, or both a " +
+			"member and a witness stop. There might be no member left to take over as primary.",
 		LikelyCauses: "The virtualization platform or an operator has migrated a VM, or the VMs were created on the " +
 			"same hypervisor or in the same availability zone.",
-		Clears: "after the VMs have been separated. Quorate detects this the next time it checks the fence devices",
+		Clears: "after the VMs have been separated. Quorate reads the location of each VM from its fence device, so " +
+			"it detects the move at the next fence device check",
 		Steps: "Run `witnessctl fence status` to see where each VM runs.\n" +
 			"Move one of the VMs, and add an anti-affinity rule on the virtualization platform to keep the VMs apart.",
 	},
@@ -127,12 +129,15 @@ var serviceKinds = []Kind{
 		Impact: "The service's `residency` setting limits the jurisdictions in which its data may be kept. The " +
 			"primary runs outside the allowed jurisdictions, or another member may be storing data outside them. " +
 			"Quorate does not stop a running member to enforce this setting.",
-		LikelyCauses: "The primary was already running when `residency` was set, or when the cluster was adopted. " +
-			"Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
-		Clears: "when the primary runs in an allowed jurisdiction, and all members are configured",
+		LikelyCauses: "The primary was already running outside the allowed jurisdictions when you set `residency` or " +
+			"added the cluster to Quorate. Alternatively, a member has joined the cluster but is not listed in the " +
+			"Quorate configuration.",
+		Clears: "when the primary runs in an allowed jurisdiction, and every member is listed in the Quorate " +
+			"configuration",
 		Steps: "If the alert names the primary, use `witnessctl switchover` to promote a member in an allowed " +
 			"jurisdiction.\n" +
-			"If the alert names a member that is not configured, add it to `members`, or stop it and delete its data.",
+			"If the alert names a member that is missing from the Quorate configuration, either add the member to " +
+			"the cluster's `members` list, or stop the member and delete its data.",
 	},
 	{
 		ID:           Degraded,
@@ -190,12 +195,13 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a Patroni cluster is not configured in Quorate",
 		IfIgnored: "the cluster fails over without fencing, as it would with plain etcd",
-		Impact: "The cluster uses the witnesses only as plain etcd. Quorate does not fence its old primary during a " +
-			"failover.",
+		Impact: "The cluster uses the witnesses only as plain etcd. Quorate does not fence the cluster's old primary " +
+			"during a failover.",
 		LikelyCauses: "Patroni uses the witnesses as its etcd, but the cluster has not been added to the Quorate " +
 			"configuration.",
-		Clears: "when the cluster is configured, or no longer has a Patroni leader",
-		Steps:  "Add the cluster to the configuration with `witnessctl cluster adopt`.",
+		Clears: "when you add the cluster to the Quorate configuration, or when the cluster no longer has a Patroni " +
+			"leader",
+		Steps: "Add the cluster to the configuration with `witnessctl cluster adopt`.",
 	},
 	{
 		ID:          ClusterQuotaHigh,
@@ -240,12 +246,12 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a fence device appears to control the wrong host",
-		IfIgnored:   "a failover may be blocked, because Quorate does not trust this device's power readings",
+		IfIgnored: "a failover may be blocked, because Quorate does not trust the power state that this " +
+			"device reports",
 		Impact: "The fence device may power off the wrong machine. Quorate does not trust the power state " +
 			"that the device reports, so a failover may be blocked.",
-		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. " +
-			"This alert is " +
-			"raised when a fence device reports a running host as powered off.",
+		LikelyCauses: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. Quorate " +
+			"suspects this because the fence device reported the power as off while the host was still running.",
 		Clears: "when the correct fence device is configured",
 		Steps: "Configure the correct BMC or outlet for the host.\n" +
 			"Find out which machine the previously configured BMC or outlet really controls.",
@@ -256,7 +262,7 @@ var serviceKinds = []Kind{
 		Title:     "two machines claim to be the same cluster member",
 		IfIgnored: "requests from the machine that wrongly claims to be the member are rejected",
 		Impact: "A second machine identifies itself as a cluster member that already runs on another host. The " +
-			"witnesses reject the requests that the second machine sends as that member.",
+			"witnesses reject the second machine's requests under that member's name.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Clears:       "two minutes after the second machine has stopped sending requests under the member's name",
 		Steps: "Stop witness-agent on the machine that wrongly claims to be the member, or correct `member` " +
@@ -286,9 +292,9 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover takes longer than with a tested fence device",
-		Impact: "A failover takes longer. Quorate has not verified that the fence device controls the right host, so " +
-			"it does not rely on the power-off alone. It also waits until the old primary's lease (its time-limited " +
-			"right to be primary) has expired.",
+		Impact: "A failover takes longer, because Quorate has not verified that the fence device controls the right " +
+			"host. After it powers off the old primary's host, Quorate also waits until the old primary's lease " +
+			"(its time-limited right to be primary) has expired.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +
@@ -303,8 +309,8 @@ var serviceKinds = []Kind{
 		Title:       "a request is waiting for approval",
 		IfIgnored:   "the request expires without being executed",
 		Impact:      "A power action, a switchover or a recovery plan cannot continue until it is approved.",
-		LikelyCauses: "This type of request needs approval from a second user. Alternatively, a recovery " +
-			"plan has reached an approval step.",
+		LikelyCauses: "A user has requested a power action or a switchover that needs approval from a second user. " +
+			"Alternatively, a recovery plan has reached an approval step.",
 		Clears: "when the request is approved or denied, or expires",
 		Steps: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
 			"To approve a power action or a switchover, run `witnessctl fence approve`. " +
@@ -331,8 +337,9 @@ var serviceKinds = []Kind{
 		IfIgnored:   "the change stays in effect, and this alert stays open",
 		Impact: "A configuration change bypassed the `change_review` rules, such as a required ticket, a required " +
 			"approval or a change freeze.",
-		LikelyCauses: "An admin has applied a change with `--emergency`, or has restored the witnesses' data.",
-		Clears:       "when a user other than the author has reviewed the change",
+		LikelyCauses: "An admin has applied a change with `--emergency`, or has restored the witnesses' data. A " +
+			"restore also counts as an emergency change.",
+		Clears: "when a user other than the author has reviewed the change",
 		Steps: "Read the change with `witnessctl change show`.\n" +
 			"If the change is wrong or no longer needed, apply another change that undoes it.\n" +
 			"Record your review with `witnessctl change review`.",
@@ -343,9 +350,9 @@ var serviceKinds = []Kind{
 		Weight:      WeightNotable,
 		NotifyAfter: 3 * time.Second,
 		Title:       "a recovery plan did not complete all of its steps",
-		IfIgnored:   "the failed and remaining steps are not run again automatically",
-		Impact: "The clusters that the plan acts on may not be in the intended state. " +
-			"The last run of the plan stopped early, or completed with a failed step.",
+		IfIgnored:   "Quorate does not retry the failed step or run the remaining steps",
+		Impact: "The plan's clusters may not be in the intended state, because the last run of the plan stopped " +
+			"early or completed with a failed step.",
 		LikelyCauses: "A step failed, timed out or was blocked by one of Quorate's safety rules.",
 		Clears:       "when the plan runs again, or after one day",
 		Steps:        "Run `witnessctl execution show ID` to see the failed step and how to recover.",
@@ -376,8 +383,8 @@ var serviceKinds = []Kind{
 		Title:       "a drill is overdue",
 		IfIgnored:   "Quorate records the drill as missed",
 		Impact:      "A drill (a test of a recovery procedure) has not run on schedule.",
-		LikelyCauses: "The witnesses have no quorum and cannot start the drill. " +
-			"Alternatively, the clock of a witness is ahead, so the drill only appears to be overdue.",
+		LikelyCauses: "The witnesses have no quorum and cannot start the drill. Alternatively, a witness's clock is " +
+			"ahead of the real time, so the drill only appears to be overdue.",
 		Clears: "when the drill has run or has been recorded as missed",
 		Steps:  "Run `witnessctl doctor` to check that the witnesses have a quorum and that their clocks agree.",
 	},
@@ -392,8 +399,8 @@ var serviceKinds = []Kind{
 		Title:       "all targets of a DNS pool are down",
 		IfIgnored: "clients get no address for the pool's DNS name, unless the pool's `when_empty` setting " +
 			"configures a fallback",
-		Impact: "Clients cannot find a healthy address for the pool's DNS name. " +
-			"The witnesses return the fallback response that is configured in the pool's `when_empty` setting.",
+		Impact: "Clients cannot find a healthy address for the pool's DNS name. The pool's `when_empty` setting " +
+			"determines what DNS returns instead. By default, DNS returns no address.",
 		LikelyCauses: "All servers in the pool (its targets) have failed, or the health check is misconfigured.",
 		Clears:       "when all targets are up. If only some targets recover, the alert changes to `pool-degraded`",
 		Steps: "Run `witnessctl dns trace NAME` to see the health check results from each witness.\n" +
@@ -405,7 +412,7 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: 3 * time.Second,
 		Title:       "a target of a DNS pool is down",
-		IfIgnored:   "DNS responses contain only the remaining targets",
+		IfIgnored:   "DNS responses contain only the pool's healthy targets (servers)",
 		Impact: "One of the pool's servers (targets) is omitted from DNS responses, " +
 			"so clients use the remaining servers.",
 		LikelyCauses: "The target is failing its health checks.",
@@ -451,8 +458,9 @@ var serviceKinds = []Kind{
 			"is full, the client that uses the key cannot add more records.",
 		LikelyCauses: "The client that uses the key adds records without deleting old records.",
 		Clears:       "when usage falls below 75%",
-		Steps: "Delete obsolete records through the client that created them. Alternatively, " +
-			"move permanent records into the Quorate configuration.",
+		Steps: "Delete obsolete records through the client that created them. Alternatively, define permanent " +
+			"records in the Quorate configuration instead of through dynamic updates, so that they do not count " +
+			"toward the quota.",
 	},
 	{
 		ID:           StaleNameServer,

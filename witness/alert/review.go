@@ -23,8 +23,8 @@ type UnacknowledgedAlerts struct {
 	RootCause   string       `json:"root"`
 	Severity    string       `json:"severity" enum:"info,warning,critical" doc:"highest severity among these alerts"`
 	Count       int          `json:"count"`
-	Longest     api.Duration `json:"longest" doc:"longest time for which one of these alerts was open"`
-	LastAlertID uint64       `json:"last" doc:"ID of the most recent of these alerts"`
+	Longest     api.Duration `json:"longest" doc:"longest time that any unacknowledged alert of this kind and root cause stayed open"`
+	LastAlertID uint64       `json:"last" doc:"ID of the most recent unacknowledged alert of this kind and root cause"`
 }
 
 // MonthLayout is the layout of a month, in the notation of package time.

@@ -74,7 +74,8 @@ func validateChecks(v *host.Validator, checks []Check) {
 			v.AddMissing("cluster", c.Cluster, path+".cluster", "cluster %q is not configured", c.Cluster)
 		case c.Driver == CheckLag && lagCheckByCluster[c.Cluster] != "":
 			v.Add(path+".cluster",
-				"check %q already sets the lag limits for cluster %q. A cluster can have only one lag check",
+				"another check, %q, already sets the replication lag limits for cluster %q. A cluster can have only "+
+					"one lag check",
 				lagCheckByCluster[c.Cluster], c.Cluster)
 		case c.Driver == CheckLag:
 			lagCheckByCluster[c.Cluster] = c.Name
@@ -90,7 +91,7 @@ type CheckResult struct {
 	Text    string `json:"text" doc:"result or error message of the check"`
 
 	Age        float64 `json:"age" doc:"seconds since the attempt started"`
-	Duration   float64 `json:"took" doc:"duration of the attempt in seconds"`
+	Duration   float64 `json:"took" doc:"duration of the latest run of the check, in seconds"`
 	FailingFor float64 `json:"failing,omitempty" doc:"seconds for which the check has been failing continuously"`
 
 	Expires      int64 `json:"expires,omitempty" doc:"earliest expiry time in the certificate chain, in Unix seconds"`
@@ -104,14 +105,14 @@ type CheckStatus struct {
 	Name    string        `json:"name"`
 	Driver  string        `json:"driver"`
 	Cluster string        `json:"cluster,omitempty"`
-	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"overall result of the check. 'failing': the check fails on most witnesses. 'path': it fails on some witnesses but passes on others, which suggests a network problem"`
+	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"overall result of the check. The value 'failing' means that the check fails on most witnesses. The value 'path' means that the check fails on some witnesses but passes on others, which suggests a network problem"`
 	Results []CheckResult `json:"results" doc:"recent results from the reachable witnesses"`
 }
 
 // LagHistory is the recent replication lag of the standbys of one cluster. It is kept in the memory
 // of one witness, and never stored in the Raft log.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"interval between the data points of the lag history, in seconds. The interval grows from 2 to 32 seconds during the first hour of recording"`
+	Step   int64       `json:"step" doc:"interval between the data points of the lag history, in seconds. The interval starts at 2 seconds and grows as the history gets longer, up to 32 seconds within the first hour"`
 	Series []LagSeries `json:"series"`
 }
 

@@ -19,16 +19,16 @@ import (
 // the Raft leader.
 type Alert struct {
 	ID      uint64 `json:"id" doc:"ID of the alert, which is the Raft log index at which the alert was raised"`
-	Version uint64 `json:"version" doc:"version of the alert, which increases with each update or acknowledgment (a Raft log index)"`
+	Version uint64 `json:"version" doc:"version of the alert, given as a Raft log index. The version increases whenever the alert is updated or acknowledged"`
 	Assessment
 
 	RaisedAt       int64      `json:"raised" doc:"Unix milliseconds"`
 	ResolvedAt     int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
-	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification; the value is a reading of the witnesses' internal clock, not a date"`
+	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification; the value comes from the witnesses' internal clock and is not a Unix timestamp"`
 	// PhaseStartedAt is the time at which the alert was last raised, worsened, escalated or
 	// resolved, on the monotonic clock of the Raft log.
 	PhaseStartedAt   entry.Time `json:"begun"`
-	AwaitingAckSince entry.Time `json:"waits" doc:"time at which the alert started to wait for acknowledgment; the value is a reading of the witnesses' internal clock, not a date"`
+	AwaitingAckSince entry.Time `json:"waits" doc:"time at which the alert started to wait for acknowledgment; the value comes from the witnesses' internal clock and is not a Unix timestamp"`
 
 	Notification     int    `json:"notification" doc:"sequence number of the latest notification"`
 	NotificationType string `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
@@ -46,7 +46,7 @@ type Assessment struct {
 	Rank       int         `json:"rank" doc:"urgency of the alert as a number, where higher is more urgent; a new notification is sent when the number increases"`
 	Since      int64       `json:"since" doc:"time at which the problem was first detected, in Unix milliseconds"`
 	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps appearing and disappearing; the alert stays open until that stops"`
-	Conditions []Condition `json:"conditions" doc:"problems that this alert contained at its last update; at most ten are listed, most severe first"`
+	Conditions []Condition `json:"conditions" doc:"problems that are grouped in this alert, as of the alert's last update; at most ten are listed, most severe first"`
 	Subjects   []string    `json:"subjects,omitempty" doc:"identifiers of all problems that have been grouped in this alert; empty after the alert is resolved"`
 	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	Tiers      []string    `json:"tiers,omitempty"`
@@ -60,7 +60,7 @@ type Stage struct {
 	Cluster      string `json:"cluster,omitempty"`
 	Site         string `json:"site,omitempty"`
 	Tier         string `json:"tier,omitempty"`
-	Notification int    `json:"notification" doc:"sequence number of the notification that announced this change to the alert"`
+	Notification int    `json:"notification" doc:"sequence number of the notification that was sent when the alert was raised, became worse or was escalated"`
 	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
 }
 
@@ -86,7 +86,7 @@ type Ack struct {
 // pending while LastDelivered < LastDue. Only the latest notification is sent.
 type Delivery struct {
 	Receiver         string `json:"receiver"`
-	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification for this receiver; the notification is still pending if the field 'last_delivered' is lower than this number"`
+	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification that this receiver should get. If the field 'last_delivered' has a lower number, this notification has not been delivered yet"`
 	LastDelivered    int    `json:"last_delivered,omitempty" doc:"sequence number of the latest notification that the receiver has accepted"`
 	FirstDelivered   int    `json:"first_delivered,omitempty" doc:"sequence number of the first notification that the receiver accepted"`
 	FirstDeliveredAt int64  `json:"first_delivered_at,omitempty" doc:"time of the first delivery, in Unix milliseconds"`

@@ -25,7 +25,7 @@ type PrincipalView struct {
 	Owner        string      `json:"owner,omitempty" doc:"the user who is responsible for the account, if it is a service account"`
 	Roles        []Grant     `json:"roles"`
 	Tokens       []TokenView `json:"tokens"`
-	Certificates []string    `json:"certificates,omitempty" doc:"additional certificate common names (CN) for this user or service account. They apply to client certificates from your own CA"`
+	Certificates []string    `json:"certificates,omitempty" doc:"additional common names (CN) that identify this user or service account in client certificates from your own CA"`
 	Logins       []string    `json:"logins,omitempty" doc:"the single sign-on accounts of this user, each as a verified email address or as sub:SUBJECT (the OIDC subject)"`
 	// Disabled is true if the principal is blocked from using the API.
 	Disabled bool      `json:"disabled,omitempty"`
@@ -123,7 +123,7 @@ type BreakGlassSession struct {
 	Token string `json:"token" doc:"the token to send with later requests, in the header Authorization: Bearer TOKEN"`
 	// Expires is when the session ends.
 	Expires  time.Time `json:"expires"`
-	ReadOnly bool      `json:"read_only_session" doc:"true if the token is read-only and valid only on this witness, which happens when the witness has no quorum"`
+	ReadOnly bool      `json:"read_only_session" doc:"true if this witness had no quorum when it issued the token. Such a token is read-only and valid only on this witness"`
 }
 
 // CallerBody contains the identity of the client that sent the request.

@@ -10,12 +10,12 @@ import (
 // notify receivers of alerts, and not of single conditions.
 type Alert struct {
 	ID         uint64      `json:"id" doc:"the ID of the alert, which is the Raft log index at which the alert was raised"`
-	Version    uint64      `json:"version" doc:"the version of the alert, which increases with each update or acknowledgment (a Raft log index)"`
+	Version    uint64      `json:"version" doc:"the version of the alert, given as a Raft log index. The version increases whenever the alert is updated or acknowledged"`
 	RootCause  string      `json:"root" doc:"identifies the problem that is the root cause of the alert, such as site-down/north"`
 	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
 	Rank       int         `json:"rank" doc:"the urgency of the alert as a number, where higher is more urgent; a new notification is sent when the number increases"`
 	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps appearing and disappearing; the alert stays open until that stops"`
-	Conditions []Condition `json:"conditions" doc:"the problems that this alert contained at its last update; at most ten are listed, most severe first"`
+	Conditions []Condition `json:"conditions" doc:"the problems that are grouped in this alert, as of the alert's last update; at most ten are listed, most severe first"`
 	Subjects   []string    `json:"subjects,omitempty" doc:"the identifiers of all problems that have been grouped in this alert; absent once the alert is resolved"`
 	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	// Tiers lists the tiers of the affected clusters.
@@ -61,7 +61,7 @@ type Condition struct {
 	Causes       []string `json:"causes,omitempty"`
 	SuppressedBy string   `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 	Severity     string   `json:"severity,omitempty" enum:"info,warning,critical"`
-	Alert        uint64   `json:"alert,omitempty" doc:"the ID of the open alert that includes this problem"`
+	Alert        uint64   `json:"alert,omitempty" doc:"the ID of the open alert in which this problem is reported"`
 	// Since is when the problem was first detected.
 	Since time.Time `json:"since,omitzero"`
 }
@@ -75,7 +75,7 @@ type AlertStage struct {
 	Cluster      string    `json:"cluster,omitempty"`
 	Site         string    `json:"site,omitempty"`
 	Tier         string    `json:"tier,omitempty"`
-	Notification int       `json:"notification" doc:"the sequence number of the notification that announced this change to the alert"`
+	Notification int       `json:"notification" doc:"the sequence number of the notification that was sent when the alert was raised, became worse or was escalated"`
 	Time         time.Time `json:"time"`
 }
 
@@ -89,7 +89,7 @@ type AlertAck struct {
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
 	Receiver         string    `json:"receiver"`
-	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification for this receiver; the notification is still pending if the field 'last_delivered' is lower than this number"`
+	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification that this receiver should get. If the field 'last_delivered' has a lower number, this notification has not been delivered yet"`
 	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the sequence number of the latest notification that this receiver has accepted"`
 	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the sequence number of the first notification that this receiver has accepted"`
 	Via              string    `json:"via,omitempty" doc:"the witness that most recently delivered a notification to this receiver"`
@@ -127,7 +127,7 @@ type CheckResult struct {
 
 // LagHistory is the recent replication lag of the replicas of a cluster.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"the interval between the data points of the lag history, in seconds. The interval grows from 2 to 32 seconds during the first hour of recording"`
+	Step   int64       `json:"step" doc:"the interval between the data points of the lag history, in seconds. The interval starts at 2 seconds and grows as the history gets longer, up to 32 seconds within the first hour"`
 	Series []LagSeries `json:"series"`
 }
 

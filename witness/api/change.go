@@ -16,7 +16,7 @@ type ConfigChange struct {
 
 	BaseVersion  uint64 `json:"base_version" doc:"the configuration version on which the change is based"`
 	Version      uint64 `json:"version,omitempty" doc:"the configuration version that the change created; absent if it was not applied"`
-	Differences  int    `json:"differences" doc:"the number of differences between the proposed configuration and the version in the field 'base_version'. If the change records a restore of the witnesses' data, the differences are unknown and the value is 0"`
+	Differences  int    `json:"differences" doc:"the number of differences between the proposed configuration and the configuration on which it is based ('base_version'). The value is 0 if the change is a restore of the witnesses' data, because the differences are then unknown"`
 	RestoredFrom string `json:"restored_from,omitempty" doc:"the source from which the witnesses' data was restored. The field is present only if the change records such a restore"`
 
 	Decision *ChangeDecision `json:"decision,omitempty" doc:"the user who approved, rejected or reviewed the change, with the time and the reason; absent if no user has done so"`
@@ -39,6 +39,6 @@ type ChangeRequirements struct {
 // ChangesBody lists the open changes and the most recent closed ones, newest first.
 type ChangesBody struct {
 	Meta
-	Enabled bool           `json:"enabled" doc:"true if the current configuration turns change review on"`
+	Enabled bool           `json:"enabled" doc:"true if review of configuration changes (the change_review setting) is enabled"`
 	Changes []ConfigChange `json:"changes"`
 }

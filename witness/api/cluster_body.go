@@ -10,7 +10,7 @@ type Explanation struct {
 	Summary      string    `json:"summary" doc:"the result in one sentence"`
 	DecisiveRule string    `json:"deciding_rule" doc:"the ID of the rule that determined the result"`
 	Findings     []Finding `json:"findings" doc:"all rules that were evaluated"`
-	Decision     *Decision `json:"plan,omitempty" doc:"the witnesses' decision for the cluster in its current state, with the reason and any planned actions"`
+	Decision     *Decision `json:"plan,omitempty" doc:"what the witnesses have decided to do about the cluster's current state, including the reason and any planned actions"`
 	Ineligible   []string  `json:"ineligible,omitempty" doc:"the members that cannot be promoted, each with the reason"`
 	NextSteps    []Remedy  `json:"next_steps,omitempty" doc:"what an operator has to do; absent if no action is needed"`
 }
@@ -48,7 +48,7 @@ type QnetdBody struct {
 	Meta
 	Info           QnetdInfo      `json:"info"`
 	Clients        int            `json:"clients" doc:"the total number of corosync-qdevice clients connected to the witnesses"`
-	ActiveClusters int            `json:"active_clusters" doc:"the number of clusters that have a connected client"`
+	ActiveClusters int            `json:"active_clusters" doc:"the number of clusters with at least one connected corosync-qdevice client"`
 	MaxSize        int            `json:"max_size" doc:"the maximum size of a sent or received message, in bytes"`
 	Clusters       []QnetdCluster `json:"clusters"`
 }
@@ -59,7 +59,7 @@ type QnetdCluster struct {
 	Name    string `json:"name" doc:"the cluster_name in corosync.conf"`
 	// Algorithm is the voting algorithm, which corosync.conf sets in quorum.device.net.algorithm.
 	Algorithm           string `json:"algorithm"`
-	KeepActivePartition bool   `json:"keep_active_partition" doc:"true if all clients have enabled keep_active_partition_tie_breaker"`
+	KeepActivePartition bool   `json:"keep_active_partition" doc:"true if all corosync-qdevice clients of this cluster have enabled the corosync option keep_active_partition_tie_breaker"`
 	// TieBreaker selects among equal partitions. corosync.conf sets it in
 	// quorum.device.net.tie_breaker.
 	TieBreaker string `json:"tie_breaker"`
@@ -68,7 +68,7 @@ type QnetdCluster struct {
 	RoundIndex uint64 `json:"run,omitempty" doc:"the ID of the current voting round, in which the quorum device decides which partition gets its vote. The ID is the Raft log index at which the round started"`
 	// Epoch is a counter that increases whenever a partition acquires the vote.
 	Epoch        uint64      `json:"epoch"`
-	Partition    string      `json:"partition,omitempty" doc:"the nodes of the partition that has the quorum device's vote"`
+	Partition    string      `json:"partition,omitempty" doc:"the nodes in the network partition that currently has the quorum device's vote"`
 	NoVoteReason string      `json:"not_voting,omitempty" doc:"the reason why some or all nodes do not get the quorum device's vote"`
 	Text         string      `json:"text" doc:"the decision in one sentence"`
 	Nodes        []QnetdNode `json:"nodes"`
@@ -109,7 +109,7 @@ type QnetdNode struct {
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
 	NodeTimeout         float64 `json:"node_timeout" doc:"a timeout in seconds. If the node sends no message for this long, the witness disconnects the node"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. The node counts as disconnected if its witness cannot reach the Raft leader for this long"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the witness that serves this node cannot reach the Raft leader for this long, the node counts as disconnected"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.
@@ -167,7 +167,7 @@ type FencePathView struct {
 	Driver string `json:"driver"`
 	// Level is the fencing level of the device. Levels are tried in ascending order.
 	Level  int  `json:"level,omitempty"`
-	Tested bool `json:"tested" doc:"true if the fence device is known to control this host, because the device reported the power as off when the host stopped"`
+	Tested bool `json:"tested" doc:"true if the fence device is known to control this host, because the host stopped responding when the device reported the power as off"`
 	// Status is the state of the fence path. passive: a manual procedure or a watchdog, which no
 	// witness can switch. wrong: the device reported off while the host was running. none: the host
 	// has no fence device.
@@ -202,7 +202,7 @@ type SwitchoverRequest struct {
 	// IdempotencyKey is an idempotency key like the Idempotency-Key header, but shared by all
 	// clients of the cluster and stored only for the latest 500 requests.
 	IdempotencyKey string   `json:"key,omitempty" maxLength:"500"`
-	Override       []string `json:"override,omitempty" doc:"the IDs of the rules to override"`
+	Override       []string `json:"override,omitempty" doc:"the IDs of the safety rules to override for this switchover"`
 	Wait           string   `json:"wait,omitempty" doc:"how long to wait for the result before responding, such as 60s; the maximum is 5m"`
 	// Timeout cancels the request if it has not started within this time; the default is 30s and
 	// the maximum is 24h.
@@ -231,7 +231,7 @@ type TransitionSummary struct {
 	// ID is the Raft log index at which the transition started.
 	ID   uint64    `json:"id"`
 	Kind string    `json:"kind" doc:"failover, switchover, handover or interruption"`
-	Time time.Time `json:"time" doc:"the time at which the first phase of the failover or switchover was recorded"`
+	Time time.Time `json:"time" doc:"the start of the failover or switchover, which is the time of its first recorded phase"`
 	// From is the previous primary, and To is its successor.
 	From          string  `json:"from,omitempty"`
 	To            string  `json:"to,omitempty"`

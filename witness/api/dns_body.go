@@ -15,7 +15,7 @@ type PoolBody struct {
 // PoolsBody lists the DNS pools.
 type PoolsBody struct {
 	Meta
-	Now                  time.Time  `json:"now" doc:"the current time on the witnesses' shared clock. This clock stops while the witnesses have no Raft leader, so compare the fields 'since' and 'expires' with this value and not with your own clock"`
+	Now                  time.Time  `json:"now" doc:"the current time on the witnesses' shared clock. Compare the fields 'since' and 'expires' with this value, not with your own clock. The two clocks can differ, because the shared clock stops while the witnesses have no Raft leader"`
 	Pools                []PoolBody `json:"pools"`
 	UnreachableWitnesses []string   `json:"unreachable_witnesses,omitempty" doc:"the witnesses that are unreachable; their health check results are ignored"`
 }
@@ -69,7 +69,7 @@ type DNSTrace struct {
 	Answer        []string       `json:"answer"`
 	Authority     []string       `json:"authority"`
 	ExtendedError string         `json:"notice,omitempty" doc:"the extended DNS error in the response (RFC 8914)"`
-	DNSIndex      uint64         `json:"view" doc:"the version of the DNS data that was used, given as the Raft log index of its last change"`
+	DNSIndex      uint64         `json:"view" doc:"the version of the DNS data that produced this response. The version is the Raft log index of the last change to that data"`
 	Steps         []DNSTraceStep `json:"steps" doc:"the lookups that produced the response, one for each DNS name"`
 }
 
@@ -91,7 +91,7 @@ type DNSPropagation struct {
 	Time      time.Time       `json:"time"`
 	TTL       uint32          `json:"ttl" doc:"seconds for which resolvers may cache the previous response"`
 	Resolvers []ResolverFetch `json:"resolvers"`
-	Omitted   int             `json:"more,omitempty" doc:"the number of additional resolvers that have fetched the new response; they are not listed individually"`
+	Omitted   int             `json:"more,omitempty" doc:"the number of resolvers that have fetched the new DNS response but are omitted from the list 'resolvers'"`
 }
 
 // ResolverFetch records a resolver's first query after a change of a DNS response.

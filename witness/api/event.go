@@ -52,7 +52,7 @@ type Attribution struct {
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
-	Accounts    string `json:"accounts,omitempty" doc:"the people who could have made the request: the single sign-on accounts that are linked to the request's credential, and the users who issued that credential"`
+	Accounts    string `json:"accounts,omitempty" doc:"the people who could have used the credential that authenticated this request. These are the single sign-on accounts linked to the credential, and the users who issued it"`
 }
 
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.

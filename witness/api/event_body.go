@@ -9,7 +9,7 @@ type AuditBody struct {
 	HeadHash    string            `json:"head" doc:"the hash of the newest audit event. The hashes are chained, so it also depends on all earlier events. It is the same on all witnesses"`
 	FirstSeq    uint64            `json:"first" doc:"the sequence number of the oldest event in this witness's archive"`
 	ArchivedSeq uint64            `json:"archived" doc:"the sequence number of the newest event in this witness's archive"`
-	Signers     []AuditCheckpoint `json:"signers" doc:"the newest event that each witness has signed"`
+	Signers     []AuditCheckpoint `json:"signers" doc:"for each witness, the newest audit event that the witness has signed"`
 	Warnings    []string          `json:"warnings"`
 
 	Collectors []*CollectorStatus `json:"collectors" doc:"the delivery status of each audit collector (syslog server), including the newest event that it has accepted"`
@@ -19,7 +19,7 @@ type AuditBody struct {
 type AuditCheckpoint struct {
 	Witness string `json:"witness"`
 	Key     string `json:"key,omitempty" doc:"the ID of the witness's current signing key"`
-	Seq     uint64 `json:"seq" doc:"the newest event that the witness has archived and signed"`
+	Seq     uint64 `json:"seq" doc:"the sequence number of the newest audit event that the witness has archived and signed"`
 	// Time is when the witness signed the event.
 	Time time.Time `json:"time,omitzero"`
 }

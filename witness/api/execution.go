@@ -173,7 +173,7 @@ type Pause struct {
 	// was paused.
 	ResumedBy string    `json:"resumed_by,omitempty"`
 	Started   time.Time `json:"started,omitzero"`
-	Until     time.Time `json:"until,omitzero" doc:"the time at which the paused recovery plan is aborted, unless it is resumed before then"`
+	Until     time.Time `json:"until,omitzero" doc:"the deadline for resuming the paused recovery plan. If the plan is still paused at this time, it is aborted"`
 	Ended     time.Time `json:"ended,omitzero"`
 }
 

@@ -8,8 +8,8 @@ type FailsafeReport struct {
 	// the member does not use failsafe mode.
 	Port uint16 `json:"port,omitempty"`
 
-	Generation uint64 `json:"generation,omitempty" doc:"the version of the witnesses' instructions for failsafe mode that the primary is using. The primary copies it from the field 'generation' in the witnesses' last response"`
-	Reached    bool   `json:"reached,omitempty" doc:"true if the primary has recently reached every standby directly, which failsafe mode requires. Only the primary sends this field"`
+	Generation uint64 `json:"generation,omitempty" doc:"the version of the failsafe instructions that the primary is using. The witnesses send these instructions in their lease responses, and the primary copies this value from the field 'generation' of the last response"`
+	Reached    bool   `json:"reached,omitempty" doc:"true if the primary has recently reached every standby directly. Failsafe mode works only if the primary can do so. Only the primary sends this field"`
 	Error      string `json:"error,omitempty" maxLength:"500" doc:"a message that says which standby does not respond to the primary. Only the primary sends this field"`
 	// Active is true if the primary's lease renewal is overdue, and it keeps running because the
 	// standbys have promised not to take over.

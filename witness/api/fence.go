@@ -17,7 +17,7 @@ type FenceRequest struct {
 	// IdempotencyKey is an idempotency key like the Idempotency-Key header, but shared by all
 	// clients of the cluster and stored only for the latest 500 requests.
 	IdempotencyKey string   `json:"key,omitempty" maxLength:"500"`
-	Override       []string `json:"override,omitempty" maxItems:"20" doc:"the IDs of the rules to override"`
+	Override       []string `json:"override,omitempty" maxItems:"20" doc:"the IDs of the safety rules to override"`
 	Wait           string   `json:"wait,omitempty" doc:"how long to wait for the result, such as 90s; the maximum is 5m"`
 	// Timeout cancels the request if it has not started within this time; the default is 30s and
 	// the maximum is 24h.

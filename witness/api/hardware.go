@@ -51,7 +51,7 @@ type HardwarePart struct {
 	Kind    string `json:"kind" enum:"supply,supply-group,controller,volume,drive"`
 	Name    string `json:"name"`
 	Health  string `json:"health" enum:"ok,warning,critical,absent,unknown"`
-	Details string `json:"details,omitempty" doc:"state of the hardware part and its RAID type, if any, as the BMC reports them"`
+	Details string `json:"details,omitempty" doc:"state of the hardware part, as reported by the BMC; includes the RAID type if the part has one"`
 }
 
 // These are the values of [ContractStatus.Status].
@@ -78,7 +78,7 @@ type ContractStatus struct {
 
 	Ends     string `json:"ends" format:"date" doc:"last day on which the contract is valid, in UTC"`
 	DaysLeft int    `json:"days_left" doc:"number of days until the contract ends; 0 on its last valid day, and negative after that day"`
-	Status   string `json:"status" enum:"active,expiring,expired" doc:"status of the contract; 'expiring' means that less time remains than the contract's warn_before setting specifies"`
+	Status   string `json:"status" enum:"active,expiring,expired" doc:"status of the contract; 'expiring' means that the contract ends within its warning period (the setting warn_before)"`
 
 	Cost     float64 `json:"cost,omitempty" doc:"cost of the renewal; absent if unknown"`
 	Currency string  `json:"currency,omitempty"`

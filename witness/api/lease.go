@@ -77,8 +77,8 @@ type MemberReport struct {
 	// Redis replication ID. Omit it if the histories are independent, as GTID domains are.
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
-	Follows uint64 `json:"follows,omitempty" doc:"the epoch of the primary from which this member replicates. Each promotion starts a new epoch. Omit this field if the member's data has diverged"`
-	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send this field to confirm that the reported replication position was read after the old primary had stopped"`
+	Follows uint64 `json:"follows,omitempty" doc:"the epoch (promotion counter) of the primary from which this member replicates. Omit this field if the member's data has diverged from that primary's data"`
+	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. By sending this field, the member confirms that it read its replication position after the old primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -88,7 +88,7 @@ type MemberReport struct {
 	// Round it down coarsely, and omit short delays, because any value prevents a switchover to
 	// this member.
 	ApplyLag   int64  `json:"apply_lag,omitempty" minimum:"0" maximum:"31536000"`
-	NoFailover string `json:"no_failover,omitempty" maxLength:"500" doc:"the reason why this member can be promoted only with an operator's override"`
+	NoFailover string `json:"no_failover,omitempty" maxLength:"500" doc:"why this member must not be promoted automatically. If this field is set, promoting the member requires an operator's override"`
 	// Unreplicated says why the primary may have writes that its replicas lack, regardless of their
 	// positions. No other member is promoted meanwhile.
 	Unreplicated string `json:"unreplicated,omitempty" maxLength:"500"`
@@ -188,8 +188,8 @@ type LeaseResponse struct {
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 
-	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller must give the lease back to the former primary, because the caller's promotion took too long. Present only if the field 'action' has the value 'release'"`
-	Maintenance bool `json:"maintenance,omitempty" doc:"true if the cluster is in maintenance mode. The caller must then not start or repair the service"`
+	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller's promotion took too long, so the caller must release the lease to let the former primary take over again. Present only if the field 'action' has the value 'release'"`
+	Maintenance bool `json:"maintenance,omitempty" doc:"true if the cluster is in maintenance mode. In this mode, the caller must neither start nor repair the service"`
 }
 
 // LeaseAction is what a member has to do next.

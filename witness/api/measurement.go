@@ -81,12 +81,12 @@ type PlanForecast struct {
 	Cluster string `json:"cluster"`
 	// TargetLag is the replication lag of the member that would be promoted.
 	TargetLag *StandbyLag `json:"expected,omitempty"`
-	Outages   []Duration  `json:"outages,omitempty" doc:"the cluster's downtime in earlier failovers or switchovers of the same kind; at most three are listed, newest first"`
+	Outages   []Duration  `json:"outages,omitempty" doc:"the cluster's downtime in up to three earlier failovers (if this run is a failover) or switchovers (otherwise), newest first"`
 }
 
 // DrillResult is the result of one drill, which is a scheduled or manual test of recovery.
 type DrillResult struct {
-	ID uint64 `json:"id" doc:"the ID of this drill result. It is the ID of the run (execution ID), or a Raft log index if the drill did not run"`
+	ID uint64 `json:"id" doc:"the ID of this drill result. If the drill ran, this is the ID of the run (execution ID). Otherwise, it is a Raft log index"`
 	// Drill is the name of the drill in the configuration.
 	Drill string `json:"drill"`
 	// Kind is the type of the drill, such as dry-run, switchover or fence-test.
@@ -96,7 +96,7 @@ type DrillResult struct {
 	Outcome  string   `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
 	// Reason explains Outcome.
 	Reason  string `json:"reason,omitempty"`
-	Repeats int    `json:"repeats,omitempty" doc:"how many earlier dry runs had the same result in the same month. Those dry runs are not listed separately"`
+	Repeats int    `json:"repeats,omitempty" doc:"for a dry run: how many earlier dry runs in the same month had the same result. They are counted here instead of being listed separately"`
 	// Text describes the result for operators.
 	Text        string    `json:"text"`
 	Ran         bool      `json:"ran" doc:"true if the drill ran; false if it was missed, refused or skipped"`
@@ -122,7 +122,7 @@ type DrillResult struct {
 type DrillTrend struct {
 	Outcomes map[string]int `json:"verdicts" doc:"the number of drills that ended with each result, such as passed or failed"`
 	Metric   string         `json:"metric" doc:"the name of the measurement that is summarized here. The fields 'count', 'median', 'worst' and 'sparkline' describe this measurement"`
-	Count    int            `json:"count" doc:"the number of drills in which this value was measured"`
+	Count    int            `json:"count" doc:"the number of drills that measured the value named in the field 'metric'"`
 	// Median and Worst are the median and the largest value of Metric.
 	Median Duration `json:"median"`
 	Worst  Duration `json:"worst"`

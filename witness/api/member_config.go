@@ -38,7 +38,7 @@ type MemberConfigReport struct {
 	Host     string          `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent that sends this report"`
 	Digest   string          `json:"digest" minLength:"1" maxLength:"64" doc:"a fingerprint of the member's configuration; it changes whenever the content of the 'sources' field changes"`
 	KeyID    string          `json:"key_id,omitempty" maxLength:"64" doc:"the ID of the key with which the agent hashes configuration values. Hashed values are compared only between members that use the same key"`
-	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The agent may omit this list if the witness already has a report with the same value in the field 'digest'"`
+	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The agent may omit this list if the configuration is unchanged, which means that the witness already has a report with the same 'digest'"`
 	Postgres *PostgresReport `json:"postgres,omitempty" doc:"the logical replication slots of the member's PostgreSQL server; absent if the agent has not queried PostgreSQL successfully"`
 }
 
@@ -52,7 +52,7 @@ type ConfigSource struct {
 // ConfigItem is one setting, one nftables object or one property of a file.
 type ConfigItem struct {
 	Name  string `json:"name" maxLength:"600"`
-	Value string `json:"value" maxLength:"8192" doc:"the value of the setting, nftables object or file property. If the agent hashes the value, the field contains the prefix 'hmac:' and the hash instead"`
+	Value string `json:"value" maxLength:"8192" doc:"the value of the setting, nftables object or file property. If the agent hashes the value, this field contains only the hash, with the prefix 'hmac:'"`
 }
 
 // PostgresReport describes the logical replication slots of one PostgreSQL server.
@@ -77,7 +77,7 @@ type ReportedSlot struct {
 // MemberConfigResponse is the response to a [MemberConfigReport].
 type MemberConfigResponse struct {
 	Meta
-	NeedsSources bool `json:"needs_sources" doc:"true if the agent must send its report again with the 'sources' field. The witness ignored this report, because it does not have the member's full configuration"`
+	NeedsSources bool `json:"needs_sources" doc:"true if the witness ignored the report, because the witness does not have the member's full configuration. The agent must send the report again, and include the full configuration in the 'sources' field"`
 }
 
 // These are the values of [ClusterDrift.Status].
@@ -147,7 +147,7 @@ type LogicalSlot struct {
 	Active   bool   `json:"active" doc:"true if a consumer is connected"`
 	Survives string `json:"survives" enum:"yes,no,unknown" doc:"whether the slot would survive a failover. It survives if every promotable replica has a usable copy"`
 	Reason   string `json:"reason"`
-	Remedy   string `json:"remedy,omitempty" doc:"the next step for a slot that would not survive a failover"`
+	Remedy   string `json:"remedy,omitempty" doc:"what an operator should do if the slot would not survive a failover"`
 }
 
 // LogicalSlotsBody is the response with the logical replication slots of a cluster.

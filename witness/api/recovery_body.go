@@ -26,7 +26,7 @@ type StartExecutionRequest struct {
 	Mode     string   `json:"mode,omitempty" enum:"planned,failover"`
 	By       string   `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 	Reason   string   `json:"reason,omitempty" doc:"the reason for the request, which is recorded in the audit log; required except for a dry run"`
-	Override []string `json:"override,omitempty" maxItems:"19" doc:"the IDs of the rules to override"`
+	Override []string `json:"override,omitempty" maxItems:"19" doc:"the IDs of the safety rules to override"`
 	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps, and check the preconditions and endpoints, without changing anything"`
 	// Hash is the hash from a dry run; the execution is refused if the plan, the primaries or the
 	// targets have changed since.
@@ -109,7 +109,7 @@ type ExecutionsBody struct {
 
 // StepApprovalRequest approves or denies an approval step of an execution.
 type StepApprovalRequest struct {
-	Step string `json:"step,omitempty" maxLength:"200" doc:"the ID of the approval step; required only if several are waiting"`
+	Step string `json:"step,omitempty" maxLength:"200" doc:"the ID of the approval step; required only if several steps are waiting for approval"`
 	// By is the user who approves or denies, who must not be the user who started the execution; an
 	// authenticated principal is recorded under its own name.
 	By     string `json:"by,omitempty"`
@@ -137,7 +137,7 @@ type ReportNoteRequest struct {
 	// records that the author accepts the result of the report.
 	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted"`
 	Text   string `json:"text" maxLength:"500"`
-	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"the owner of an action item"`
+	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"for a note that records an action item: the person who is responsible for it"`
 	Due    string `json:"due,omitempty" maxLength:"10" doc:"the due date of an action item, such as 2027-03-31"`
 	By     string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 	Reason string `json:"reason,omitempty" doc:"the reason for the request, which is recorded in the audit log"`
@@ -146,7 +146,7 @@ type ReportNoteRequest struct {
 // TasksBody lists the running steps that one agent has to perform.
 type TasksBody struct {
 	Meta
-	Tasks []Task `json:"tasks" doc:"the recovery plan steps that this agent must run. Before you start or stop a task, request this list with consistent=true, so that it is up to date. Run each task only once, and use the field 'key' to recognize a task that you have already run"`
+	Tasks []Task `json:"tasks" doc:"the tasks (recovery plan steps) that this agent must run. Before the agent starts or stops a task, it must request this list with consistent=true, so that the list is up to date. The agent must run each task only once. The field 'key' lets it recognize a task that it has already run"`
 }
 
 // TaskOutcomeResponse is the response to a [TaskOutcome]. Only the first outcome of a step is

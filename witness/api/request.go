@@ -48,7 +48,7 @@ type Request struct {
 	Time    time.Time `json:"time,omitzero" doc:"when the request was recorded"`
 	// EndedAt is zero while the request is open.
 	EndedAt           time.Time `json:"ended,omitzero"`
-	ApprovalExpiresAt time.Time `json:"expires,omitzero" doc:"the deadline for an approval; it is extended by any period in which the witnesses have no Raft leader"`
+	ApprovalExpiresAt time.Time `json:"expires,omitzero" doc:"the deadline for approving the request. Time during which the witnesses have no Raft leader does not count, and extends the deadline"`
 }
 
 // Approval is a second user's approval of a request.
@@ -106,7 +106,7 @@ type Preview struct {
 	DecisiveRule string `json:"deciding_rule"`
 	// Findings lists the rules in the order of evaluation.
 	Findings []Finding `json:"findings"`
-	Decision *Decision `json:"plan,omitempty" doc:"the actions that the witnesses would take; absent if they would have to wait before deciding"`
+	Decision *Decision `json:"plan,omitempty" doc:"the actions that the witnesses would take; absent if the witnesses cannot decide yet"`
 }
 
 // Decision describes the actions that the Raft leader has chosen for a cluster or a request. A

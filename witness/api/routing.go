@@ -23,9 +23,9 @@ type BGPSession struct {
 
 // AnnouncedRoute is a route as one witness announces it.
 type AnnouncedRoute struct {
-	Address string `json:"address" doc:"the service address or the anycast address"`
+	Address string `json:"address" doc:"the announced IP address, which is either a cluster's service address or an anycast address of the DNS server"`
 	Cluster string `json:"cluster,omitempty" doc:"the cluster to which the service address belongs; empty if the route is for an anycast address"`
 	NextHop string `json:"next_hop,omitempty" doc:"the next hop of the route; empty if the next hop is the witness itself"`
 	MED     uint32 `json:"med" doc:"the MED attribute. Routers prefer the route with the lowest value"`
-	Standby bool   `json:"standby,omitempty" doc:"whether the witness has stopped serving this anycast address, because it cannot answer DNS queries"`
+	Standby bool   `json:"standby,omitempty" doc:"true if the witness cannot answer DNS queries, and has therefore stopped serving this anycast address"`
 }

@@ -50,7 +50,7 @@ type RoutingCheckRequest struct {
 type Routing struct {
 	Addresses     []ServiceAddressStatus `json:"addresses" doc:"the service addresses of the clusters that the caller may read"`
 	SentinelNames []SentinelName         `json:"sentinel_names" doc:"the clusters that Sentinel clients can look up"`
-	Speakers      []WitnessSpeaker       `json:"speakers" doc:"the state of each witness's BGP speaker; includes only witnesses that have a router configured, and requires permission to read all clusters"`
+	Speakers      []WitnessSpeaker       `json:"speakers" doc:"the state of the BGP speaker on each witness that has a router configured. To see this field, the caller needs permission to read all clusters"`
 	Routers       []RouterStatus         `json:"routers" doc:"the routers with their BGP sessions; requires permission to read all clusters"`
 	Anycast       []AnycastStatus        `json:"anycast" doc:"the anycast addresses of the DNS server; requires permission to read all clusters"`
 }
@@ -77,7 +77,7 @@ type ServiceAddressStatus struct {
 // Announcement is what one witness announces for an address.
 type Announcement struct {
 	Witness string `json:"witness"`
-	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"the state of the route that this witness announces. 'current': the route is up to date. 'stale': the route is outdated. 'newer': the route is more recent than the data of the witness that answered this API request. 'standby': the witness has stopped serving the anycast address. 'missing': no router receives the route from this witness"`
+	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"the state of the route that this witness announces. 'current': the route is up to date. 'stale': the route is outdated. 'newer': the route reflects a change that the witness answering this API request has not received yet. 'standby': the witness has stopped serving the anycast address. 'missing': no router receives the route from this witness"`
 	NextHop string `json:"next_hop,omitempty" doc:"the next hop of the route; absent if the next hop is the witness itself"`
 	MED     uint32 `json:"med,omitempty" doc:"the MED attribute. Routers prefer the route with the lowest value"`
 }

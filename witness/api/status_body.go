@@ -29,7 +29,7 @@ type OpenAlert struct {
 	ID             uint64 `json:"id"`
 	Text           string `json:"text" doc:"a description of the most severe problem that the alert covers"`
 	Severity       string `json:"severity" enum:"info,warning,critical"`
-	AcknowledgedBy string `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert has worsened since it was acknowledged"`
+	AcknowledgedBy string `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert is unacknowledged, or has worsened since it was acknowledged"`
 }
 
 // PendingApproval is a step of an execution, or a request, that waits for an approval.
@@ -44,7 +44,7 @@ type PendingApproval struct {
 	// Clusters lists the affected clusters.
 	Clusters    []string `json:"clusters"`
 	SecondsLeft float64  `json:"seconds_left" doc:"seconds until the wait for approval times out"`
-	CanApprove  bool     `json:"can_approve" doc:"true if the caller can approve now. If access control is disabled, the caller is identified by the name that it sends"`
+	CanApprove  bool     `json:"can_approve" doc:"true if the caller can give this approval now. If access control is disabled, the answer is based on the user name that the caller sends"`
 }
 
 // Activity is a recovery plan execution, a failover or a switchover that is in progress.

@@ -77,7 +77,7 @@ const (
 type TaskPeer struct {
 	Host      string   `json:"host" doc:"the name of the host"`
 	Addresses []string `json:"addresses" doc:"all addresses of the host"`
-	Port      uint16   `json:"port,omitempty" doc:"the service port of a cluster member on the host, if it is known"`
+	Port      uint16   `json:"port,omitempty" doc:"the port on which a cluster member on this host runs its service; absent if unknown"`
 }
 
 // TimeLeft returns the time until the step times out, counted from the response.

@@ -16,7 +16,7 @@ type PendingFence struct {
 	// Attempts counts the power-offs that ended without confirmation.
 	Attempts  int    `json:"attempts"`
 	BlockedBy string `json:"blocked_by,omitempty" doc:"the rule that blocks the failover"`
-	LastError string `json:"last_error,omitempty" doc:"the error of the last fencing attempt, which did not confirm that the host is off"`
+	LastError string `json:"last_error,omitempty" doc:"the error that prevented the last fencing attempt from confirming that the host is off"`
 }
 
 // Release describes how the last epoch ended. An epoch is the period in which one member is the
@@ -66,7 +66,7 @@ type Transition struct {
 	Request uint64 `json:"request,omitempty"`
 	// Phases are in chronological order.
 	Phases            []Phase  `json:"phases"`
-	Blackout          bool     `json:"blackout,omitempty" doc:"true if all witnesses were down for part of the time; the durations are then based on system clocks and may be less accurate"`
+	Blackout          bool     `json:"blackout,omitempty" doc:"true if all witnesses were down during part of the failover or switchover. The durations are then based on system clocks and may be less accurate"`
 	Outage            Duration `json:"outage_seconds,omitempty" doc:"how long clients could not write, if that was observed"`
 	OutageUncertainty Duration `json:"outage_within_seconds,omitempty" doc:"the uncertainty of the field 'outage_seconds'; the real outage may have been shorter by up to this many seconds"`
 	Duration          Duration `json:"duration_seconds" doc:"the total duration of the failover or switchover, from its first phase to its last"`

@@ -9,7 +9,7 @@ type BackupStatus struct {
 	Dir        string `json:"dir,omitempty" doc:"the backup directory on this witness"`
 	// Copies is the number of backup files in Dir.
 	Copies  int       `json:"copies"`
-	Last    time.Time `json:"last,omitzero" doc:"when the newest backup was last known to be up to date"`
+	Last    time.Time `json:"last,omitzero" doc:"the last time at which the newest backup was known to match the witnesses' current data"`
 	LastAge float64   `json:"last_age,omitempty" doc:"seconds since that time"`
 	Overdue bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
 	Error   string    `json:"error,omitempty" doc:"why the last attempt failed"`
@@ -41,7 +41,7 @@ type SettingsRequest struct {
 	// ConfirmTimeout is the number of seconds within which the change must be confirmed; the
 	// default is 180.
 	ConfirmTimeout float64 `json:"limit,omitempty" minimum:"30" maximum:"1800"`
-	Force          bool    `json:"force,omitempty" doc:"apply the change even if the witness cluster would lose quorum without this witness"`
+	Force          bool    `json:"force,omitempty" doc:"apply the change even if the witness cluster needs this witness for its quorum. If the change makes this witness unreachable, quorum is then lost"`
 	// DryRun checks the request without changing anything.
 	DryRun bool `json:"dry_run,omitempty"`
 }
@@ -51,7 +51,7 @@ type SettingsRequest struct {
 type ConfirmSettingsRequest struct {
 	// ID identifies the change to confirm.
 	ID    string `json:"id" maxLength:"64"`
-	Force bool   `json:"force,omitempty" doc:"confirm the new settings even if some witnesses are unreachable, as long as this witness reaches a majority; by default it must reach all witnesses"`
+	Force bool   `json:"force,omitempty" doc:"confirm the new settings even if this witness can reach only a majority of the witnesses. By default, it must reach all of them"`
 }
 
 // MembershipRequest has the fields that are common to all changes of the witness cluster's
@@ -60,14 +60,14 @@ type MembershipRequest struct {
 	// By is the author of the request, for the audit log.
 	By       string   `json:"by,omitempty" maxLength:"200"`
 	Reason   string   `json:"reason,omitempty" maxLength:"200" doc:"the reason for the request, which is recorded in the audit log"`
-	Override []string `json:"override,omitempty" maxItems:"10" doc:"the IDs of the rules to override; rules that protect the quorum cannot be overridden"`
+	Override []string `json:"override,omitempty" maxItems:"10" doc:"the IDs of the safety rules to override; rules that protect the quorum cannot be overridden"`
 	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps without changing anything"`
 }
 
 // AddWitnessRequest adds a witness to the witness cluster.
 type AddWitnessRequest struct {
 	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the new witness. Never reuse a name, even when you replace a witness that has lost its disk"`
-	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the host:port of the new witness's peer port"`
+	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the address (host:port) at which the other witnesses reach the new witness"`
 	MembershipRequest
 }
 
@@ -79,7 +79,7 @@ type WitnessVoteRequest struct {
 
 // WitnessAddressRequest records the new peer address of a witness.
 type WitnessAddressRequest struct {
-	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the new host:port of the witness's peer port; the witness must be reachable there"`
+	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the new address (host:port) of the witness, used for traffic between witnesses. The witness must be reachable at that address"`
 	MembershipRequest
 }
 
@@ -105,7 +105,7 @@ type CertRequest struct {
 	// Kind is the kind of certificate. The value qdevice issues a certificate for the nodes of a
 	// corosync cluster, which are not principals.
 	Kind string `json:"kind,omitempty" enum:"principal,qdevice" default:"principal"`
-	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the user or service account, or the cluster_name in corosync.conf"`
+	Name string `json:"name" minLength:"1" maxLength:"63" doc:"the name of the user or service account that gets the certificate. For a qdevice certificate, use the cluster_name from corosync.conf"`
 	// TTL is the number of seconds for which the certificate is valid; the default is one year, or
 	// ten years for a corosync cluster.
 	TTL float64 `json:"ttl,omitempty" minimum:"1"`
@@ -127,6 +127,6 @@ type CertsBody struct {
 	Meta
 	HasCA            bool              `json:"has_ca" doc:"true if the witnesses have their own certificate authority, and can issue certificates"`
 	Certificates     []*Certificate    `json:"certificates"`
-	OwnerStatus      map[string]string `json:"owner_status" doc:"a map from the serial number of each certificate to the status of its owner, such as 'disabled' or 'removed'"`
+	OwnerStatus      map[string]string `json:"owner_status" doc:"the status of each certificate's owner, such as 'disabled' or 'removed'. The keys are the serial numbers of the certificates"`
 	PendingWitnesses []PendingWitness  `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet"`
 }

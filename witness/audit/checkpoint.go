@@ -193,9 +193,9 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 	case old == nil && tx.State.signers.Len() >= maxSigners:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"this witness cannot sign the audit log, because it cannot publish its signing key. At most %d witnesses "+
-				"can publish a key, and that limit is reached. Removed witnesses still count toward the limit, so "+
-				"retrying will not help. Keep at least one witness that already has a key, so that the audit log is "+
-				"still signed", maxSigners)
+				"can publish a key, and that limit is reached. Removing a witness does not help, because removed "+
+				"witnesses still count. The audit log is still signed as long as you keep at least one witness that "+
+				"has already published a key", maxSigners)
 		return
 	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
@@ -260,7 +260,7 @@ func (tx Tx) applyCheckpoint(checkpoint Checkpoint) {
 	if err != nil || !checkpoint.IsSignedBy(public) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"a signature of the audit log was rejected. "+
-				"It does not match %s, the registered signing key of witness %s",
+				"It was not made with the key %s, which is the registered signing key of witness %s",
 			activeKey.ID, checkpoint.Witness)
 		return
 	}

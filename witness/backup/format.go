@@ -195,7 +195,7 @@ func Read(r io.Reader) (*Backup, error) {
 		return nil, errors.New("the file is not a Quorate backup, because its manifest or content is missing")
 	}
 	if b.Format != formatVersion {
-		return nil, fmt.Errorf("the backup has format %d, but this version reads only format %d. "+
+		return nil, fmt.Errorf("the backup has format %d, but this version of Quorate reads only format %d. "+
 			"Use Quorate %s, which wrote the backup", b.Format, formatVersion, b.Version)
 	}
 	if sum := sha256.Sum256(b.encrypted); hex.EncodeToString(sum[:]) != b.SHA256 {

@@ -112,8 +112,8 @@ func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", decision.Request)
 	case decision.AwaitApproval && !s.needsApproval(r):
-		return entry.Unsafef("the leader decided to wait for an approval of request %d, but that request needs no "+
-			"approval. The request stays open", decision.Request)
+		return entry.Unsafef("request %d needs no approval, so the leading witness's decision to wait for one was "+
+			"discarded. The request stays open", decision.Request)
 	case startsAction && s.needsApproval(r):
 		return entry.Unsafef("request %d needs approval from a second user", decision.Request)
 	case (startsAction || decision.JoinAction != "") && needsVote:
@@ -183,8 +183,8 @@ func checkSwitchover(s *Registry, c *Cluster, decision *Decision, planned *Plann
 			return nil
 		}
 	}
-	return entry.Unsafef("the switchover was not started. A switchover must be requested, " +
-		"and needs a running primary. It cannot start during a failover or another switchover")
+	return entry.Unsafef("the switchover was not started. Either it was not requested, " +
+		"the cluster has no running primary, or a failover or another switchover is in progress")
 }
 
 // isRequested reports whether an action matches the request of its decision. That request must be

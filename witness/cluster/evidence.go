@@ -240,8 +240,8 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 		return entry.Unsafef("the failover cannot continue without fencing. The safeguard %q does not guarantee that "+
 			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafef("the failover has to wait another %s. After that, the primary of %s counts as stopped, "+
-			"because the cluster relies on the safeguard %q",
+		return entry.Unsafef("the failover has to wait another %s. Only then can the witnesses conclude that the "+
+			"primary of %s has stopped, based on the safeguard %q",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil
@@ -251,15 +251,15 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 // unreachable and that synchronous replication will allow a failover at once.
 func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 	if c == nil || c.LacksLivePrimary() {
-		return entry.Unsafef("fast failover cannot start, because the primary has no valid lease")
+		return entry.Unsafef("fast failover does not apply, because the primary has no valid lease left to revoke")
 	}
 	if !s.UsesFastFailover(c.Spec) {
 		return entry.Unsafef("fast failover cannot start, because it is disabled for %s", c.Name)
 	}
 	if !hasTwoFailureSignals(s, c) {
 		return entry.Unsafef("fast failover requires two independent signs that %s is down. "+
-			"Two witnesses must be unable to reach the host, and the primary must have lost its connection or missed "+
-			"a lease renewal", c.PrimaryHost)
+			"The first sign is that two witnesses cannot reach the host. "+
+			"The second is that the primary has lost its connection or missed a lease renewal", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",

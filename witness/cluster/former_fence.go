@@ -156,8 +156,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 			"It will be fenced only if the witnesses find that it still accepts writes"
 	case wasAssumed && (former.Attempts == 0 || bootGraceEnded):
 		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
-		return item, subject + " is being fenced. The failover only assumed that this member had stopped, " +
-			"and nothing has confirmed that"
+		return item, subject + " is being fenced as a precaution. " +
+			"The failover assumed that this member had stopped, but that was never confirmed"
 	// A VM gets no time to boot when its hypervisor returns. It may be paused, and could resume as
 	// a primary at any time.
 	case former.Attempts == 0, isVM && former.ReturnedAt == 0:
@@ -196,10 +196,11 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 		return errors.New("its host runs the primary of another cluster")
 	case v.Now < former.LeaseEnd && !s.IsFencingTested(former.Host):
 		return errors.New(
-			"its fence device is untested, so the witnesses first wait for the former primary's lease to expire",
+			"its fence device is untested and might power off the wrong machine, " +
+				"so the witnesses first wait for the former primary's lease to expire",
 		)
 	case v.Now < former.RetryAt:
-		return fmt.Errorf("the next attempt is in %s", former.RetryAt.Sub(v.Now).Round(time.Second))
+		return fmt.Errorf("the next fencing attempt is in %s", former.RetryAt.Sub(v.Now).Round(time.Second))
 	}
 	for other := range s.MembersOnHost(former.Host) {
 		if ok, finding := CheckBlastRadius(s, other, former.Host); !ok {

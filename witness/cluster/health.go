@@ -160,8 +160,8 @@ func (w *RemediationBuilder) AddStep(text, on, command string) {
 // step.
 func (w *RemediationBuilder) AddConfirmOffStep(name string) {
 	w.AddStep(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. "+
-		"Verify that it has no power, or that its database "+
-		"is stopped and cannot start, for example by asking the staff or the provider at its site. "+
+		"Verify that it has no power, or that its database is stopped and cannot start. "+
+		"For example, ask the staff or the provider at its site. "+
 		"A wrong confirmation causes split-brain and loses writes. When you are sure, confirm that it is off:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
 	if w.State.IgnoresWatchdog(w.Cluster, name) {

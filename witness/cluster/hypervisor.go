@@ -27,7 +27,7 @@ func (s *Registry) IgnoresWatchdog(c *Cluster, hostName string) bool {
 // DescribeIgnoredWatchdog explains why the watchdog of a VM is no evidence.
 func DescribeIgnoredWatchdog(hostName string) string {
 	return "the watchdog of " + hostName + " does not count as fencing, because the host is a VM. " +
-		"A watchdog does not reset a VM that is paused"
+		"A watchdog does not reset a VM that is paused, so the VM could later resume as a second primary"
 }
 
 // limitGuestWatchdog changes the status of self-fencing if the cluster is served by a VM. The
@@ -38,7 +38,8 @@ func (s *Registry) limitGuestWatchdog(c *Cluster, e *EvidenceStatus) {
 	switch {
 	case i < 0:
 	case s.IgnoresWatchdog(c, hosts[i]):
-		fix := fmt.Sprintf("to rely on a watchdog in the VM, set it up and set `guest_watchdog: %s` for %s. "+
+		fix := fmt.Sprintf("to rely on a watchdog in the VM, configure the watchdog and "+
+			"set `guest_watchdog: %s` for the cluster %s. "+
 			"This risks split-brain if the VM is paused and later resumed", GuestWatchdogAssume, c.Name)
 		*e = EvidenceStatus{
 			Kind:      e.Kind,

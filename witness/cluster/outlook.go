@@ -291,7 +291,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Outcome = health.OutcomeUnknown
 		assessment.Cause = health.CauseUnknownFencing
 		assessment.Reason = fmt.Sprintf("it is unknown whether %s can be fenced. "+
-			"The witnesses do not fence it, and cannot see Pacemaker's own fence devices", failure.Host)
+			"The witnesses have no fence device for this host, and cannot see Pacemaker's own fence devices",
+			failure.Host)
 		assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
 			Text: "configure a fence device for " + failure.Host,
 		})
@@ -322,7 +323,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case !canPowerOff && hasDevice && failure.Scenario == ScenarioHost:
 		assessment.Cause = health.CauseFenceUnavailable
 		assessment.Reason = fmt.Sprintf("no witness can fence %s at the moment. "+
-			"Failover is still automatic, because the cluster can also fail over without fencing", failure.Host)
+			"Failover is still automatic, because the witnesses accept other evidence that a member has stopped",
+			failure.Host)
 		assessment.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + failure.Host}}
 	}
 	return assessment

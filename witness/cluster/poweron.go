@@ -66,7 +66,7 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 		booter, ok := c.kind.(BootChecker)
 		if !ok {
 			return fmt.Errorf("the host might start as a second primary of %s. "+
-				"The witnesses do not know whether its service starts read-only", c.Name)
+				"The witnesses do not know whether that cluster's service starts read-only", c.Name)
 		}
 		if err := booter.CheckStartsReadOnly(c, member); err != nil {
 			return err
@@ -195,7 +195,8 @@ func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
 	if blocker := s.checkPowerOnDue(name, now); blocker != nil {
 		return blocker.toFinding(name)
 	}
-	text := name + " is being powered on automatically. A new primary was promoted, and the host will start read-only"
+	text := name + " is being powered on automatically. A new primary was promoted, " +
+		"and the services on this host will start read-only"
 	return health.Finding{Rule: RulePowerOn, Verdict: health.Yes, Text: text}
 }
 

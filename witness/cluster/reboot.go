@@ -25,7 +25,7 @@ func (q *RequestEvaluator) evaluateReboot() {
 		}
 		q.Decide("reboot.on",
 			fmt.Sprintf("%[1]s is being powered on to complete the reboot that %[3]s requested. "+
-				"Its power-off (action %[2]s) is confirmed", name, q.Request.PowerOffAction, q.Request.By),
+				"The host was confirmed off (action %[2]s)", name, q.Request.PowerOffAction, q.Request.By),
 			PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(q.View.Hosts(), name, "")})
 		return
 	}

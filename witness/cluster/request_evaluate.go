@@ -250,7 +250,7 @@ func checkNoFailoverWaiting(s *Registry, host string) (bool, health.Finding) {
 	}
 	if c != nil {
 		text = fmt.Sprintf("the failover of %s is waiting for confirmation that %s is off. "+
-			"Power the host on after the failover",
+			"Do not power the host on until the failover has finished",
 			c.Name, host)
 	}
 	return c == nil, health.Finding{

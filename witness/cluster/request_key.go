@@ -80,7 +80,7 @@ func (tx Tx) reserveIdempotencyKey(principal string) *entry.Error {
 			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
 			Msg: "the request was refused, " +
 				"because you have used too many Idempotency-Key values in the last 24 hours. " +
-				"Try again later, or set the `key` field in the request body instead of the header",
+				"Try again later, or omit that header and set the `key` field in the request body",
 		}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)

@@ -158,8 +158,8 @@ func withResidency(c *Cluster, h health.Health) health.Health {
 // data residency excludes a running member.
 func (w *RemediationBuilder) AddResidencyStep(spec *MemberSpec) {
 	w.AddStep(fmt.Sprintf("data residency excludes %s from promotion. Start or add a replica in %s. "+
-		"Alternatively, allow the jurisdiction of %[1]s. To do so, "+
-		"edit the `residency` setting of the services that depend on %[3]s",
+		"Alternatively, allow the jurisdiction of %[1]s "+
+		"in the `residency` setting of the services that depend on %[3]s",
 		spec.Name, strings.Join(w.Cluster.residency.Allowed, " or "), w.Cluster.Name), "", "")
 }
 

@@ -19,7 +19,8 @@ type SelfFencer interface {
 func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
 	if c == nil || decision.Request != 0 || len(decision.Actions) != 1 {
 		return entry.Unsafef("internal error: the Raft leader's decision is invalid. " +
-			"A watchdog reset must be recorded in an automatic decision that has no other action. Report this as a bug")
+			"It records a watchdog reset, which is allowed only as the single action of an automatic decision. " +
+			"Report this as a bug")
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok || c.Spec.Member(planned.Member) == nil {

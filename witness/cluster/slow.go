@@ -43,7 +43,7 @@ func (a *Action) inheritAttempts(replaced *Action) {
 // has become a primary since.
 func (s *Registry) checkMayRepeat(action *Action) error {
 	if s.hasReconnectedSince(action) || s.Host(action.Host).SignOfLifeIndex > action.Index {
-		return fmt.Errorf("%s seems to have been started again during its power-off", action.Host)
+		return fmt.Errorf("%s seems to have restarted while it was being powered off", action.Host)
 	}
 	for id := range s.openRequests.All() {
 		r := s.Request(id)

@@ -33,8 +33,8 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		if replicas.WhenEmpty == "last-good" {
 			v.Add(path+".replica_dns_policy.when_empty",
 				"`last-good` is not supported for replicas. The witnesses do not record which replicas were healthy. "+
-					"Use `fixed` instead. List only servers that clients can safely read from, "+
-					"even when their data is stale")
+					"Use `fixed` instead, and list only servers that clients can safely read from "+
+					"even when the data on those servers is stale")
 			replicas.WhenEmpty = ""
 		}
 		v.CheckDNSPolicy(path+".replica_dns_policy", &replicas)
@@ -224,7 +224,8 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 		v.Add(path+".on_unconfirmed_fencing",
 			"`release-after` is not supported, because a delay does not show that the primary has stopped. "+
 				"To rely on a watchdog or synchronous replication, remove `on_unconfirmed_fencing`. "+
-				"To accept the risk of split-brain instead, set it to `%s`", UnconfirmedLeaseExpiry)
+				"To fail over without confirmation and accept the risk of split-brain, "+
+				"set `on_unconfirmed_fencing` to `%s`", UnconfirmedLeaseExpiry)
 		return
 	}
 	v.OneOf(path+".on_unconfirmed_fencing", spec.OnUnconfirmedFencing, "", UnconfirmedBlock, UnconfirmedLeaseExpiry)
@@ -249,7 +250,7 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 		if on, timeout := longestWatchdog(v.Config, spec); delay < timeout {
 			v.Add(path+".self_fencing_margin",
 				"cluster %q could promote a replica before the old primary is reset. "+
-					"The failover would wait %s after the lease expires, "+
+					"The failover would wait only %s after the lease expires, "+
 					"but the watchdog of %s needs %s to reset the host. Set `self_fencing_margin` to at least %[4]s",
 				spec.Name, delay, on, timeout)
 		}

@@ -142,7 +142,8 @@ func ConfirmMove(o Options, by string, force bool) error {
 	if _, needed := record.needsConfirmation(current); !needed && !force {
 		return errors.New("nothing was changed, because this witness has not moved. " +
 			"If the machine was cloned and you want to keep this copy, " +
-			"repeat the command here with --force and restart this witness. The other copy then loses its vote")
+			"repeat the command here with --force and restart this witness. " +
+			"The copy on the other machine then loses its vote")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }

@@ -122,7 +122,7 @@ func (own handshake) checkCompatible(remote handshake) error {
 		return fmt.Errorf("witnesses %q and %q belong to different witness clusters. "+
 			"The clusters have the same name, but different IDs (%x and %x). "+
 			"Find out which witness was set up by mistake. Empty its data directory, "+
-			"and join it to the correct witness cluster",
+			"and join that witness to the correct witness cluster",
 			remote.From, own.From, remote.ClusterID, own.ClusterID)
 	case remote.To != "" && remote.To != own.From:
 		return fmt.Errorf("witness %q tried to connect to %q but reached %q. Correct the peer addresses",

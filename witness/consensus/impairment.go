@@ -203,7 +203,7 @@ func diagnoseConnectionError(impairment *health.Impairment, peer *peerInfo, addr
 			textutil.TruncateDetail(string(refused))
 	case reason == "expired certificate":
 		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "is not trusted, because its certificate "+
-			"has expired or the clocks differ"
+			"has expired or the clocks of the witnesses differ"
 	case reason == "unknown CA" || reason == "name mismatch" || reason == "invalid certificate":
 		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "is not trusted, because its certificate "+
 			"has the wrong CA, name or type"

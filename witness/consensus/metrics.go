@@ -48,12 +48,13 @@ func newMetrics(n *Node) *metrics {
 			"Raft elections that this witness started before the usual timeout, "+
 				"because the Raft leader was gone.", "reason"),
 		checkpoints: counter("lease_checkpoints_total",
-			"Number of times that the remaining TTL of an unrenewed lease was saved. "+
-				"Saving it prevents a Raft election from resetting the TTL."),
+			"Number of times that the remaining TTL of an unrenewed lease was saved, "+
+				"so that a new Raft leader does not reset the lease to its full TTL."),
 		dropped: counter("event_batches_dropped_total",
 			"Batches of events that this witness dropped because it could not process them fast enough."),
 		pauses: counter("process_pauses_total",
-			"Number of times that the witness process was paused. After each pause, the TTL of every lease restarts."),
+			"Number of times that the witness process was paused, for example by a suspended machine. "+
+				"After each pause, the TTL of every lease restarts."),
 		stalls: counter("disk_stalls_total",
 			"Number of times that this witness disconnected from the others because a Raft log write stalled."),
 		gauges: []*prometheus.Desc{

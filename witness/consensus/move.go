@@ -70,7 +70,7 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 	self.To, self.Probe = name, true
 	_, remote, err := p.exchangeHandshakes(c, kindRPC, self)
 	if err == nil && (remote.From != name || remote.Cluster != self.Cluster) {
-		err = fmt.Errorf("a different witness (%q of witness cluster %q) responds at that address. Correct the address",
+		err = fmt.Errorf("a different witness (%q of witness cluster %q) responds instead. Correct the address",
 			remote.From, remote.Cluster)
 	}
 	// A binding identifies the copy of a witness that may vote, and each confirmed move creates a
@@ -80,8 +80,8 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 		latest = p.lastSeenOf(name).Binding
 	}
 	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
-		err = errors.New("the witness at that address cannot vote. It has halted or was replaced by another machine. " +
-			"Check the log of that witness")
+		err = errors.New("the witness responds but cannot vote. " +
+			"It has halted or was replaced by another machine. Check the log of that witness")
 	}
 	return remote.ProcessID, err
 }
@@ -122,7 +122,8 @@ func (n *Node) detectMove(ctx context.Context, name, processID, from, to string)
 	case oldAddrErr == nil && processID != "":
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("%s is unreachable at %s, so its old address %s stays in use. Cause: %w",
+		return false, fmt.Errorf("%s cannot be used at its new address %s, "+
+			"so its old address %s stays in use. Cause: %w",
 			name, to, from, err)
 	}
 	return true, ctx.Err()

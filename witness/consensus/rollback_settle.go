@@ -130,7 +130,7 @@ func (r *rollback) formatEvent(name string) string {
 	if r.SavedEntriesFile != "" {
 		return fmt.Sprintf("committed Raft log entries %d to %d are lost, "+
 			"because the other witnesses were rolled back. "+
-			"The decisions in those entries no longer apply. %s saved the entries in %s",
+			"The decisions in those entries no longer apply. Witness %s saved the entries in %s",
 			r.FirstLostIndex, r.ExpectedIndex, name, r.SavedEntriesFile)
 	}
 	if r.Moved && r.FirstLostIndex == 0 && !r.TooFewReliablePeers {
@@ -151,9 +151,8 @@ func (r *rollback) formatEvent(name string) string {
 	}
 	if r.TooFewReliablePeers {
 		return text + ". It is unknown whether entries were lost. The witnesses continue with the longest Raft log. " +
-			"If the machines were restored, follow docs/guides/backup.md. " +
-			"Otherwise give each VM a fixed generation ID, because a witness treats a changed ID as a sign of a " +
-			"snapshot restore"
+			"If the witness machines were restored from snapshots, follow docs/guides/backup.md. If they were not, " +
+			"give each VM a fixed generation ID, because a witness treats a changed ID as a rollback"
 	}
 	return text + ". No entries are known to be lost"
 }

@@ -53,7 +53,8 @@ func (n *Node) Run(ctx context.Context) error {
 	// weaker, but no data is wrong.
 	if kerr := errors.Join(n.peers.flush(), n.guard.saveCommitIndex(n.stores.log.commitIndex.Load())); kerr != nil {
 		n.opts.Log.Warn("if a witness is later restored from an old disk image, the restore may go undetected. "+
-			"While shutting down, this witness could not save the last Raft log index of each witness", "err", kerr)
+			"Detection relies on the last known Raft log index of each witness, "+
+			"and this witness could not save those indexes while shutting down", "err", kerr)
 	}
 	if errors.Is(err, errDiskStalled) {
 		return err // Closing the log would wait for the disk.

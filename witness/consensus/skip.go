@@ -80,7 +80,7 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Raft log entry %d cannot be skipped. The Quorate version that previously ran on this "+
 			"witness may already have applied the entry. "+
-			"Start that version again, so that it can apply the entry",
+			"Instead of skipping the entry, run that version on this witness again",
 			at.Index)
 	}
 	return nil
@@ -98,7 +98,7 @@ func RequestSkip(dataDir string, request SkipRequest) error {
 		return nil
 	}
 	if c := record.Crashed; c != nil && c.Entry != request.position() {
-		return fmt.Errorf("nothing was changed, because this witness crashed at a different entry. "+
+		return fmt.Errorf("nothing was changed, because this witness did not crash at the entry that you specified. "+
 			"To skip the Raft log entry that caused the crash, use --index %d --term %d",
 			c.Entry.Index, c.Entry.Term)
 	}
@@ -155,7 +155,7 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 	if skipErr != nil {
 		next = "Do not try to skip the entry. " + skipErr.Error()
 	}
-	message := fmt.Sprintf("this witness stops because it cannot apply Raft log entry %d (term %d, "+
+	message := fmt.Sprintf("this witness is stopping, because it cannot apply Raft log entry %d (term %d, "+
 		"command %s): %v\n%s. "+
 		"See docs/guides/replace-witness.md", logEntry.Index, logEntry.Term, skippedCommand(logEntry).Kind, cause, next)
 	n.opts.Log.Error(message)
@@ -217,7 +217,7 @@ func (n *Node) handleSkipStatus(_ context.Context, _ string, req []byte) ([]byte
 	if err := json.Unmarshal(req, &at); err != nil {
 		return nil, &entry.Error{
 			Code: entry.CodeInvalid,
-			Msg:  "another witness sent a malformed index and term of a Raft log entry",
+			Msg:  "another witness sent a malformed Raft log position (index and term)",
 		}
 	}
 	return json.Marshal(n.skipStatusOf(at))

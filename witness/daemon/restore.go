@@ -121,8 +121,9 @@ func checkIdentityMatchesCA(cfg *Config, ca *membership.CA) error {
 		return nil
 	}
 	return fmt.Errorf("nothing was restored, because the certificates in %s are from a different CA than the backup. "+
-		"Existing client certificates would stop working. "+
-		"Move that directory away and repeat the restore. The witness then gets a new certificate from the backup's CA",
+		"Restoring with them would invalidate the existing client certificates. "+
+		"Move that directory aside and repeat the restore. The witness then gets a new certificate from the "+
+		"backup's CA",
 		dir)
 }
 

@@ -282,7 +282,8 @@ func checkPeers(ctx context.Context, m *Machine) (out []api.Condition) {
 		if roundTrip > m.Heartbeat/5 {
 			out = append(out, newFinding(false, "raise `timing.heartbeat` on all witnesses to ten times the "+
 				"round-trip time. This avoids frequent Raft elections",
-				"the round trip to witness %s takes %s, which is slow for a Raft heartbeat timeout of %s", name,
+				"the round trip to witness %s takes %s, which is more than a fifth of the Raft heartbeat timeout "+
+					"(%s)", name,
 				roundTrip.Round(time.Millisecond), m.Heartbeat)...)
 		}
 	}
@@ -367,7 +368,7 @@ func CheckSecretPermissions(files []string) (out []api.Condition) {
 			out = append(out, newFinding(true,
 				"chmod "+classes+"-rwx "+file+" (the witness user must still own the file or belong to the file's "+
 					"group). "+
-					"Replace the secret if other users can log in to this machine",
+					"If other users can log in to this machine, also replace the secret, because they may have read it",
 				"other users can read the secret in %s (mode %04o)", file, info.Mode().Perm())...)
 		}
 	}

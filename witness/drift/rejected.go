@@ -42,12 +42,13 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 				},
 			}
 		case PortDNS:
-			diff.Text = fmt.Sprintf("%s rejected DNS updates with key %s from %s in the last 10 minutes: %s",
+			diff.Text = fmt.Sprintf("%s rejected DNS updates that used the key %s and came from %s in the last 10 "+
+				"minutes: %s",
 				report.Node, r.Client, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{
 					Text: "correct the configuration of the client that sends these DNS updates. " +
-						"To see the source of a DNS name's records, run:",
+						"To see where the records for a DNS name come from, run:",
 					Command: "witnessctl dns trace NAME",
 				},
 			}

@@ -122,7 +122,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseEvidenceLost, Partial,
-		"a protection against split-brain (synchronous replication or a watchdog) is no longer available for failovers",
+		"synchronous replication or a watchdog used to protect failovers against split-brain, " +
+			"but is no longer available",
 		"restore synchronous replication or the watchdog. " +
 			"If you no longer use that protection, remove it from `accepted_evidence`",
 	},
@@ -144,7 +145,7 @@ var Causes = []CauseInfo{
 	{
 		CauseFenceUnavailable, Partial,
 		"the primary's host cannot be fenced now, but failover is still automatic, " +
-			"for example through synchronous replication or a watchdog",
+			"because another safeguard (such as synchronous replication or a watchdog) can take the place of fencing",
 		"run `witnessctl fence test HOST`",
 	},
 	{
@@ -161,7 +162,8 @@ var Causes = []CauseInfo{
 	{
 		CauseUntestedDevice, Partial, "a fence device is untested, so it may be connected to the wrong machine",
 		"in a maintenance window, " +
-			"run `witnessctl cluster test-fencing CLUSTER` (Pacemaker: `witnessctl fence reboot HOST`)",
+			"run `witnessctl cluster test-fencing CLUSTER`. For a Pacemaker cluster, " +
+			"run `witnessctl fence reboot HOST` instead",
 	},
 	{
 		CauseUnknownSite,
@@ -178,8 +180,10 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseResidency, Partial,
-		"the primary runs in a jurisdiction that data residency does not allow, or a member's location is unknown",
-		"switch over to a member in an allowed jurisdiction, and list every member in the cluster's `members`",
+		"the primary runs in a jurisdiction that the data residency rules do not allow, " +
+			"or a member is not listed in `members`, so its jurisdiction is unknown",
+		"if the primary is in the wrong jurisdiction, switch over to a member in an allowed one. " +
+			"If a member is not listed, add it to the cluster's `members`",
 	},
 	{
 		CauseUnfenced, Unfenced,
@@ -195,7 +199,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CausePaused, Unprotected, "the cluster is in maintenance mode and does not fail over",
-		"run `patronictl -c /etc/patroni/config.yml resume`, or `witnessctl cluster resume` for a lease cluster",
+		"for a Patroni cluster, run `patronictl -c /etc/patroni/config.yml resume`. For a lease cluster, " +
+			"run `witnessctl cluster resume`",
 	},
 	{
 		CauseNoCandidate, Unprotected, "no replica could be promoted if the primary failed",
@@ -210,8 +215,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseDeviceUnreachable, Unprotected,
-		"no witness can fence the primary's host, because its fence devices are unreachable, reject the witnesses, " +
-			"or failed the last attempt",
+		"no witness can fence the primary's host, because its fence devices are unreachable, " +
+			"deny access to the witnesses, or failed during the last fencing attempt",
 		"run `witnessctl fence test HOST` to find the cause",
 	},
 	{
@@ -222,9 +227,10 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseWrongHost, Unprotected,
-		"the primary does not connect from its configured host, but from the address of another host. " +
-			"Fencing the configured host would not stop the primary",
-		"correct the member's name, its `host`, or the `addresses` of the hosts",
+		"the primary connects from the address of a different host than the one configured for it, " +
+			"so fencing the configured host would not stop the primary",
+		"correct whichever is wrong in the configuration: the member's name, the member's `host`, " +
+			"or the `addresses` of the hosts",
 	},
 	{
 		CauseDeviceUnchecked, Unprotected, "no witness has checked the fence devices of the primary's host yet",
@@ -232,9 +238,10 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseFenceLimit, Unprotected,
-		"the next attempt to fence the host would be blocked, " +
+		"a safety limit would block fencing of the primary's host, " +
 			"because the host was fenced too often recently or too many hosts are off",
-		"power a host on with `witnessctl fence on HOST`, or wait until `fence_window` has passed",
+		"if too many hosts are off, power one on with `witnessctl fence on HOST`. If the host was fenced too often, " +
+			"wait until `fence_window` has passed",
 	},
 	{
 		CauseNoVote, Unprotected,
@@ -277,7 +284,8 @@ var Causes = []CauseInfo{
 	{CauseVoteMoving, Failover, "the quorum device is moving its vote to another partition of a corosync cluster", ""},
 	{
 		CauseNoPrimaryYet, Down, "the cluster is configured, but no member has tried to become primary yet",
-		"list the witnesses in Patroni's `etcd3.hosts` and start Patroni, or start witness-agent",
+		"for a Patroni cluster, list the witnesses in `etcd3.hosts` and start Patroni. For a lease cluster, " +
+			"start witness-agent",
 	},
 	{
 		CauseNoSuccessor, Down, "the cluster has no primary, and no member is taking over",

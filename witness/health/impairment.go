@@ -135,10 +135,10 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedRolledBack:
 		return []api.Remedy{
 			{Text: "start the other witnesses. This witness rejoins automatically as soon as they respond"},
-			{Text: "a VM generation ID can change without a rollback. " +
-				"If the changed ID is the only sign of a rollback, " +
-				"check whether the VM was restored from a snapshot. " +
-				"Only if the VM was not restored, set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, " +
+			{Text: "if the only sign of a rollback is a changed VM generation ID, " +
+				"check whether the VM was really restored from a snapshot, " +
+				"because the ID can also change for other reasons. If you are sure that the VM was not restored, " +
+				"set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, " +
 				"and start the witness"},
 			{
 				Text: "use this last resort only if the missing witnesses are permanently lost. " +

@@ -101,7 +101,8 @@ var applianceAlternatives = []struct{ match, text, command string }{
 	},
 	{
 		"witnessd.yaml",
-		"TEXT put that file in the directory quorate on the QUORATE partition of NAME (docs/guides/appliance.md), " +
+		"TEXT put the edited witnessd.yaml in the `quorate` directory on the QUORATE partition of NAME " +
+			"(docs/guides/appliance.md), " +
 			"and start the appliance",
 		"",
 	},
@@ -114,7 +115,8 @@ var applianceAlternatives = []struct{ match, text, command string }{
 	{"timedatectl", "configure an NTP server that NAME can reach:", "witnessctl appliance set NAME ntp=SERVER"},
 	{
 		"du -x",
-		"keep fewer backups (backup.keep). If that does not free enough space on NAME, replace it with a new witness:",
+		"lower `backup.keep` to keep fewer backups. If that does not free enough space on NAME, " +
+			"replace NAME with a new witness:",
 		"witnessctl witness invite",
 	},
 	{"dmesg", "replace the disk of NAME, and " + applianceLog, ""},
@@ -124,9 +126,9 @@ var applianceAlternatives = []struct{ match, text, command string }{
 		"",
 	},
 	{"ss -tn", "block the sources of the unauthenticated connections with a firewall in front of NAME", ""},
-	{"ss -l", "look for the cause on the other witnesses. NAME is an appliance and runs no other service", ""},
-	{"nft ", "check the firewall rules of the other witnesses. " +
-		"NAME is an appliance and opens only the ports that the witness needs", ""},
+	{"ss -l", "NAME is an appliance and runs no other service, so look for the cause on the other witnesses", ""},
+	{"nft ", "NAME is an appliance and opens only the ports that the witness needs, " +
+		"so check the firewall rules of the other witnesses instead", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 

@@ -107,7 +107,7 @@ func (h *Host) FenceHypervisors(cfg Config) (names []string) {
 // has fencing levels for the given hypervisors.
 func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
 	return fmt.Sprintf("If the hypervisor of %s is unreachable, "+
-		"fencing the host can power off the whole hypervisor (%s) "+
+		"Quorate may fence the host by powering off the whole hypervisor (%s) "+
 		"with all of its guests", hostName, strings.Join(hypervisors, " or "))
 }
 
@@ -137,21 +137,20 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 		switch {
 		case d.Hypervisor != hypervisor:
 			v.Add(at, "fencing level %d of host %q powers off hypervisor %s, but also contains device %q. "+
-				"That device does not power off this hypervisor. "+
+				"All devices of that level must power off the same hypervisor. "+
 				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
 			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
-				"Only the drivers `libvirt` and `proxmox` can verify that the VM is not running on "+
-				"another hypervisor. "+
-				"Add a device with one of these drivers as level 1, "+
+				"Quorate must first verify that the VM is not running on another hypervisor, "+
+				"which requires a `libvirt` or `proxmox` device. Add such a device as level 1, "+
 				"or use synchronous replication instead", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
 			v.Add(at, "Quorate would be unable to detect a failure of hypervisor %s. "+
-				"The `url` of device %q must contain a host name that exactly matches the hypervisor's "+
-				"name", hypervisor, vm.Name)
+				"In the `url` setting of device %q, use the hypervisor's exact name as the host name",
+				hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
 			v.Add(at+".level", "device %q would power off hypervisor %s before the other devices of host %q "+
-				"are tried. Give it a higher level number", d.Name, hypervisor, h.Name)
+				"are tried. Give this device a higher `level` than those devices", d.Name, hypervisor, h.Name)
 		}
 	}
 }

@@ -150,11 +150,11 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
 			"%s is the only fence device of %s. If the host and the device fail together, "+
 				"automatic failover relies on synchronous replication or a watchdog. "+
-				"Add a PDU as a second fencing level. It helps if the BMC fails, but not if the whole site fails",
+				"Add a PDU as a second fencing level. A PDU covers a BMC failure, but not a failure of the whole site",
 			switching[0], h.Name)})
 	case len(switching) == 0 && len(h.Fence) > 0:
 		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf(
-			"no witness can power %s off, because a watchdog or a manual device cannot switch the power. "+
+			"no witness can power %s off, because it has only watchdog or manual fence devices. "+
 				"Add a BMC or a PDU", h.Name)})
 	}
 	return out
@@ -235,7 +235,7 @@ func AttemptTimeoutWarnings(devices []Device, hosts []Host) []ValidationError {
 			out = append(out, ValidationError{
 				Path: fmt.Sprintf("devices[%d].settings.attempt_timeout", i),
 				Msg: fmt.Sprintf("device %[1]s gets at most %[2]v to power off %[3]s before the next fencing level "+
-					"is tried. This is less than the device's `attempt_timeout`. "+
+					"is tried, so its longer `attempt_timeout` does not take effect. "+
 					"Set `attempt_timeout` to %[2]v or less, or move the device to the last fencing level",
 					step.Device, maxTimeBeforeNextLevel, h.Name),
 			})

@@ -204,7 +204,8 @@ func CheckUnreachable(v View, host string, since entry.Time) (ok, all bool, f he
 	return ok, ok && all, health.Finding{
 		Rule: "signal.reach", Verdict: health.VerdictOf(ok),
 		Inputs: fmt.Sprintf("unreachable_from=%d of=%d witnesses=%s", len(down), voters, strings.Join(down, ",")),
-		Text: fmt.Sprintf("%d of %d witnesses cannot reach %s (a majority is required to consider it down)",
+		Text: fmt.Sprintf("%d of %d witnesses cannot reach %s "+
+			"(the host counts as down only if a majority cannot reach it)",
 			len(down), voters, host),
 	}
 }
@@ -230,7 +231,7 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	ok := down > 0 && up == 0
 	text := "no witness reports that " + host + " has disconnected"
 	if down > 0 {
-		remaining := "connected to no other witness"
+		remaining := "not connected to any other witness"
 		if up > 0 {
 			remaining = "still connected to " + textutil.FormatCount(up, "witness")
 		}
@@ -310,8 +311,8 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = host + " appears to be down, and there is no sign that this is a false alarm caused by " +
-			"overloaded witnesses"
+		finding.Text = host + " appears to be down. There is no sign that overloaded witnesses are causing " +
+			"a false alarm"
 	} else {
 		reasons := strings.Join(append(rejections, overloads...), ", ")
 		finding.Text = fmt.Sprintf("%s may still be healthy and only appear to be down. Cause: %s", host, reasons)

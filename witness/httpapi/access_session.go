@@ -173,9 +173,9 @@ func (a *API) admitBrowser(c *caller, r *http.Request) error {
 	if isAnonymous && !c.op.public && !a.isTrustedHostName(r.Host) {
 		return a.denyAccess(c, access.Decision{
 			Rule: "http.host",
-			Reason: "the request was rejected, because the browser is not signed in and used a host name that this " +
-				"witness does not recognize. " +
-				"Open the web UI with the address of the witness, or set `http.advertise` to a URL with that host name",
+			Reason: "the request was rejected, because this witness does not recognize the host name in the URL. " +
+				"A browser that is not signed in must use a known host name. " +
+				"Open the web UI with the address of the witness, or set `http.advertise` to the URL that you used",
 		})
 	}
 	if !access.EqualHashes(r.Header.Get(HeaderCSRF), a.csrfToken(c.identity)) {

@@ -74,8 +74,8 @@ func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseReques
 		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
 			"Set `epoch` to the number that was returned with the lease, "+
 			"or set `leave` to end the member's session. "+
-			"Without one of these fields, a delayed request could release the lease after the member has "+
-			"acquired it again")
+			"This requirement prevents a delayed request from releasing a lease that the member has "+
+			"since acquired again")
 	}
 	m.Release = true
 	m.Epoch = b.Epoch

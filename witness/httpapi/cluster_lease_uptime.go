@@ -37,8 +37,8 @@ func (u *uptimeTracker) checkAndRecord(m *lease.MemberUpdate) *entry.Error {
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
 		return entry.Refusedf(api.RuleLeaseEnded, "the lease request for member %s of cluster %s was rejected. "+
-			"The machine's uptime went backwards without a reboot. "+
-			"It may be a copy of the member's machine, resumed from a snapshot. If so, stop the copy",
+			"The sender's uptime went backwards without a reboot, so the sender may be "+
+			"a copy of the member's machine that was resumed from a snapshot. If so, stop the copy",
 			m.Member, m.Lease)
 	}
 	if u.latest == nil {

@@ -19,7 +19,7 @@ import (
 // ConfigInput is a configuration file as the user wrote it.
 type ConfigInput struct {
 	File    string `query:"file" maxLength:"255" doc:"file name to show in error messages" default:"body"`
-	RawBody []byte `contentType:"application/yaml" doc:"configuration in YAML or JSON. To keep a stored secret, write ******** as its value. This works only if the other settings of the device are unchanged"`
+	RawBody []byte `contentType:"application/yaml" doc:"configuration in YAML or JSON. To keep a fence device's stored secret, write ******** as its value. This works only if you change no other setting of that device"`
 }
 
 // readManifest parses the request body. Errors are reported later, when the manifest is merged or
@@ -31,8 +31,8 @@ func (in *ConfigInput) readManifest() *manifest.Manifest {
 // ChangeInput holds the parameters of every request that changes the configuration.
 type ChangeInput struct {
 	BaseVersion uint64   `query:"base" doc:"configuration version that the change is based on. If the current version differs, the change is rejected with a conflict error. If omitted, the change applies to the current version"`
-	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. If the caller is authenticated, the authenticated name is recorded"`
-	Confirm     []string `query:"confirm" doc:"comma-separated names of the running services that the change may disrupt. If the change would disrupt any other service, it is rejected (rule config.confirm). The response then lists the effects of the change"`
+	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. If the caller is authenticated, the caller's own name is recorded instead"`
+	Confirm     []string `query:"confirm" doc:"comma-separated names of the running services that you allow the change to disrupt. If the change would disrupt any other service, it is rejected (rule config.confirm). The response then lists the effects of the change"`
 	DryRun      bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
 	Emergency   bool     `query:"emergency" doc:"bypass change review: the change needs no ticket or approval, and change freezes do not apply. A reason is required, and a second user must review the change afterwards"`
 	Precondition
@@ -94,7 +94,7 @@ func (a *API) validateConfig(ctx context.Context, in *validateInput) (adminapi.C
 		limits = manifest.ReaderLimits
 		if len(in.RawBody) > limits.MaxBytes {
 			return adminapi.ConfigCheckResponse{}, errorf(entry.CodeForbidden,
-				"nothing was checked, because the configuration has %d bytes. "+
+				"the configuration was not validated, because it is too large (%d bytes). "+
 					"Only an admin may validate more than %d bytes at once. Validate the files one by one",
 				len(in.RawBody), limits.MaxBytes)
 		}

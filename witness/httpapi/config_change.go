@@ -175,7 +175,8 @@ func unconfirmedLossesError(plan *adminapi.ConfigApplyResponse, why string, name
 	}
 	if len(names) > 0 {
 		text = append(text, fmt.Sprintf("Review the change with `witnessctl apply --dry-run`. "+
-			"To confirm it, add --yes %s --base-version %d (in the API, use the parameters `confirm` and `base`)",
+			"To confirm it, repeat your command with --yes %s --base-version %d "+
+			"(in the API, use the parameters `confirm` and `base`)",
 			strings.Join(names, ","), plan.Version))
 	}
 	for i := range text {

@@ -202,7 +202,7 @@ operations:
       "200": &events {description: "A stream of unnamed server-sent events. The id of each event is its sequence number, and its data is an Event. An event of the kind `gap` means that some events are missing.", content: *stream}
   follow-reads:
     responses:
-      "200": {description: "A stream of server-sent events without names or IDs. For each requested path, it sends the current response and then every change. A heartbeat arrives about once a second.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
+      "200": {description: "A stream of server-sent events without names or IDs. For each API path that you request, the stream sends the current response, and then a new response after every change. A heartbeat arrives about once a second.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
   follow-fence:
     responses:
       "200": *events
@@ -235,14 +235,14 @@ operations:
     description: The report covers all services, so it requires a role that is not limited to a cluster, site or tier. The report of the current month is marked as partial.
     responses:
       "200":
-        description: The signed report. Store it unmodified, or its signatures cannot be verified. The JSON contains the hashes of the HTML and CSV files.
+        description: The signed report. Store it unmodified, or its signatures cannot be verified. The JSON report contains the hashes of the HTML and CSV files.
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}, text/csv: {schema: {type: string}}, application/zip: {schema: {type: string}}}
   run-drill:
     description: Requires the switchover permission. A `witness-loss` drill requires the `witnesses` permission instead. A `fence-test`, `partition` or `delay` drill can lead to a power-off, so it also requires the fence permission.
     responses:
       "424": {$ref: "#/components/responses/NotKnown"}
   add-note:
-    description: Requires the switchover permission. A note that accepts the report's result requires the approve permission instead.
+    description: Requires the switchover permission. If the note records that you accept the result of the report, the request requires the approve permission instead.
     x-permission: null
     x-roles: [admin, approver, operator]
   create-backup:
@@ -335,7 +335,7 @@ descriptions:
     the replication mode that the most recent primary reported (only for lease clusters). Absent if replication is
     asynchronous
   adminapi.ClusterView.PreparedChange: >-
-    present while the cluster's DNS names have a low TTL because a switchover was announced
+    the announced switchover. Present only while the TTL of the cluster's DNS names is lowered in preparation for it
   adminapi.ConfigCheckResponse.Warnings: >-
     warnings about a valid configuration. They cover single points of failure for fencing, and DNS records whose target
     does not exist
@@ -346,15 +346,15 @@ descriptions:
     true if a fence device or an operator has confirmed that the host is off, and the host has not been seen running
     since then
   adminapi.HostView.Trust: >-
-    shows for each fence device whether the power state that the device reported has matched the host's real state. A
-    device is omitted until the two states have been compared
+    whether each fence device has reported the host's power state correctly. A device is listed only after the
+    witnesses have compared its report with the host's real state
   adminapi.HostView.Warnings: >-
     single points of failure for fencing this host, and warnings from this witness's latest device check
   adminapi.Overview.RoundTrips: >-
     the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission
   adminapi.PlacementCheckBody.RoundTrips: >-
-    the shortest round-trip times between witnesses in the last 30 seconds, in seconds. The outer key is the source
-    witness, and the inner key is the destination witness
+    the shortest round-trip time (in seconds) between each pair of witnesses during the last 30 seconds. The outer key
+    is the source witness, and the inner key is the destination witness
   adminapi.ServiceSummary.LastDrill: >-
     the most recent drill. If that drill passed without measuring anything, an earlier drill with measurements is shown
     instead
@@ -366,10 +366,11 @@ descriptions:
     the current problems, as in GET /v1/conditions. The list has at most 100 problems about clusters, hosts and DNS
     names, and at most 100 other problems
   adminapi.StatusBody.Forecasts: >-
-    the predicted results if the primary's host fails, if that host fails together with its BMC, or if its site fails.
-    Only the ten least protected running clusters are included. For all clusters, use GET /v1/clusters
+    the predicted results of three failures: the primary's host, that host together with its BMC, and the host's site.
+    Of the running clusters, only the ten with the weakest protection are included. For all clusters, use
+    GET /v1/clusters
   adminapi.WitnessesBody.PendingWitnesses: >-
-    witnesses that may join but have not joined yet; requires unrestricted read permission
+    witnesses that are allowed to join but have not joined yet; requires unrestricted read permission
   api.AbortRequest.Rollback: >-
     also move the primaries back, and power on the hosts that the plan powered off. Requires the same permissions as
     starting the plan
@@ -386,7 +387,7 @@ descriptions:
     the user who approves or denies the request. This user must not be the author of the request. If the caller is
     authenticated, the caller's own name is recorded instead of this value
   api.CertRequest.Kind: >-
-    set this field to `qdevice` to issue the certificate for the nodes of a corosync cluster, and not for an account
+    set this field to `qdevice` to issue a certificate for the nodes of a corosync cluster instead of an account
   api.CertRequest.TTL: >-
     seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster
   api.CheckStatus.Verdict: >-
@@ -397,7 +398,7 @@ descriptions:
     run the check yet
   api.Condition.Causes: >-
     other problems that could have caused this problem, with the most direct cause last. If any of them is active, this
-    problem is added to the alert of the first active problem in the list
+    problem gets no alert of its own. It is included in the alert for the first active cause in the list
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
@@ -408,38 +409,39 @@ descriptions:
     for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent
     waiting for operators
   api.ExecutionBody.Queued: >-
-    true if the abort is waiting for a Raft leader to be elected. Meanwhile, this witness resumes paused client traffic
-    without waiting for a leader
+    true if the abort is waiting for a Raft leader to be elected. Only the abort waits: this witness already resumes
+    any client traffic that the plan has paused
   api.FailsafeReport.Active: >-
     true if the primary's lease renewal is overdue, but the primary keeps running because the standbys have promised not
     to take over. Only the primary sends this field
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    the seconds until the standby's last promise not to take over expires, plus the time that the primary needs to stop
-    itself. A standby sends this field after it has stopped making such promises
+    the seconds until the primary is certain to have stopped. In failsafe mode, the primary runs only while its standbys
+    promise not to take over. The value is the time left on this standby's last promise, plus the time that the primary
+    needs to stop. A standby sends this field after it has stopped making promises
   api.FailsafeReport.Stopped: >-
-    confirms that a standby has stopped promising the primary that it will not take over. The standby copies the value
-    from the field `generation` of the response that told it to stop
+    the `generation` of the response that told this standby to stop renewing its failsafe promise (the promise not to
+    take over from the primary). By sending this value, the standby confirms that it has stopped
   api.FailsafeResponse.Key: >-
     the secret with which a standby authenticates the primary's failsafe requests. If this field is absent, the standby
-    must not give the primary a promise that it will not take over
+    must not grant these requests, which ask it to promise not to take over
   api.FailsafeResponse.Peers: >-
     the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
     while all of these standbys promise not to take over. Only the primary receives this field
   api.FailsafeResponse.Stop: >-
-    true if the primary's lease has expired. The standby that receives this field must stop promising the primary that
-    it will not take over. The standby must then confirm this in the field `stopped` of its report
+    true if the primary's lease has expired. The standby that receives this field must stop renewing its failsafe
+    promise (the promise not to take over). The standby must then confirm this in the field `stopped` of its report
   api.FencePathView.Status: >-
-    the status of this way to fence the host. The value `passive` means a manual procedure or a watchdog, which the
+    the status of the host's fence device. The value `passive` means a manual procedure or a watchdog, which the
     witnesses cannot operate. The value `wrong` means that the device reported the host as off while the host was
     running. The value `none` means that the host has no fence device
   api.FenceRequest.By: >-
     the author of the request. An authenticated caller is recorded under its own name. A service account can name the
     user for whom it acts
   api.FenceRequest.Failover: >-
-    the primary that a failover should replace (only for a power-off). The request is refused if the host does not run
-    this primary, if the host also runs another primary, or if no replica can be promoted
+    for a power-off that should trigger a failover: the primary to replace. The request is refused if the host does not
+    run this primary, if the host also runs another primary, or if no replica can be promoted
   api.FenceRequest.IdempotencyKey: >-
     an idempotency key. Unlike keys in the Idempotency-Key header, keys in this field are shared by all clients of the
     cluster, and are stored only for the latest 500 requests
@@ -453,15 +455,15 @@ descriptions:
     objectives in effect at the time of the drill
   api.LeaseRequest.BootID: >-
     identifies the current boot of the caller's machine. After a reboot, the caller cannot continue its earlier session.
-    It can only release that session, and only after the session has expired
+    The caller must wait until that session has expired, and can then only release it
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
     a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required
     to release the lease
   api.LeaseRequest.Uptime: >-
-    the uptime of the caller's machine in seconds. The witnesses refuse a call if its uptime is lower than the uptime in
-    the latest call of the same session
+    the uptime of the caller's machine in seconds. The witnesses use it to refuse calls that arrive out of order. A call
+    is refused if it reports a lower uptime than the latest call of the same session
   api.LeaseResponse.Action: >-
     what the client must do. If the value is `serve`, run as the primary. If it is `release`, stop accepting writes and
     then release the lease. If it is `follow`, replicate from the lease holder. If it is `acquire`, try to acquire the
@@ -470,31 +472,35 @@ descriptions:
     the replication position at which the current primary was promoted. A former primary's writes beyond this position
     are lost
   api.LeaseResponse.NextCallIn: >-
-    how many seconds after sending this call the client should send the next call. The interval is at most a third of
-    `ttl`. It is shorter for a standby, and while the primary role may move to another member
+    how many seconds the client should wait before its next call, counted from when it sent this call. The interval is
+    at most a third of `ttl`. It is shorter if the caller is a standby or if the primary may be about to change
   api.MemberReport.ApplyLag: >-
-    how many seconds the changes that the member has received have been waiting to be applied. Any value in this field
-    prevents a switchover to this member, so omit the field for short delays. Round longer delays down to a coarse value
+    how long received changes have been waiting to be applied on this member, in seconds. Any value in this field
+    prevents a switchover to this member, so omit the field for short delays. Round longer delays down, for example to a
+    power of two
   api.MemberReport.CurrentHistory: >-
-    names one key of the field `position`, such as the newest Redis replication ID. The offset of that key must also
-    cover all data under the other keys. Omit this field if the keys are independent of each other, as GTID domains are
+    the key in the field `position` that identifies the current replication history, such as the newest Redis
+    replication ID. This history must continue the histories of all other keys. Omit this field if the histories are
+    independent of each other, as GTID domains are
   api.MemberReport.Failure: >-
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
     release was planned
   api.MemberReport.HasAllWrites: >-
-    true if a restarted primary still has every write that it sent to its replicas, even though the position that it
-    reports may be too low. This member can be promoted again if no replica is ahead of the reported position
+    true if this member is a restarted primary that still has every write that it sent to its replicas. Its reported
+    position may understate the data that it has. The member can be promoted again if no replica is ahead of that
+    position
   api.MemberReport.LostWrites: >-
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member does not hold the lease, but its service might be accepting writes. While this field is true, no
-    other member can become the cluster's first primary
+    true if the member does not hold the lease, but its service might be accepting writes. If the cluster has not had a
+    lease holder yet, no other member can acquire the lease while this field is true
   api.MemberReport.Mode: >-
     the primary's replication mode. Omit this field if replication is asynchronous. The value `sync` means that every
     acknowledged write is also on another member. The value `alone` means that the primary commits without waiting for
-    replicas, so the witnesses must not promote a replica. After the primary reports `alone`, it must keep replicating
-    synchronously until the field `mode` in a response also has the value `alone`
+    replicas, so the witnesses must not promote a replica. To switch to that mode, the primary must first report
+    `alone`, and keep replicating synchronously until the witnesses confirm the switch by returning `alone` in the field
+    `mode`
   api.MemberReport.Position: >-
     the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
     that the member has received but not yet applied. Omit this field for a service without data
@@ -512,10 +518,11 @@ descriptions:
   api.MemberReport.Unchecked: >-
     the reason why the health of the running primary cannot be checked. Setting this field never causes a failover
   api.MemberReport.Unreachable: >-
-    the members whose service the primary cannot connect to. A switchover to them is refused, but a failover is allowed
+    the members whose service the primary cannot connect to. A switchover to one of these members is refused, but a
+    failover to it is allowed
   api.MemberReport.Unreplicated: >-
-    why the primary may have writes that its replicas lack, even if they appear up to date. While this is set, no
-    replica is promoted
+    the reason why the primary may have writes that its replicas lack, even if the replicas appear up to date. While
+    this field is set, no replica is promoted
   api.MemberReport.WritesBlocked: >-
     the reason why the primary accepts no writes. Set this field only if a failover would not help. The field affects
     only the cluster's health status
@@ -541,10 +548,10 @@ descriptions:
   api.RequestView.Effect: >-
     what the request has changed so far. For the values, see the field `effect` in the response to POST /v1/fences
   api.RoundTrip.RTT: >-
-    the shortest round-trip time of the last half minute in either direction, in seconds, rounded to two significant
-    digits and to 0.1 ms
+    the shortest round-trip time, in seconds, that either of the two witnesses measured in the last 30 seconds. The
+    value is rounded to two significant digits, with a resolution of at best 0.1 ms
   api.SBDStatus.WatchdogTimeout: >-
-    the timeout of the watchdog that sbd has open, as the kernel reports it
+    the timeout that the kernel reports for the watchdog device that sbd uses
   api.SettingsRequest.ConfirmTimeout: >-
     seconds within which the change must be confirmed; the default is 180
   api.SettingsRequest.Settings: >-
@@ -554,13 +561,14 @@ descriptions:
     since that dry run
   api.StartExecutionRequest.Mode: >-
     how the plan moves the primaries. If the value is `failover`, the plan powers off each primary that is not already
-    at the target. Writes that have not reached a replica are then lost
+    at the plan's target (the field `to`). Writes that have not reached a replica are then lost
   api.StepApprovalRequest.By: >-
     the user who approves or denies the step. This user must not be the one who started the plan. If the caller is
     authenticated, the caller's own name is recorded instead of this value
   api.SwitchoverRequest.IdempotencyKey: >-
-    an idempotency key. Unlike keys in the Idempotency-Key header, keys in this field are shared by all clients of the
-    cluster, and are stored only for the latest 500 requests
+    an idempotency key, which makes the request safe to retry. This field differs from the Idempotency-Key header in two
+    ways. All clients of the cluster share one namespace for its keys, and only the keys of the latest 500 requests are
+    stored
   api.SwitchoverRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.ZoneKey.Signs: >-
@@ -576,8 +584,8 @@ descriptions:
     controls the removal of DNSSEC from the zone. The value `start` starts the removal. The value `ds-withdrawn`
     confirms that the parent zone has no DS record. The value `cancel` cancels the removal and keeps the zone signed
   baseline.Report.UnreachableWitnesses: >-
-    the witnesses that did not respond. The TTL analysis does not cover the periods in which one of them was the Raft
-    leader
+    the witnesses that did not respond. Each witness records lease renewal delays while it is the Raft leader, so the
+    TTL analysis lacks the delays that these witnesses recorded
   forecast.Forecast.FailedMember: >-
     the member whose failure the forecast assumes. For a corosync cluster, this is the node whose failure has the
     greatest impact
@@ -602,7 +610,8 @@ descriptions:
     the health status, which says how well the cluster is protected now
   health.ScenarioOutcomes.Host: >-
     the outcome if the primary's host fails. The value `untested` means that failover is automatic but relies on an
-    untested fence device. The value `assumed` means that failover is automatic but risks split-brain
+    untested fence device. The value `assumed` means that failover is automatic, but risks split-brain because the old
+    primary is only assumed to have stopped
   hw.Disk.MinLifetimeYears: >-
     estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
   hw.Report.SecureBoot: >-
@@ -614,8 +623,9 @@ descriptions:
     the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last
     10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
-    up to 20 affected clusters. If the field `stops` has the value `service`, the list includes dependent clusters. If
-    `stops` has the value `decisions`, the list is empty, because all clusters are affected
+    up to 20 clusters that are affected if this component fails. If the field `stops` has the value `service`, the list
+    includes dependent clusters. If `stops` has the value `decisions` (the witnesses lose quorum), all clusters are
+    affected and the list is empty
   topology.SinglePoint.Stops: >-
     the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
     means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

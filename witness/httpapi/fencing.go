@@ -16,7 +16,7 @@ import (
 
 type actionBody struct {
 	api.Meta
-	Action  *api.Action  `json:"action,omitempty" doc:"the power-off or power-on; absent if the request has not started one yet"`
+	Action  *api.Action  `json:"action,omitempty" doc:"the power action (a power-off or power-on); absent if the request has not started a power action yet"`
 	Request *api.Request `json:"request,omitempty" doc:"request that caused the action"`
 }
 
@@ -36,7 +36,7 @@ type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
 	IdempotencyInput
 	Body struct {
-		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the authenticated name is recorded"`
+		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the caller's own name is recorded instead"`
 		Reason string `json:"reason" doc:"how the operator verified that the host is off"`
 		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key, as in a fencing request"`
 	}

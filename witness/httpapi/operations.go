@@ -76,9 +76,11 @@ func (a *API) operationTable() map[string][]operation {
 	standalone := errorIf(o.Membership == nil, entry.CodeNotFound,
 		"this is a standalone witness, so witnesses cannot be added, changed or removed")
 	noUpdates := errorIf(o.Updater == nil, entry.CodeNotFound,
-		"this witness is not an appliance. Upgrade its package instead (see docs/guides/maintenance.md)")
+		"this witness is not an appliance, so it cannot install appliance updates. "+
+			"Upgrade its package instead (see docs/guides/maintenance.md)")
 	noSettings := errorIf(o.Appliance == nil, entry.CodeNotFound,
-		"this witness is not an appliance. Configure the network and the time in its operating system")
+		"this witness is not an appliance, so it has no appliance settings. "+
+			"Configure the network and the time in its operating system")
 	noBackups := errorIf(o.Backups == nil, entry.CodeNotFound, "backups are not available on this witness")
 	noIdentity := errorIf(o.CertIssuer == nil, entry.CodeNotFound,
 		"this witness cannot issue certificates or invitations, because it has no certificate itself. "+
@@ -594,7 +596,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionRead,
 				urgent:     true,
 				register:   serveState(a.getFence),
-				summary:    "Get a power-off or power-on and its device results, by action ID or request ID",
+				summary:    "Get a power action and the result from each fence device, by action ID or request ID",
 			},
 			{
 				id:          "follow-fence",
@@ -777,7 +779,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "POST /v1/changes/{id}/review",
 				permission: access.PermissionApprove,
 				register:   serveJSON(a.reviewChange),
-				summary:    "Record the review of another user's emergency change",
+				summary:    "Record that you reviewed another user's emergency configuration change",
 			},
 			{
 				id:         "get-secrets",
@@ -1336,7 +1338,7 @@ func (a *API) operationTable() map[string][]operation {
 				register:  serveJSON(a.useBreakGlassCode),
 				unavailable: errorIf(o.Authenticator == nil, entry.CodeInvalid,
 					"a break-glass code is not needed, because this witness does not authenticate clients"),
-				summary: "Exchange a break-glass code for a short admin session",
+				summary: "Exchange a break-glass code for a short-lived admin session",
 			},
 			{
 				id:       "get-session",

@@ -254,7 +254,7 @@ func (a *API) startExecution(
 	if mayHaveStarted && start.IdempotencyKey == "" {
 		return nil, errorf(entry.CodeInDoubt,
 			"the recovery plan may have started, but no quorum of witnesses confirmed it. "+
-				"Do not repeat the request. Check GET /v1/executions?consistent=1. "+
+				"Do not repeat the request. Check GET /v1/executions?consistent=1 to see whether the plan started. "+
 				"To make future requests safe to retry, send an %s header",
 			api.HeaderIdempotencyKey)
 	}

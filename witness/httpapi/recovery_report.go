@@ -13,7 +13,7 @@ import (
 
 // ReportFormat is the query parameter that selects the file format of a report.
 type ReportFormat struct {
-	Format string `query:"format" enum:"json,html" default:"json" doc:"format of the report. Both formats can be verified if the file is unmodified"`
+	Format string `query:"format" enum:"json,html" default:"json" doc:"format of the report. The report's signature can be verified in either format, provided that the file is unmodified"`
 }
 
 type reportInput struct {

@@ -125,7 +125,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 			in.Execution, textutil.TruncateName(in.Step), in.Cluster, result.Host)
 	case result.From != "" && c.Spec.Member(result.From) == nil:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid,
-			"the field `from` is invalid, because %q is not a member of %s", result.From, in.Cluster)
+			"the field `from` is invalid, because %q is not a member of cluster %s", result.From, in.Cluster)
 	case step.HasEnded():
 		return api.TaskOutcomeResponse{}, nil
 	}

@@ -87,12 +87,14 @@ var problems = map[entry.Code]struct {
 	entry.CodeUnconfirmed: {
 		http.StatusFailedDependency,
 		"The result is unconfirmed",
-		"The action was not confirmed, so assume that the host is still running. Check the host before you try again.",
+		"The power action was not confirmed, so assume that the host is still running. " +
+			"Check the host before you try again.",
 	},
 	entry.CodeInDoubt: {
 		http.StatusFailedDependency,
 		"The request may have been accepted",
-		"Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY.",
+		"Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY, " +
+			"where KEY is the idempotency key of the request.",
 	},
 }
 
@@ -117,8 +119,8 @@ type Problem struct {
 type Error struct {
 	api.Meta
 	api.RequestOutcome
-	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error. Each code normally has the same HTTP status, but some responses use the more specific status 405, 412, 413 or 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
-	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. For some rules, you can pass this ID to override the rule"`
+	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error. The code normally determines the HTTP status, but some responses use a more specific status (405, 412, 413 or 415)" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
+	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. If the rule can be overridden, use this ID to name it in the override"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`
 	Request uint64           `json:"request,omitempty" doc:"ID of the request that failed"`

@@ -129,7 +129,7 @@ func (a *API) serveReadiness(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "not ready: no Raft log entry has been applied yet")
 	case !n.HasQuorum:
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintf(w, "not ready: no quorum for %s; serving reads from Raft log index %d\n",
+		fmt.Fprintf(w, "not ready: no quorum for %s; reads may be stale (as of Raft log index %d)\n",
 			formatAge(n.ContactAge), s.Index)
 	default:
 		fmt.Fprintf(w, "ready: %s at Raft log index %d, leader %s\n", n.Role, s.Index, n.Leader)

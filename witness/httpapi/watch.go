@@ -44,15 +44,15 @@ func watchParams(op *operation) []*huma.Param {
 			In:     "header",
 			Schema: &huma.Schema{Type: huma.TypeString},
 			Description: "ETag of an earlier response. " +
-				"The response has status 304 if nothing has changed except timestamps and ages",
+				"The new response has status 304 if nothing has changed except timestamps and ages",
 		},
 		{
 			Name:   "index",
 			In:     "query",
 			Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)},
 			Description: "value of `index` from an earlier response, for long polling. " +
-				"The request then waits until the response changes, " +
-				"although it may return earlier. With index=0, the request returns immediately",
+				"The request then waits for a change, but may also return before anything has changed. " +
+				"With index=0, the request returns immediately",
 		},
 	}
 	if op.hasOwnWait {

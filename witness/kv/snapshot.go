@@ -142,7 +142,7 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 func (snap *snapshot) buildStore() (*Store, error) {
 	first := max(snap.Compacted, 1) // Revision 1 is the empty store, and has no events.
 	if snap.Compacted < 0 || snap.Revision < first || snap.Revision-first != int64(len(snap.Log)) {
-		return nil, fmt.Errorf("revisions %d to %d do not match the number of history entries, which is %d",
+		return nil, fmt.Errorf("the history should cover revisions %d to %d, but it contains %d revisions",
 			snap.Compacted, snap.Revision, len(snap.Log))
 	}
 	s := &Store{rev: first, compacted: snap.Compacted, restoredRev: snap.RestoredRevision}
@@ -203,7 +203,7 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 		case kv == nil || len(kv.Key) == 0:
 			return errors.New("a key has no name")
 		case i > 0 && bytes.Compare(snap.Keys[i-1].Key, kv.Key) >= 0:
-			return fmt.Errorf("the keys are not sorted at key %q", kv.Key)
+			return fmt.Errorf("key %q is out of order in the sorted list of keys", kv.Key)
 		case !hasValidRevisions(kv, s.compacted) || kv.Version < 1:
 			return fmt.Errorf("key %q has invalid metadata: create revision %d, mod revision %d, version %d",
 				kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version)
@@ -246,7 +246,7 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 		stored := s.Get(string(le.KV.Key))
 		if le.Type == Put {
 			if stored == nil || !equalKeyValues(stored, le.KV) {
-				return fmt.Errorf("key %q does not match the last write in its history", le.KV.Key)
+				return fmt.Errorf("the stored key %q differs from its last write in the history", le.KV.Key)
 			}
 			le.KV = stored
 		} else if stored != nil {
@@ -282,7 +282,7 @@ func (s *Store) replayRevision(logged []loggedEvent) error {
 		}
 		switch {
 		case le.Type == Delete && prev == nil:
-			return fmt.Errorf("key %q is deleted, but did not exist", key)
+			return fmt.Errorf("the history records a deletion of key %q, which did not exist at that time", key)
 		case le.Type == Put && (le.KV.CreateRevision != created || le.KV.Version != version):
 			return fmt.Errorf("key %q has create revision %d and version %d. "+
 				"However, its history requires create revision %d and version %d",

@@ -207,7 +207,8 @@ func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
 			c.unknownResult(a, "the power action was abandoned, because it is no longer needed. "+
-				"Its result is unknown, because the responsible witness did not report back in time"))
+				"The witness that was assigned to run it did not report back in time, "+
+				"so the action may or may not have been carried out"))
 	}
 	return out
 }

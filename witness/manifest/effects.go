@@ -7,13 +7,15 @@ var changeEffects = map[string]string{
 	"+sites":       "hosts and witnesses can be assigned to this site",
 	"-sites":       "hosts and witnesses can no longer be assigned to this site",
 	"sites.region": "`region` is for information only and changes no behavior",
-	"sites.jurisdiction": "this setting affects data residency, and DNS pools with `routing_policy: network`. " +
-		"If a client's site has no healthy target, the client is sent to another site in the same jurisdiction",
+	"sites.jurisdiction": "the jurisdiction is used for data residency rules. DNS pools with `routing_policy: " +
+		"network` also use it: if a client's site has no healthy target, they send the client to another site in " +
+		"the same jurisdiction",
 	"sites.egress_price": "this price is used only to show the cost of the replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
 
-	"+devices":           "the witnesses check this fence device regularly, and use it for the hosts that list it",
+	"+devices": "the witnesses check this fence device regularly, and use it to fence the hosts whose `fence` " +
+		"setting lists it",
 	"-devices":           "this device is no longer used to fence any host",
 	"devices.driver":     "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
 	"devices.settings":   "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
@@ -24,11 +26,11 @@ var changeEffects = map[string]string{
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
-	"hosts.site": "the host's site affects location-based DNS responses, site-limited user roles, " +
-		"and the forecast for a site failure",
+	"hosts.site": "the host's site affects location-based DNS responses, user roles that are limited to a site, and " +
+		"the predicted impact of a site failure",
 	"hosts.addresses":     "the DNS names of services on this host return the new addresses immediately",
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
-	"hosts.nat_addresses": "requests from these addresses count as requests from this host",
+	"hosts.nat_addresses": "the witnesses treat requests from these NAT addresses as requests from this host",
 	"hosts.uplinks":       "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.hypervisor": "this setting marks the host as a VM. " +
 		"A failover relies on a VM's watchdog only if the cluster sets `guest_watchdog: assume`",
@@ -41,9 +43,9 @@ var changeEffects = map[string]string{
 		"(epoch)",
 	"clusters.kind": "the kind of a cluster cannot be changed. " +
 		"Configure a cluster with a new name instead",
-	"clusters.namespace": "the etcd keys of a cluster cannot be moved. " +
+	"clusters.namespace": "this setting determines the path of the cluster's etcd keys, so it cannot be changed. " +
 		"Configure a cluster with a new name instead",
-	"clusters.scope": "the etcd keys of a cluster cannot be moved. " +
+	"clusters.scope": "this setting determines the path of the cluster's etcd keys, so it cannot be changed. " +
 		"Configure a cluster with a new name instead",
 	"clusters.corosync_cluster_name": "the corosync name of a cluster cannot be changed. " +
 		"Configure a cluster with a new name instead",
@@ -51,19 +53,19 @@ var changeEffects = map[string]string{
 		"and the old names stop resolving",
 	"clusters.fencing": "`fencing` controls whether a failed primary must be fenced before a replica " +
 		"is promoted",
-	"clusters.fast_failover": "if the value is `on`, a failed primary is fenced before its lease expires. " +
-		"If it is `observe`, the witnesses only record that they would have fenced it early",
+	"clusters.fast_failover": "with the value `on`, a failed primary is fenced early, before its lease expires. " +
+		"With the value `observe`, the witnesses do not fence early, and only record that they would have done so",
 	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
 		"The value `block` makes the failover wait. The value `lease-expiry` lets the failover continue after the " +
 		"lease has expired, which risks split-brain",
-	"clusters.self_fencing_margin": "if a failover relies on a watchdog or on lease expiry, " +
-		"it waits this much longer before it promotes a replica",
+	"clusters.self_fencing_margin": "if a failover relies on a watchdog or on lease expiry to stop the old primary, " +
+		"the witnesses wait this much longer before they promote a replica",
 	"clusters.guest_watchdog": "the value `assume` allows a failover to rely on the watchdog of a VM. " +
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
 		"has no primary",
-	"clusters.max_stale": "after a witness loses quorum, " +
-		"it keeps serving possibly outdated data for at most this long",
+	"clusters.max_stale": "after a witness loses quorum, it keeps reporting the last known primary to DNS clients " +
+		"and load balancers for at most this long",
 	"clusters.tier": "the tier sets the approval policy, RTO, RPO and permitted roles of the cluster",
 	"clusters.approval": "`approval` controls which requests for the cluster need approval from a " +
 		"second user",
@@ -77,11 +79,11 @@ var changeEffects = map[string]string{
 		"Otherwise the wrong partition can get the quorum device's vote at startup",
 	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
 		"corosync-qnetd, including the known defects of corosync-qnetd",
-	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
-		"The change applies when a member starts a new session",
+	"clusters.ttl": "the primary's lease lasts this long without a renewal. The new value applies to a member only " +
+		"when that member starts a new lease session",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
-	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. " +
-		"With `fencing: self`, a member without this method is not promoted",
+	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. If the cluster " +
+		"has `fencing: self`, only members that have this method can be promoted",
 	"clusters.preferred_site": "members at this site get the first chance to become primary",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
@@ -90,12 +92,12 @@ var changeEffects = map[string]string{
 	"clusters.max_lag":         "a replica is not promoted if its replication lag is higher than this",
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
 	"clusters.sentinel_name":   "Sentinel clients find the cluster only under the new master name",
-	"clusters.service_addresses": "the witnesses announce addresses that have `method: bgp` to the routers. " +
-		"A virtual IP must also be configured in agent.yaml",
+	"clusters.service_addresses": "the witnesses announce a service address to the routers if it has `method: bgp`. " +
+		"If the address is a virtual IP, you must also configure it in agent.yaml",
 	"clusters.depends_on": "in a recovery plan, the clusters in `depends_on` switch over or fail over before this " +
 		"cluster does",
-	"clusters.drift": "this setting controls the alerts about differences between the members, " +
-		"and does not affect failovers",
+	"clusters.drift": "this setting controls the alerts about configuration differences between the members, and " +
+		"does not affect failovers",
 	"clusters.primary_dns_policy": "this setting controls the TTL of the primary's DNS name, " +
 		"and the DNS response during an outage",
 	"clusters.replica_dns_policy": "this setting controls the TTL of the replicas' DNS name, " +
@@ -107,8 +109,8 @@ var changeEffects = map[string]string{
 	"clusters.members.port": "SRV records and health checks use the new port",
 	"clusters.members.node_id": "`node_id` must match `nodeid` in corosync.conf, " +
 		"or the node does not get the quorum device's vote",
-	"clusters.members.dns_records": "while this member is primary, the primary's DNS name returns these records. " +
-		"While it is a replica, the replicas' DNS name returns them",
+	"clusters.members.dns_records": "these records are served under the DNS name for the member's current role " +
+		"(primary or replica)",
 
 	"+tiers":                 "clusters can be assigned to this tier",
 	"-tiers":                 "clusters can no longer be assigned to this tier",
@@ -125,8 +127,8 @@ var changeEffects = map[string]string{
 	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
 		"A check's own `max_age` takes precedence",
 	"tiers.backup_retention": "the backups of the clusters in this tier must cover at least this period",
-	"tiers.max_commit_delay": "the risk analysis reports a risk if the round trip to a synchronous standby takes " +
-		"longer than this",
+	"tiers.max_commit_delay": "`witnessctl risk` reports a risk if the round trip between a primary and its " +
+		"synchronous standby takes longer than this",
 
 	"+third_parties":      "services and hosts can depend on this third party",
 	"-third_parties":      "services and hosts can no longer depend on this third party",
@@ -142,8 +144,8 @@ var changeEffects = map[string]string{
 	"services.depends_on": "the status of the service depends on these components. " +
 		"The listed clusters inherit the service's tier, unless they have their own tier",
 	"services.environment": "`environment` marks whether the service is in production",
-	"services.residency": "only members in the allowed jurisdictions can be promoted. " +
-		"A running primary is not stopped",
+	"services.residency": "only members in the allowed jurisdictions can be promoted. A primary that is already " +
+		"running in another jurisdiction is not stopped",
 	"services.rto": "this RTO is the target for the downtime of the service",
 	"services.rpo": "this RPO is the target for the data loss of the service",
 
@@ -171,7 +173,8 @@ var changeEffects = map[string]string{
 	"pools.hold_down": "a failed target stays out of DNS responses for at least this long",
 	"pools.initial_state": "`initial_state` controls whether a target is returned in DNS responses before its first " +
 		"health check",
-	"pools.min_up":       "an operator's override must leave at least this many targets of the pool in service",
+	"pools.min_up": "an operator cannot take a target out of service if the pool would then have fewer healthy " +
+		"targets than this",
 	"pools.below_min_up": "`below_min_up` controls the DNS response when fewer than `min_up` targets are healthy",
 	"pools.check":        "the witnesses check the health of the pool's targets with the new settings",
 	"pools.dns_policy": "this setting controls the TTL of the pool's DNS name. It also controls the DNS response " +
@@ -201,18 +204,21 @@ var changeEffects = map[string]string{
 	"bgp.local_as": "the BGP sessions stay down until the routers are configured with the new AS number",
 	"bgp.without_quorum": "this setting controls whether a witness without a quorum keeps announcing its last " +
 		"routes",
-	"bgp.dns_anycast": "the witnesses announce these addresses. DNS clients can no longer reach a removed address",
+	"bgp.dns_anycast": "the witnesses announce these anycast DNS addresses by BGP. If you remove an address, DNS " +
+		"clients can no longer reach the witnesses at that address",
 
 	"+routers": "the witnesses connect to this router, and announce their routes to it",
 	"-routers": "the witnesses close their BGP sessions with this router, so it no longer receives their routes",
 	"routers":  "the BGP sessions with this router may restart, which can interrupt its routes",
-	"routers.site": "this setting is used to find single points of failure, and to decide which witnesses " +
+	"routers.site": "the router's site is used to find single points of failure. It also determines which witnesses " +
 		"must be able to reach the service addresses. The BGP sessions do not change",
 
-	"+witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
-	"-witnesses": "the witness stays in the witness cluster. " +
-		"These settings are no longer used to find single points of failure",
-	"witnesses": "the witness settings are used only to find single points of failure and to forecast site failures",
+	"+witnesses": "these settings of the witness are used only to find single points of failure and to predict the " +
+		"impact of a site failure",
+	"-witnesses": "the witness stays in the witness cluster. Only its settings are removed, so they are no longer " +
+		"used to find single points of failure",
+	"witnesses": "these settings of the witness are used only to find single points of failure and to predict the " +
+		"impact of a site failure",
 
 	"backup": "the scheduled backups of the witnesses use the new settings",
 
@@ -229,8 +235,8 @@ var changeEffects = map[string]string{
 	"-collectors": "audit events are no longer sent to this collector",
 	"collectors":  "audit events are sent to the collector with the new settings",
 
-	"+endpoints": "recovery plans can use this endpoint. " +
-		"Quorate also adds the endpoint to the automatically generated plan of its cluster",
+	"+endpoints": "recovery plans can use this endpoint. Quorate also adds it to the recovery plan that is " +
+		"generated automatically for the endpoint's cluster",
 	"-endpoints": "recovery plans can no longer use this endpoint",
 	"endpoints": "the next recovery plan step for this endpoint uses the new settings. " +
 		"Test them with `witnessctl plan run PLAN --dry-run`",
@@ -247,8 +253,8 @@ var changeEffects = map[string]string{
 	"-rules": "the rule no longer blocks any plan step",
 	"rules":  "the steps of recovery plans are checked against the changed rule",
 
-	"+drills": "if the drill has an `interval`, it runs automatically in its next available time window. " +
-		"`witnessctl drill list` shows its next run",
+	"+drills": "if the drill has an `interval`, it runs automatically in its next available time window. To see " +
+		"when it runs next, use `witnessctl drill list`",
 	"-drills": "the drill no longer runs. Its results are kept",
 	"drills":  "the drill runs with the new settings. `witnessctl drill list` shows its next run",
 

@@ -56,7 +56,7 @@ func (d *Manifest) reportRenamedClusters(base *witness.Config, errs api.ConfigEr
 			"cluster %q has the same hosts or etcd keys as the existing cluster %q. "+
 				"If you are adding a second cluster, give it its own hosts and keys. "+
 				"If you are renaming the cluster, apply the complete configuration with --prune. "+
-				"A rename deletes the old DNS names. Past failovers stay listed under the old cluster name",
+				"After a rename, the old DNS names stop resolving, and past failovers stay listed under the old name",
 			c.Name, old)})
 	}
 	errs = slices.DeleteFunc(errs, func(f api.ConfigError) bool {

@@ -124,7 +124,8 @@ func (s secretOwner) restoreSecrets(old secretOwner) (map[string]string, []host.
 			errs = append(errs, host.ValidationError{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, key),
 				Msg: fmt.Sprintf("the value of `%s` looks like an encrypted secret from a witness. "+
-					"Enter the unencrypted secret, or %s to keep the current secret", key, SecretMask),
+					"Enter the unencrypted secret. To keep the current secret, enter the placeholder %s",
+					key, SecretMask),
 			})
 			continue
 		}

@@ -144,8 +144,8 @@ func (j *changeEvaluator) findWitness(name string) *Witness {
 func (j *changeEvaluator) recordViolation(rule string, overridable bool, format string, args ...any) {
 	if overridable && slices.Contains(j.change.Override, rule) {
 		j.result.Warnings = append(j.result.Warnings,
-			rule+" was overridden. Without the override, this rule would forbid the "+
-				"change: "+fmt.Sprintf(format, args...))
+			rule+" was overridden. This rule normally forbids the change for the following "+
+				"reason: "+fmt.Sprintf(format, args...))
 		return
 	}
 	if j.result.Rule == "" {
@@ -278,7 +278,7 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. "+
-		"With a vote, %[2]s would be needed for the quorum, so its failure would cause a loss of quorum. "+
+		"If %[2]s became a voter now, the witnesses would lose their quorum as soon as %[2]s failed. "+
 		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 

@@ -31,8 +31,8 @@ type WitnessSpec struct {
 // dependencyAdvice describes, for each kind of service, what its failure means for the witnesses
 // and how to prepare for it.
 var dependencyAdvice = map[string]string{
-	"dns":      "If it fails, witnesses that use host names cannot reach each other. Use IP addresses for the peers",
-	"identity": "If it fails, users cannot sign in with SSO. Keep a client certificate for an operator as a fallback",
+	"dns":      "If it fails, witnesses cannot reach each other by host name. Use IP addresses as peer addresses",
+	"identity": "If it fails, users cannot sign in with SSO. As a fallback, give an operator a client certificate",
 	"ntp": "If it fails, the clocks may drift. " +
 		"A wrong clock breaks certificates and DNSSEC, but not failover decisions. " +
 		"Configure several time sources",
@@ -153,7 +153,7 @@ func latencyRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) 
 			case heartbeat > 0 && roundTrip*roundTripsPerHeartbeat > heartbeat:
 				risk.Kind = "slow"
 				risk.Text = fmt.Sprintf("one lost packet between %s and %s can cause a Raft election. "+
-					"The round trip takes %s, and the heartbeat timeout is %s. "+
+					"The round trip takes %s, which is too slow for the heartbeat timeout of %s. "+
 					"Set `timing.heartbeat` to %s or more on all witnesses",
 					a.Name, b.Name, roundTrip.Round(time.Millisecond), heartbeat,
 					(roundTripsPerHeartbeat*roundTrip).Round(100*time.Millisecond)+100*time.Millisecond)

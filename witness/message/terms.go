@@ -40,10 +40,12 @@ func ActionName(kind string) string {
 
 // signalClauses has, for each kind of signal, a clause for its failure and one for its recovery.
 var signalClauses = map[string]struct{ down, up string }{
-	"reach":      {"%s is unreachable", "%s is reachable"},
-	"session":    {"%s is disconnected", "%s is connected"},
-	"renewal":    {"the lease renewal for %s is overdue", "the lease renewal for %s is on time"},
-	"overloaded": {"it is overloaded and may be missing requests from %s", "it can receive requests from %s again"},
+	"reach":   {"%s is unreachable", "%s is reachable"},
+	"session": {"%s is disconnected", "%s is connected"},
+	"renewal": {"the lease renewal for %s is overdue", "the lease renewal for %s is on time"},
+	"overloaded": {
+		"it is overloaded and may fail to receive requests from %s", "it can receive requests from %s again",
+	},
 }
 
 // describeSignal returns a clause that says what a witness observed of a host or a cluster.

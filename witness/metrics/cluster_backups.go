@@ -15,7 +15,7 @@ func NewClusterBackupCollector(
 	return newTableCollector("quorate_cluster_backup_", map[string]metric{
 		"oldest_timestamp_seconds": newGauge(
 			"Time at which the oldest restorable backup of the cluster finished, as a Unix timestamp.", "cluster"),
-		"retention": newGauge("Whether the backups reach back as far as the cluster's tier requires. "+
+		"retention": newGauge("Whether the backups cover the retention period that the cluster's tier requires. "+
 			"The series with the value 1 has the current status in its label: met, young (not met yet, "+
 			"but no backup has expired so far), "+
 			"expires-early (backups expire too soon), short (not met, cause unknown) or unknown. "+

@@ -23,12 +23,12 @@ func NewAuditCollector(
 		"archived_sequence": newGauge("Sequence number of the newest event in the audit archive of this witness."),
 		"checkpoint_sequence": newGauge("Sequence number of the newest event that the witness has archived and signed.",
 			"witness"),
-		"forwarded_sequence": newGauge("Sequence number of the newest event that the collector has accepted.",
+		"forwarded_sequence": newGauge("Sequence number of the newest audit event that the log collector has accepted.",
 			"collector"),
-		"forward_status": newGauge("Status of forwarding to the collector: 0 working, 1 stalled, "+
+		"forward_status": newGauge("Status of audit log forwarding to the collector: 0 working, 1 stalled, "+
 			"2 events are about to be dropped, 3 events are being dropped.", "collector"),
 		"warnings": newGauge(
-			"Number of problems with the audit archive of this witness or with the signatures of other witnesses.",
+			"Number of problems with this witness's audit archive or with other witnesses' audit log signatures.",
 		),
 	}, func(put sink) {
 		s := state()
@@ -55,8 +55,8 @@ func NewAuditCollector(
 // NewBackupCollector returns a collector for the age of the backups that this witness keeps.
 func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 	return newTableCollector("quorate_backup_", map[string]metric{
-		"last_success_timestamp_seconds": newGauge("Time at which the newest backup on this witness was last known " +
-			"to be up to date, as a Unix timestamp. 0 if there is no backup."),
+		"last_success_timestamp_seconds": newGauge("Last time at which this witness was known to have an " +
+			"up-to-date backup, as a Unix timestamp. 0 if there is no backup."),
 		"stale": newGauge(
 			"1 while the newest backup on this witness is older than the configuration allows.",
 		),

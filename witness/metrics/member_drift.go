@@ -27,7 +27,8 @@ func NewMemberDriftCollector(state func() *witness.State, reports MemberReports)
 				"Absent unless the cluster sets drift.enabled.", "cluster",
 		),
 		"logical_slots": newGauge("Number of logical replication slots on the primary, by whether they would "+
-			"survive a failover (yes, no or unknown). Absent without a recent report.", "cluster", "survives"),
+			"survive a failover (yes, no or unknown). Absent if the slots have not been reported recently.",
+			"cluster", "survives"),
 	}, func(put sink) {
 		s := state()
 		for name, c := range s.Clusters() {

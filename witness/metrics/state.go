@@ -18,8 +18,8 @@ var stateMetrics = map[string]metric{
 	"witness_cluster_health": newGauge(
 		"Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause",
 	),
-	"witness_healthy": newGauge("1 if the witness named in the label responds and stores the Raft log. The value is "+
-		"the view of the witness that exports this metric. If the value is 0, "+
+	"witness_healthy": newGauge("1 if the witness named in the label responds and stores the Raft log, as seen by "+
+		"the witness that exports this metric. If the value is 0, "+
 		"the cause label gives the reason.", "witness", "cause"),
 	"cluster_health": newGauge("Health status of the cluster: 0 protected, 1 partial, "+
 		"2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
@@ -59,7 +59,7 @@ var stateMetrics = map[string]metric{
 		"host", "device",
 	),
 	"fence_device_tested": newGauge("1 if the fence device was seen to power the host off. "+
-		"0 if the device is untested and may control another machine.", "host", "device"),
+		"0 if the device is untested, so it might be connected to the wrong machine.", "host", "device"),
 	"host_fencing_duration_seconds": newGauge(
 		"Typical time from the start of a power-off until the host is confirmed off.", "host",
 	),
@@ -89,7 +89,8 @@ var stateMetrics = map[string]metric{
 
 	"cluster_failover_automatic": newGauge("1 if the running cluster would fail over automatically. "+
 		"The scenario label names what fails: host, host-and-bmc or site. "+
-		"If the value is 1, the outcome label is 'automatic', 'untested' or 'assumed'. If the value is 0, the "+
+		"If the value is 1, the outcome label is 'automatic', 'untested' (the fence device is untested) or "+
+		"'assumed' (the old primary is only assumed to stop). If the value is 0, the "+
 		"outcome label is 'manual' or 'unknown'.",
 		"cluster", "scenario", "outcome"),
 	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover in the scenario. "+
@@ -100,10 +101,10 @@ var stateMetrics = map[string]metric{
 		"bytes of WAL. If the cluster's kind is 'lease', the unit is not bytes but whatever the members use for "+
 		"their replication position. "+
 		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),
-	"cluster_residency_violations": newGauge("Number of members that violate data residency. "+
+	"cluster_residency_violations": newGauge("Number of members located where data residency rules do not allow them. "+
 		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),
-	"cluster_evidence_lost": newGauge("1 if the witnesses have lost one way to prove that a failed primary has "+
-		"stopped, because the cluster's settings changed. The evidence label names the proof that is no longer "+
+	"cluster_evidence_lost": newGauge("1 if a change to the cluster's settings has removed one of the methods that "+
+		"confirm that a failed primary has stopped. The evidence label names the method that is no longer "+
 		"available.", "cluster", "evidence"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
 		"cluster"),

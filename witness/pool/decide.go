@@ -82,7 +82,7 @@ func evaluateTarget(v View, p *Pool, t *TargetState) (up bool, reason string) {
 		return false, "its host is fenced"
 	}
 	if override := p.overrideOf(t.Name, v.Now); override != nil && override.State != entry.OverridePrimary {
-		return override.State == entry.OverrideUp, fmt.Sprintf("%s set this state with an override (comment: %s)",
+		return override.State == entry.OverrideUp, fmt.Sprintf("%s forced this state with an override (comment: %s)",
 			override.By, override.Reason)
 	}
 	if p.Spec.Check.Kind == CheckNone {
@@ -150,7 +150,7 @@ func chooseTargets(v View, p *Pool, up []string) (chosen []string, reason string
 	}
 	if fallback := failOpenTargets(v, p, len(up)); len(fallback) > len(up) {
 		return fallback, fmt.Sprintf("DNS returns %s regardless of health checks. "+
-			"The number of healthy targets is %d of %d, but min_up requires %d",
+			"Too few targets are healthy (%d of %d, and min_up requires %d)",
 			strings.Join(fallback, ", "), len(up), len(p.Targets), p.Spec.effectiveMinUp())
 	}
 	if len(up) == 0 {
@@ -212,12 +212,12 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
-		return best, fmt.Sprintf(" (priority %d). This is the best priority that has a healthy target", best)
+		return best, fmt.Sprintf(" (priority %d). No healthy target has a lower priority number", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:
 		return current, fmt.Sprintf(" (priority %d). A target with the preferred priority %d is healthy again, but "+
-			"failback is manual",
+			"DNS does not switch back automatically, because failback is manual",
 			current, best)
 	case FailbackDelayed:
 		after := time.Duration(p.Spec.FailbackAfter)

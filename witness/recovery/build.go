@@ -362,7 +362,8 @@ func (e *Execution) validate() *entry.Error {
 	}
 	if slices.ContainsFunc(texts, func(text string) bool { return len(text) > textutil.MaxNoteBytes }) {
 		problems = append(problems,
-			fmt.Sprintf("each text field must be at most %d bytes long", textutil.MaxNoteBytes))
+			fmt.Sprintf("each text in the request, such as the reason or the ticket, must be at most %d bytes long",
+				textutil.MaxNoteBytes))
 	}
 	if len(e.Override) > 19 {
 		problems = append(problems, "an execution can override at most 19 rules")

@@ -158,7 +158,7 @@ func TestNextStepCoversOnlyRemainingClusters(t *testing.T) {
 	r.failingStep = "resume-pool"
 	must.Contain(t,
 		r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "site"}), recovery.Stopped, "ns").Remediation.String(),
-		"start again from the first step with `witnessctl plan run app --to s ")
+		"run the plan again from its first step with `witnessctl plan run app --to s ")
 }
 
 func TestAutomaticFailoverGetsOneFollowUp(t *testing.T) {

@@ -96,7 +96,7 @@ func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 	case execution.Mode == ModeAfterFailover:
 		tx.Err = entry.Refusedf("pause.needed",
 			"cannot pause execution %d, because the primary has just changed. "+
-				"The steps of this execution redirect clients and protect the data, and must not be delayed. %s",
+				"The execution must now redirect clients and protect the data without delay. %s",
 			execution.ID, advice)
 	case len(execution.blockedByPause()) == 0:
 		tx.Err = entry.Refusedf("pause.needed",

@@ -133,7 +133,7 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
 					"a direct switchover of %s is refused, because the cluster has the rule %s. "+
-						"Only a plan can check that rule. "+
+						"Quorate can check that rule only while it runs a recovery plan. "+
 						"Run the switchover as a plan with `witnessctl switchover %s`", c.Name, rule.Name, name))
 			}
 		}

@@ -111,7 +111,7 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
   - {name: spare, clusters: [db], invariant: has-replica}`)
-	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "Without a working postgres endpoint")
+	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "a working postgres endpoint")
 	r.standbys = []recovery.StandbyLag{{Member: "s", Measured: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0
@@ -154,7 +154,7 @@ freezes: [{name: f, during: [soon]}]`),
 		`endpoint "pager" is not configured`, `step "z" is defined twice`, `"dance" is not one of`,
 		"exceeds its target_duration of 1m0s", `step "ask" could run while clients are blocked by the drain`,
 		"the RTO of cluster db is 30s",
-		`drain "hold" is never ended`, "(in mode failover)",
+		`no step ends the drain "hold"`, "(in mode failover)",
 		`cluster "app" depends on "db"`, "at the same time", `most hosts of cluster "db" powered off`,
 		"requires `site`", "`low-lag` requires", "freezes[0].during[0]")
 	cfg := parseConfig(t, "")

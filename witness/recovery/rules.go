@@ -215,8 +215,8 @@ func (s StandbyLag) DescribeLag() string {
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
 		return fmt.Sprintf("%s behind at its last report. "+
-			"Without a working postgres endpoint, "+
-			"the lag in seconds and the replication mode are unknown", textutil.FormatCount(s.LagBytes, "byte"))
+			"The lag in seconds and the replication mode are unknown, "+
+			"because measuring them requires a working postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
 	if s.Sync {

@@ -305,7 +305,8 @@ func (v View) checkPrimaryChange(
 	if host := v.State.LocateMember(c.Spec, target).Host; v.State.clusters.Host(host).Fenced {
 		return []health.Finding{
 			newRefusal("switchover.target", "cannot promote %s, because its host %s is powered off. "+
-				"Save any data that exists only on that host, then run `witnessctl fence on %[2]s --reason TEXT`",
+				"Save any data that exists only on that host, "+
+				"then run `witnessctl fence on %[2]s --reason TEXT` to power it on",
 				target, host),
 		}
 	}

@@ -152,7 +152,7 @@ func (w *stepGraph) checkDrain(begin *StepSpec) {
 		return step.hasAction(StepDrain, DrainEnd) && step.Endpoint == begin.Endpoint && w.runsAfter(&step, begin)
 	})
 	if i < 0 {
-		w.addError(begin, "drain %q is never ended, so clients would wait forever. "+
+		w.addError(begin, "no step ends the drain %q, so clients would wait forever. "+
 			"Add a later drain step with `action: end` for endpoint %q", begin.ID, begin.Endpoint)
 		return
 	}
@@ -198,7 +198,7 @@ func (w *stepGraph) checkPrimaryChangeOrder(step *StepSpec) {
 				step.ID, other.ID, step.Cluster)
 			return
 		case dependencies[other.Cluster] && !changedBefore[other.Cluster]:
-			w.addError(step, "cluster %q depends on %q, so step %q must list %q in `needs`. "+
+			w.addError(step, "cluster %q depends on %q, so step %q must list step %q in `needs`. "+
 				"Cluster %[2]q must get its new primary first", step.Cluster, other.Cluster, step.ID, other.ID)
 			changedBefore[other.Cluster] = true
 		}

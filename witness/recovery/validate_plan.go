@@ -98,7 +98,7 @@ func (c checker) checkStep(path string, plan *PlanSpec, step *StepSpec) {
 	}
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] && !slices.Contains(kind.settings, key) {
-			c.Add(path+"."+key, "%s cannot be used in a step of kind %s", key, step.Kind)
+			c.Add(path+"."+key, "the setting %s cannot be used in a step of kind %s", key, step.Kind)
 		}
 	}
 	c.OneOf(path+".on_failure", step.OnFailure, "", OnFailureStop, OnFailureContinue, OnFailureRollback)
@@ -188,7 +188,7 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
-			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting. The step's check `agent` "+
+			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting. A check of the type `agent` "+
 				"queries Pacemaker through witness-agent, not through an endpoint")
 		}
 	case StepVerify:

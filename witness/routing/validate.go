@@ -183,7 +183,8 @@ func (v validator) checkRouterSettings(path string, router *RouterSpec) {
 		value := router.Settings[key]
 		switch {
 		case key != "password":
-			v.Add(path+"."+key, "router %q has the unknown setting %q. The only setting is `password`",
+			v.Add(path+"."+key, "router %q has the unknown setting %q. "+
+				"Only `password` is allowed under `settings`",
 				router.Name, key)
 		case value == "":
 			v.Add(path+"."+key, "the password of router %q is empty. Enter the password, or remove the setting",

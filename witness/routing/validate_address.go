@@ -114,7 +114,8 @@ func (v validator) claimAddress(path, text, use string) (netip.Addr, bool) {
 	case address.IsMulticast():
 		v.Add(path, "%q is a multicast address. Use a unicast address", text)
 	case address.IsLinkLocalUnicast() || address.Zone() != "":
-		v.Add(path, "%q is link-local or has a zone suffix. Use a routable address without a zone", text)
+		v.Add(path, "%q is link-local or has a zone suffix (such as %%eth0). "+
+			"Use a routable address without a zone", text)
 	case !isRoutable(address):
 		v.Add(path, "%q is not the address of a single machine. Use a unicast address", text)
 	case v.uses[address] != "":

@@ -111,7 +111,7 @@ func TestInvalidConfigurations(t *testing.T) {
 		{"w2, w3]", "w2, w2]", 18, "twice"},
 		{"hunter2", strings.Repeat("hunter2", 12), 19, "at most 80 bytes"},
 		{"hunter2", `""`, 19, "is empty"},
-		{"password:", "key:", 19, "The only setting is `password`"},
+		{"password:", "key:", 19, "Only `password` is allowed"},
 		{"sentinel_name: cache", "sentinel_name: mymaster", 32, `as cluster "shop"`},
 		{"host: h2, port: 6379", "host: h2", 32, "Set `port` for every member"},
 		{"sentinel_name: cache", "sentinel_name: my master", 32, "is invalid"},

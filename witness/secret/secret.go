@@ -117,7 +117,7 @@ func (s *Keyring) DataKeyVersion() uint64 {
 func (tx Tx) addDataKey(c DataKey) {
 	if c.Version != tx.State.DataKeyVersion()+1 {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"another rotation finished first and created key version %d. "+
+			"another rotation of the encryption key finished first and created key version %d. "+
 				"Check `witnessctl secrets status` before you try again",
 			tx.State.DataKeyVersion())
 		return

@@ -235,7 +235,7 @@ func (c *residencyValidator) checkMember(
 	switch {
 	case jurisdiction == "":
 		c.Add(path, "member %q of cluster %q has no jurisdiction. "+
-			"The `residency` rules of service %q cannot be enforced without one. "+
+			"The `residency` rules of service %q cannot be enforced for this member. "+
 			"Assign host %q to a site that has a `jurisdiction`", m.Name, spec.Name, forbidsPrimary, m.Host)
 	case forbidsReplica != "":
 		c.Add(path, "member %q of cluster %q is in %s, where service %q does not allow replicas. "+
@@ -269,7 +269,7 @@ func (c *residencyValidator) checkColocationGroups(residencies map[string]*clust
 			c.Add(fmt.Sprintf("clusters[%d].colocation_group", i),
 				"the data residency rules allow no host to run all primaries of colocation group %q. "+
 					"The primaries of a group must share one host. "+
-					"Cluster %q needs a host in %s, but the other clusters of the group can use only %s",
+					"Cluster %q needs a host in %s, but the other clusters of the group can use only these hosts: %s",
 				spec.ColocationGroup, spec.Name, strings.Join(r.Allowed, " or "), textutil.JoinFirst(earlier, 5))
 			continue
 		}

@@ -143,7 +143,8 @@ func (c *validator) checkAgreement(path string, a Agreement) {
 	}
 	c.checkRequiredText(path+".by", a.By, "`by`")
 	if _, err := time.Parse(time.DateOnly, a.On); err != nil {
-		c.Add(path+".on", "the setting `on` must be the date on which the objectives were agreed, such as 2026-11-02")
+		c.Add(path+".on", "the setting `on` must be the date on which the service's objectives (such as RTO and RPO) "+
+			"were agreed, for example 2026-11-02")
 	}
 }
 
@@ -171,7 +172,7 @@ func (c *validator) checkEscalation(path string, steps []EscalationStep) {
 		case step.After < 0:
 			c.Add(stepPath+".after", "`after` must not be negative")
 		case i > 0 && step.After < steps[i-1].After:
-			c.Add(stepPath+".after", "this escalation step is due before the previous step. "+
+			c.Add(stepPath+".after", "this escalation step has a smaller `after` value than the previous step. "+
 				"The setting `after` is the time since the start of the outage. "+
 				"Sort the steps by this time, shortest first")
 		}

@@ -90,19 +90,22 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		if !isValidDNSName(spec.Zone) {
 			v.Add(path, "external record %q requires a valid `zone`, such as example.com", spec.Name)
 		} else if spec.Record != "@" && !isValidDNSName(spec.Record) {
-			v.Add(path, "external record %q requires a valid `record`. Use a name relative to the zone, or @",
+			v.Add(path, "external record %q requires a valid `record`. Use a name relative to the zone, such as db, "+
+				"or @ for the zone apex",
 				spec.Name)
 		}
 		fullName := textutil.FQDN(spec.Record) + textutil.FQDN(spec.Zone)
 		if other := recordOwners[fullName]; other != "" {
-			v.Add(path+".record", "external record %q is the same record as %q, so they would overwrite each other",
+			v.Add(path+".record", "external records %q and %q have the same DNS name, "+
+				"so they would overwrite each other",
 				spec.Name, other)
 		}
 		recordOwners[fullName] = spec.Name
 		if v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
 			v.Add(path+".zone",
 				"zone %s is served by the witnesses. External records are only for zones at other DNS providers. "+
-					"Add a static CNAME record to that zone instead", textutil.FQDN(spec.Zone))
+					"Instead of this external record, "+
+					"add a static CNAME record to the zone's `records`", textutil.FQDN(spec.Zone))
 		}
 		if !v.DefinedNames("provider")[spec.Provider] {
 			v.AddMissing("provider", spec.Provider, path+".provider",

@@ -120,7 +120,7 @@ func TestExternalRecordAfterRestore(t *testing.T) {
 		Provider: "other",
 		Pool:     "web",
 	})
-	memlog.ExpectOneValidationError(t, cfg, `the same record as "corp"`)
+	memlog.ExpectOneValidationError(t, cfg, `and "corp" have the same DNS name`)
 }
 
 // A target may list the address of a host in any notation. When the host is fenced, the update must

@@ -245,7 +245,7 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	if tx.State.Now < key.Until {
 		tx.Err = entry.Refusedf("dns.key-time", "the next rollover step for DNSSEC key %s of zone %s is not allowed "+
 			"yet. The key must stay in stage %q for another %s. "+
-			"Until then, resolvers may still cache older records of the zone",
+			"This wait lets the zone's older records expire from the caches of DNS resolvers",
 			key.ID, key.Zone, key.Stage, key.Until.Sub(tx.State.Now))
 		return
 	}

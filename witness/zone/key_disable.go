@@ -75,7 +75,8 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 			"zone", c.Zone, "by", by, "wait_seconds", delay, "key", keys[last].ID)
 	case c.Stage == KeyLeaving && !isDisabling:
 		tx.Err = entry.Errorf(entry.CodeConflict, "the DS record of zone %s cannot be marked as removed. "+
-			"DNSSEC is not being disabled for this zone. To disable it, run `witnessctl dns key remove %s` first",
+			"That step is only possible while DNSSEC is being disabled for the zone. "+
+			"To start disabling DNSSEC, run `witnessctl dns key remove %s` first",
 			c.Zone, c.Zone)
 	case c.Stage == KeyLeaving && from == KeyEnding:
 		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", boundedDSTTL(c))

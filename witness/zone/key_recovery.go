@@ -54,7 +54,8 @@ func (tx Tx) deleteOrphanedKeys(c AdvanceZoneKey) {
 	k := tx.State.zoneKeys[tx.State.zoneKeyIndex(c.Zone, c.ID)]
 	hasRetentionExpired := c.Stage == "" && tx.State.Now.Sub(k.OrphanedAt) >= OrphanedKeyRetention
 	if c.Stage != KeyEnding && !hasRetentionExpired {
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is no longer configured. "+
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is no longer configured, "+
+			"so its DNSSEC keys cannot be updated. "+
 			"Configure the zone again, or delete its DNSSEC keys with `witnessctl dns key remove %s`", c.Zone, c.Zone)
 		return
 	}

@@ -152,7 +152,8 @@ func Validate(v *host.Validator, list []ZoneSpec) {
 			if other == name {
 				v.Add(path+".name", "zone %s is defined twice", name)
 			} else if strings.HasSuffix(name, "."+other) || strings.HasSuffix(other, "."+name) {
-				v.Add(path+".name", "zone %s overlaps zone %s, but one zone cannot be inside another", name, other)
+				v.Add(path+".name", "zone %s overlaps zone %s, which is not allowed. "+
+					"A zone must not be a subdomain of another configured zone", name, other)
 			}
 		}
 		v.DefinedNames("zone")[name] = true

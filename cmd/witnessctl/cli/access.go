@@ -151,7 +151,7 @@ func writeAccess(w io.Writer, body *api.AccessBody) {
 	fmt.Fprintf(w, "%s available\n", formatCount(body.BreakGlassCodes, "break-glass code"))
 	if len(body.UnenforcedClusters) > 0 {
 		fmt.Fprintf(w, "Access control is not enforced for the clients of: %s. They can connect without credentials. "+
-			"Give them credentials, and then run `witnessctl access enforce CLUSTER`.\n",
+			"Give these clients credentials, and then run `witnessctl access enforce CLUSTER`.\n",
 			strings.Join(body.UnenforcedClusters, ", "))
 	}
 }
@@ -246,13 +246,13 @@ func (a *app) grantRole(c *cobra.Command) action {
 		"The default is service-account if you pass --as or --owner, or if the role is cluster:NAME or etcd-reader. "+
 		"Otherwise, the default is user")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"let all nodes of the cluster share this account, even if the account is named after one node (only for the "+
-			"role cluster:NAME)")
+		"let all nodes of the cluster share this account (only for the role cluster:NAME). Without this flag, "+
+			"an account that has the same name as a node can connect only as that node")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
 		"user who is responsible for this service account (this user cannot approve the account's requests)")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil,
-		"common name (CN) of a client certificate that logs in as this account. Use it if your own CA issued a "+
+		"common name (CN) of a client certificate that logs in as this account. Use this flag if your own CA issued a "+
 			"certificate whose CN differs from the account name")
 	c.Flags().StringSliceVar(&logins, "login", nil,
 		"SSO identity of the user: a verified email address, or sub:SUBJECT for an OIDC subject")

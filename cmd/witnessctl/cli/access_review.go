@@ -252,7 +252,7 @@ func (a *app) reviewNonPrincipalAccess(
 	}
 	for _, key := range current.Config.Backup.Recipients {
 		out = append(out, newNonPrincipalRow(key, "backup key", "decrypts backups", "-",
-			"this key gives access to all secrets, because backups contain them"))
+			"anyone with the private key can decrypt the backups, which contain all secrets"))
 	}
 	local, err := a.reviewLocalCredentials(ctx)
 	return append(out, local...), err

@@ -52,12 +52,13 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 	a.addEmergencyFlag(c)
 	o := &adoptOptions{}
 	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil,
-		"BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS (prompts if missing)")
+		"BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS (if omitted, "+
+			"the command prompts for it)")
 	c.Flags().StringToStringVar(&o.sites, "site", nil,
-		"site of a host, as HOST=SITE (prompts on a terminal if missing)")
+		"site of a host, as HOST=SITE (if omitted, the command prompts for it when run in a terminal)")
 	c.Flags().StringVar(&o.siteFailover, "site-failover", "",
-		"how to fail over after a site failure (only for Patroni). "+
-			"The choices are 'sync', 'watchdog', 'lease-expiry' and 'manual'")
+		"how a Patroni cluster prevents split-brain when the primary's site fails: 'sync' (synchronous replication), "+
+			"'watchdog', 'lease-expiry' (assume that the primary has stepped down) or 'manual' (wait for an operator)")
 	c.Flags().StringVar(&o.fencing, "fencing", "",
 		"how a failed primary is stopped. With 'required' (the default), the witnesses power it off. With 'self', "+
 			"the primary must stop itself. Use 'self' for hosts without a BMC. Do not use 'self' with --corosync")
@@ -272,8 +273,9 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 			}
 			if err != nil || address == "" {
 				return fmt.Errorf("%s has no fence device. "+
-					"Use --bmc %[1]s=https://USER@ADDRESS, --vm-platform for virtual machines, or --fencing self "+
-					"if the hosts have no BMC. For other devices, see docs/guides/fence-devices.md", h.Name)
+					"If the host has a BMC, use --bmc %[1]s=https://USER@ADDRESS. For virtual machines, "+
+					"use --vm-platform. If the hosts have no BMC, use --fencing self. For other devices, "+
+					"see docs/guides/fence-devices.md", h.Name)
 			}
 		}
 		device, err := a.newBMCDevice(ctx, h.Name, address)
@@ -403,7 +405,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 		return &exitError{
 			code: ExitUnconfirmed,
 			err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
-				"Fix the access to the fence devices and run the command again", errors.Join(errs...)),
+				"Give the witnesses access to the fence devices, and run the command again", errors.Join(errs...)),
 		}
 	}
 	return nil

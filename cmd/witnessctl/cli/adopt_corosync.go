@@ -112,7 +112,7 @@ func (o *corosyncAdoptionReport) writeNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "Note: %s.\n", note)
 	}
 	if len(o.Unfenced) > 0 {
-		fmt.Fprintf(w, "The witnesses cannot fence %s, because no BMC was given. "+
+		fmt.Fprintf(w, "The witnesses cannot fence %s, because no BMC address was given. "+
 			"Run this command again with --bmc, or see docs/guides/fence-devices.md.\n", strings.Join(o.Unfenced, ", "))
 	}
 }

@@ -83,8 +83,8 @@ func checkDeviceConflicts(found, current *witness.Config) (warnings []string, er
 			}
 		}
 		if current.Device(d.Name) != nil {
-			warnings = append(warnings, fmt.Sprintf("this command replaces the settings of the existing fence "+
-				"device %s. Test the device again with a real power-off.", d.Name))
+			warnings = append(warnings, fmt.Sprintf("this command replaces the settings of the existing fence device "+
+				"%s. Afterward, test the device again with a real power-off of its host.", d.Name))
 		}
 	}
 	return warnings, errs

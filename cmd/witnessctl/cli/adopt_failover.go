@@ -36,7 +36,7 @@ power off the old primary, and need another way to prevent split-brain. The choi
 // siteFailoverOutcomes describes the effect of each choice after the script has run on every host.
 var siteFailoverOutcomes = map[adopt.SiteFailover]string{
 	adopt.FailoverSync:     "automatic, based on synchronous replication",
-	adopt.FailoverWatchdog: "automatic, based on the watchdog, which the script verifies on each host",
+	adopt.FailoverWatchdog: "automatic, based on the watchdog. The script verifies the watchdog on each host",
 	adopt.FailoverLeaseExpiry: "automatic, on the ASSUMPTION that Patroni demotes the primary when its leader key " +
 		"expires.\nIf Patroni hangs while PostgreSQL keeps running, a failover can cause split-brain.\n" +
 		"To avoid that risk, use --site-failover sync or watchdog",
@@ -57,10 +57,11 @@ func (o *adoptOptions) checkPatroniFlags() error {
 func (o *adoptOptions) checkFencingFlags() error {
 	switch {
 	case !slices.Contains([]string{"", cluster.FencingRequired, cluster.FencingSelf}, o.fencing):
-		return fmt.Errorf("invalid --fencing %q. Use --fencing required if the hosts have a BMC. Otherwise, use "+
-			"--fencing self", o.fencing)
+		return fmt.Errorf("invalid --fencing %q. Use `--fencing required` if the hosts have a BMC. Otherwise, "+
+			"use `--fencing self`", o.fencing)
 	case o.fencing == cluster.FencingSelf && len(o.bmcs) > 0:
-		return errors.New("--fencing self is for hosts without a BMC. Remove --bmc or --fencing")
+		return errors.New("--fencing self is for hosts without a BMC, so it cannot be combined with --bmc. " +
+			"Remove --bmc or --fencing")
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func (o *pairOptions) addFlags(c *cobra.Command) {
 	f.StringSliceVar(&o.valkey, "valkey", nil, "the two hosts of a Valkey pair, as [USER@]HOST (USER needs sudo)")
 	f.StringVar(&o.name, "name", "", "name of the new cluster (only for MariaDB, Redis and Valkey)")
 	f.StringVar(&o.unit, "unit", "",
-		"systemd unit of the MariaDB, Redis or Valkey server, if it differs from the packaged unit")
+		"systemd unit of the MariaDB, Redis or Valkey server, if you do not use the unit from the server's package")
 	f.StringVar(&o.ssh, "ssh", "ssh", "ssh command and options for reaching the MariaDB, Redis or Valkey hosts")
 	f.StringVar(&o.login, "login", "", "user with which the agent logs in to MariaDB, "+
 		"Redis or Valkey (prompts for the password)")
@@ -73,7 +73,8 @@ func (o *pairOptions) addFlags(c *cobra.Command) {
 		"Redis and Valkey)")
 	f.BoolVar(&o.rollback, "rollback", false, "undo an interrupted adoption (only for MariaDB, Redis and Valkey)")
 	f.DurationVar(&o.timeout, "timeout", 2*time.Minute,
-		"how long to wait for each agent before rolling back the adoption (only for MariaDB, Redis and Valkey)")
+		"how long to wait for the agent on each host to become ready (only for MariaDB, Redis and Valkey). "+
+			"After this time, the adoption is rolled back")
 	c.MarkFlagsMutuallyExclusive("corosync", "mariadb", "redis", "valkey")
 	c.MarkFlagsMutuallyExclusive("dry-run", "rollback")
 }
@@ -231,8 +232,9 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 		p.report.Hosts = append(p.report.Hosts, &p.hosts[i].report)
 	}
 	if o.vm.platformFile != "" {
-		p.report.Warnf("The watchdog of a VM does not count as fencing unless the cluster has " +
-			"`guest_watchdog: assume`. That setting risks split-brain if the VM is paused and later resumed " +
+		p.report.Warnf("The witnesses do not rely on a VM's watchdog to stop a failed primary, " +
+			"unless you set `guest_watchdog: assume` for the cluster. " +
+			"That setting risks split-brain if the VM is paused and later resumed " +
 			"(docs/guides/virtual-machines.md).")
 	}
 	return p, nil
@@ -316,7 +318,7 @@ func (p *pairAdoption) keepSentinelName() {
 		fmt.Sprintf("Publish the pair under the master name %s on the Sentinel ports of the witnesses.", name))
 	for _, other := range p.sentinelNames[1:] {
 		p.report.Warnf("Clients that use the master name %s must switch to the name %s. "+
-			"A cluster has only one master name.",
+			"The witnesses publish only one Sentinel master name for each cluster.",
 			other, name)
 	}
 }
@@ -346,8 +348,8 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
 		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. Choose another --name. "+
-			"The witnesses still have a record of the removed cluster's primary. If you reused the name, "+
-			"witness-agent would therefore demote your running primary.", name)
+			"The witnesses still have a record of the removed cluster's primary, "+
+			"and that record would cause the agent to demote your running primary.", name)
 	}
 	return p.app.requireCA(ctx)
 }

@@ -116,7 +116,8 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
 			return fmt.Errorf("cannot roll back %s, because the cluster is in use on %s. Nothing was changed. "+
-				"--rollback can undo only an unfinished adoption, and that host has none",
+				"--rollback can undo only an unfinished adoption, "+
+				"but that host has no record of an unfinished adoption",
 				name, m.Name)
 		}
 	}

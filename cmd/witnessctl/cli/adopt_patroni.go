@@ -27,8 +27,9 @@ type patroniAdoptionReport struct {
 	Notes        []string           `json:"notes,omitempty"`
 }
 
-const citusAdvice = "this command cannot move a Citus cluster to the witnesses. It moves one Patroni cluster " +
-	"at a time, but all Citus groups must share one DCS. " +
+const citusAdvice = "this command cannot move a Citus cluster to the witnesses. " +
+	"Each Citus group is a separate Patroni cluster, and all groups must use the same DCS. " +
+	"This command can move only one group at a time. " +
 	"Use --dry-run to print the configuration of each group, and follow docs/guides/patroni.md"
 
 // adoptPatroni configures a Patroni cluster with its sites and BMCs, and writes the script that
@@ -108,8 +109,8 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
 		return nil, errors.New("nothing was changed, because no failover would be automatic. " +
-			"With --fencing self, the witnesses cannot power off a failed primary. " +
-			"The witnesses need another way to be sure that the primary has stopped accepting writes. " +
+			"With --fencing self, the witnesses cannot power off a failed primary, " +
+			"so they need another way to be sure that the primary has stopped accepting writes. " +
 			"Set --site-failover to `sync`, `watchdog` or `lease-expiry`")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {

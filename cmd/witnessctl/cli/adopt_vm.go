@@ -51,11 +51,13 @@ func (o *adoptOptions) checkVMFlags() error {
 		errs = append(errs, errors.New("--vm requires --vm-platform, which names the platforms to search"))
 	}
 	if o.vm.platformFile != "" && o.fencing == cluster.FencingSelf {
-		errs = append(errs, errors.New("--fencing self does not use fence devices. Remove --vm-platform or --fencing"))
+		errs = append(errs, errors.New("--fencing self does not use fence devices, "+
+			"so it cannot be combined with --vm-platform. Remove --vm-platform or --fencing"))
 	}
 	needsPassword := len(o.bmcs) > 0 || o.pair.login != "" || o.pair.sentinelLogin != ""
 	if o.vm.platformFile == stdinName && (o.corosync == stdinName || needsPassword) {
-		errs = append(errs, errors.New("--vm-platform cannot read standard input, because another flag needs it. "+
+		errs = append(errs, errors.New("--vm-platform cannot read standard input, "+
+			"which is needed for a password or for --corosync. "+
 			"Pass the name of a file instead"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.vm.selectors)) {
@@ -104,7 +106,7 @@ func (a *app) assignVMs(ctx context.Context, found *adopt.Cluster, o *adoptOptio
 		found.Host(m.host).Fence = []host.FenceStep{{Level: 1, Device: devices[i].Name}}
 		if m.method == matchedByName {
 			found.Notes = append(found.Notes, fmt.Sprintf("the VM of %s was matched by its name only, because the "+
-				"platform does not report its IP address. Check that %s is the right VM before you test fencing",
+				"platform does not report the VM's IP address. Check that %s is the right VM before you test fencing",
 				m.host, m.vm.identify()))
 		}
 	}

@@ -97,11 +97,11 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	case len(candidates) == 0 && method == matchedBySelector:
 		related := filterVMs(vms, func(vm platformVM) bool { return h.hasAddressOf(vm) || h.hasNameOf(vm) })
 		return vmMatch{}, fmt.Errorf("no VM matches --vm %s=%s. Check the value. "+
-			"Also check that the platform's account has permission to see the VM.%s",
+			"Also check that the account in the --vm-platform file has permission to see the VM.%s",
 			h.name, h.selector, listVMs(related...))
 	case len(candidates) == 0:
 		return vmMatch{}, fmt.Errorf("no VM has the address or the name of %s (%s). "+
-			"Check that the platform's account has permission to see the VM. "+
+			"Check that the account in the --vm-platform file has permission to see the VM. "+
 			"%s", h.name, strings.Join(h.addresses, ", "), fix)
 	case len(candidates) > 1:
 		return vmMatch{}, fmt.Errorf("%d VMs match %s by %s. Select one with --vm %[2]s=MAC or --vm %[2]s=ID.%[4]s",
@@ -111,7 +111,8 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	switch {
 	case method == matchedByName && hasIPAddressLike(vm, h.addresses):
 		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s, but does not have the host's IP address "+
-			"(%s). That VM may not be this host. %s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
+			"(%s). That VM might be a different machine. "+
+			"%s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
 	case method != matchedBySelector && vm.State != string(fencing.PowerOn):
 		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. "+
 			"That VM may be a copy of the host's real VM. %s%s",

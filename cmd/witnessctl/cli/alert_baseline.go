@@ -81,7 +81,8 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 		writeTTLAnalysis(w, analysis)
 	}
 	if len(body.TTLAnalyses) > 0 && len(body.UnreachableWitnesses) > 0 {
-		fmt.Fprintf(w, "\nThe lease TTL analysis above is incomplete, because there was no response from %s.\n",
+		fmt.Fprintf(w, "\nThe lease TTL analysis above is incomplete. It needs the measurements of every witness, "+
+			"but %s did not respond.\n",
 			strings.Join(body.UnreachableWitnesses, " and "))
 	}
 }

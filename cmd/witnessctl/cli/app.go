@@ -170,7 +170,7 @@ func (a *app) promptLine(question string, secret bool) (string, error) {
 	}
 	text, err := a.readLine()
 	if text = strings.TrimRight(text, "\r\n"); text == "" && err != nil {
-		return "", fmt.Errorf("cannot read an answer from standard input: %w", err)
+		return "", fmt.Errorf("cannot read your answer to the prompt from standard input: %w", err)
 	}
 	return text, nil
 }

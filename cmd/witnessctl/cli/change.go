@@ -46,7 +46,7 @@ of applying it. A change that was applied with --emergency must be reviewed afte
 				args:     oneArg,
 				complete: idsWithStatus(""),
 				run:      showPath(a, "/v1/changes/%s", writeChange),
-				short:    "Show a change with its differences, with secrets masked",
+				short:    "Show a configuration change and what it modifies, with secrets masked",
 				example:  "  witnessctl change show 4711",
 			},
 			{
@@ -167,8 +167,9 @@ func writeChangeContent(w io.Writer, body *adminapi.ChangeBody) {
 	switch c := &body.Change; {
 	case c.RestoredFrom != "":
 		fmt.Fprintf(w, "The witnesses were restored from %s. "+
-			"All later configuration changes are lost, and Quorate cannot list them.\n"+
-			"Compare `witnessctl config show` with your configuration files.\n", c.RestoredFrom)
+			"Configuration changes that are newer than the restored data are lost, and Quorate cannot list them.\n"+
+			"To find them, compare the output of `witnessctl config show` with your "+
+			"configuration files.\n", c.RestoredFrom)
 	case c.Status == change.StatusPending:
 		writeConfigChanges(w, &adminapi.ConfigApplyResponse{Changes: body.Changes, Losses: body.Losses})
 	default:
@@ -224,7 +225,7 @@ func pendingChangeError(result *adminapi.ConfigApplyResponse) error {
 		return nil
 	}
 	return &exitError{ExitApprovalPending, fmt.Errorf(
-		"nothing was applied yet, because change %d needs approval from a second user. "+
-			"That user reads it with `witnessctl change show %[1]d`, "+
-			"and then runs `witnessctl change approve %[1]d --reason TEXT`", result.Pending)}
+		"nothing was applied yet, because change %d needs approval from a second user. Ask that user to read the "+
+			"change with `witnessctl change show %[1]d`, and then to run `witnessctl change approve %[1]d --reason "+
+			"TEXT`", result.Pending)}
 }

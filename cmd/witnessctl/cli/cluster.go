@@ -24,7 +24,7 @@ import (
 
 func (a *app) clusterCommand() command {
 	return command{
-		use: "cluster", short: "Show, adopt and maintain the protected clusters",
+		use: "cluster", short: "Show and maintain the clusters that Quorate protects, or add an existing cluster",
 		example: "  witnessctl cluster list\n  witnessctl cluster explain demo",
 		sub: []command{
 			{
@@ -157,7 +157,7 @@ such as two_node.
 				complete: a.clusterNames,
 				changes:  reasonOptional,
 				flags:    a.removeCluster,
-				short:    "Remove a cluster, and the hosts and fence devices that only it uses",
+				short:    "Remove a cluster, and its hosts and fence devices unless they are still used elsewhere",
 				long: `Remove a cluster from the configuration. Its hosts and their fence devices are removed too,
 unless another cluster uses them. The failover history is kept, so "witnessctl cluster history"
 still works. If you configure the cluster again, its epoch (the number that increases

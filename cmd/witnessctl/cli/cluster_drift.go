@@ -138,7 +138,7 @@ func listDifferingLines(values []api.MemberValue) [][]string {
 		case len(v.Lines) == 1 && v.Lines[0] == "":
 			shown[i] = []string{"(empty)"}
 		case len(shown[i]) == 0:
-			shown[i] = []string{"(has only the lines that all members share)"}
+			shown[i] = []string{"(no extra lines compared with the other members)"}
 		}
 	}
 	return shown

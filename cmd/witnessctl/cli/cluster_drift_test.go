@@ -13,7 +13,9 @@ func TestDriftShowsOnlyTheLinesThatDiffer(t *testing.T) {
 		"[[1] [2]]":                      {{Lines: []string{"1"}}, {Lines: []string{"2"}}},
 		"[[(empty)] [(does not exist)]]": {{Lines: []string{""}}, {}},
 		"[[a b] [b a]]":                  {{Lines: []string{"a", "b"}}, {Lines: []string{"b", "a"}}},
-		"[[(has only the lines that all members share)] [b]]": {{Lines: []string{"a"}}, {Lines: []string{"a", "b"}}},
+		"[[(no extra lines compared with the other members)] [b]]": {
+			{Lines: []string{"a"}}, {Lines: []string{"a", "b"}},
+		},
 	} {
 		must.Equal(t, fmt.Sprint(listDifferingLines(values)), want)
 	}

@@ -81,7 +81,7 @@ func (a *app) epochCommand() command {
 				use:   "get CLUSTER",
 				args:  cobra.ExactArgs(1),
 				flags: a.getEpoch,
-				short: "Fetch a signed token that shows that this member is the primary",
+				short: "Fetch a signed token as proof that this member is the primary",
 				long: `Request a signed token that names this member as the current primary, verify the token,
 and write it to a file. A primary whose lease has expired, or whose host is being
 fenced, gets no token. The token is valid only on this machine. It expires after a few
@@ -149,7 +149,7 @@ func (a *app) getEpoch(c *cobra.Command) action {
 	var f epochFlags
 	var wait time.Duration
 	f.addFlags(c)
-	c.Flags().DurationVar(&wait, "wait", 0, "how long to retry while the member is not the primary")
+	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the member to become the primary")
 	return func(ctx context.Context, args []string) error {
 		r, err := a.fetchToken(ctx, args[0], f.member, wait)
 		if err != nil {
@@ -230,9 +230,9 @@ func (a *app) admitEpoch(c *cobra.Command) action {
 			return err
 		}
 		return a.print(t, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is admitted as the primary of %s, so you can accept its write. "+
-				"Its token was issued for epoch %d, and this machine has seen no later epoch. "+
-				"The epoch increases with each promotion\n", t.Primary, t.Cluster, t.Epoch)
+			fmt.Fprintf(w, "%s is admitted as the primary of %s, so you can accept its write. Its token is for epoch "+
+				"%d (the epoch counts promotions), and this machine has seen no token from a later "+
+				"promotion\n", t.Primary, t.Cluster, t.Epoch)
 		})
 	}
 }

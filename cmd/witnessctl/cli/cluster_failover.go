@@ -116,7 +116,7 @@ func (a *app) runFailover(c *cobra.Command) action {
 	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would happen, and change nothing")
 	c.Flags().DurationVar(&f.options.timeout, "timeout", 5*time.Minute,
-		"how long to wait for the power-off, and how long to wait for the promotion that follows")
+		"how long to wait for each of the two steps: powering off the primary, and promoting a replica")
 	f.options.addKeyFlag(c)
 	return func(ctx context.Context, args []string) error {
 		a.consistent = true // A witness without a quorum may name a former primary.
@@ -158,8 +158,8 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text: "a failover powers off the active node. To preview a failover, run this command with TARGET " +
-				"replaced by the member or site that should take over:",
+			Text: "to preview a failover that powers off the active node, run the following command (TARGET is the " +
+				"member or site that should take over):",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
 		return failoverRefusal("cannot fail over %s. It is a corosync cluster, "+
@@ -241,8 +241,8 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 			c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
 		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's "+
-			"host. The cluster has `fencing: %s`, so the witnesses do not power off its hosts. A failed primary is "+
-			"replaced only after its lease (the time-limited right to be the primary) has ended",
+			"host. The cluster has `fencing: %s`, so the witnesses do not power off its hosts. If the primary fails, "+
+			"a replica can take over only after the primary's lease has ended",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
 		check := api.Remedy{
@@ -257,8 +257,8 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
 				c.Name, strings.TrimSuffix(view.Forecast.Summary, "."))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
-		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. "+
-			"The cluster's status is `suspect` for another reason: %s. Pass --force to power off %s anyway",
+		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. The cluster "+
+			"has the status `suspect` for another reason: %s. Pass --force to power off %s anyway",
 			c.Primary, c.Health.Reason, c.PrimaryHost)
 	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
@@ -412,7 +412,8 @@ func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 		fmt.Fprintf(w, "warning: the fence device of %s is untested, so it might power off the wrong "+
 			"machine\n", r.Host)
 		fmt.Fprintf(w,
-			"warning: because the device is untested, the failover may wait until the lease of %s has expired%s\n",
+			"warning: because the fence device is untested, the failover may wait until the lease of %s has "+
+				"expired%s\n",
 			r.PreviousPrimary, ttl)
 	}
 }
@@ -423,7 +424,8 @@ func (f *failoverRun) confirmAndRecheck(
 	ctx context.Context, before *adminapi.ClusterView, request api.FenceRequest,
 ) error {
 	if !isTerminal(f.app.stdin) {
-		return fmt.Errorf("a failover powers off %s and needs confirmation. There is no terminal, so pass --yes",
+		return fmt.Errorf("a failover powers off %s and needs confirmation. There is no terminal for the prompt, so "+
+			"pass --yes",
 			request.Host)
 	}
 	answer, err := f.app.promptLine("Type the name of the cluster to continue: ", false)
@@ -495,8 +497,9 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 		if time.Now().Before(f.leaseDeadline) {
 			return false, nil
 		}
-		return true, f.unconfirmedError(fmt.Sprintf("The primary %s still has its lease, so %s is probably running. "+
-			"Check that the fence device works and controls this host", c.Primary, r.Host))
+		return true, f.unconfirmedError(fmt.Sprintf("The primary %s still has its lease, which would have expired "+
+			"after a power-off, so the host %s is probably running. Check that the fence device works and controls "+
+			"this host", c.Primary, r.Host))
 	case !hasActivePrimary(c) || !isReady:
 		return false, nil
 	case c.Primary == r.PreviousPrimary && c.Epoch == r.Epoch:

@@ -86,11 +86,10 @@ func (a *app) testFencing(c *cobra.Command) action {
 	dryRun := c.Flags().Bool("dry-run", false, "list the hosts in the order of the test, and change nothing")
 	c.Flags().DurationVar(&test.timeout, "timeout", 20*time.Minute, "how long to wait for each step, such as a boot")
 	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
-		"switch over to the original primary again after its host has been tested")
+		"switch back to the original primary after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"safety limits to ignore, so that they do not delay the test. "+
-			"The rule 'fence.blast-radius' limits how many hosts are powered off. "+
-			"The rule 'fence.rate' limits how often one host is powered off")
+		"safety rules to ignore, so that they do not delay the test. You can name 'fence.blast-radius' (limits how "+
+			"many hosts are powered off) and 'fence.rate' (limits how often one host is powered off)")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")
@@ -285,10 +284,9 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 		h.Result = fencingFailed
 		return &exitError{
 			ExitUnconfirmed,
-			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw it go down. "+
-				"The fence device %[1]s may therefore control another machine. "+
-				"Check that the witnesses can reach %[2]s, and that the fence device is set up for the right "+
-				"machine. Then repeat this command",
+			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw it go down. The "+
+				"fence device %[1]s may have powered off a different machine instead. Check that the witnesses can "+
+				"reach %[2]s, and that the fence device is set up for the right machine. Then repeat this command",
 				strings.Join(h.Devices, ", "), h.Host),
 		}
 	}

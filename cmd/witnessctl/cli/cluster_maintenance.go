@@ -57,7 +57,8 @@ is stopped. If the primary's database server does not start within the cluster's
 // confirmed it.
 func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
-		timeout := c.Flags().Duration("timeout", 30*time.Second, "how long to wait for the agents to confirm")
+		timeout := c.Flags().Duration("timeout", 30*time.Second, "how long to wait for the agents to confirm the "+
+			"change of maintenance mode")
 		return func(ctx context.Context, args []string) error {
 			var response api.MaintenanceResponse
 			request := postCall(apiPath("clusters", args[0], verb), api.MaintenanceRequest{By: a.by, Reason: a.reason})
@@ -100,7 +101,7 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 		}
 		names := strings.Join(waiting, ", ")
 		if attempt == 0 {
-			a.printProgress("waiting for the agents of %s to confirm", names)
+			a.printProgress("waiting for the agents of %s to confirm the change of maintenance mode", names)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePollInterval) {
 			return fmt.Errorf("the maintenance mode of %s was changed, but the agents have not all confirmed it. "+

@@ -133,7 +133,8 @@ func (a *app) validateConfig(c *cobra.Command) action {
 	var online bool
 	addFileFlag(c, &files)
 	c.Flags().BoolVar(&online, "online", false,
-		"also check against the current configuration, and test fence devices, receivers and health checks")
+		"also check the files against the configuration on the witnesses, and test fence devices, receivers and "+
+			"health checks")
 	return func(ctx context.Context, _ []string) error {
 		source, err := a.readManifest(files)
 		if err != nil {
@@ -193,9 +194,9 @@ func validateOffline(source *manifest.Manifest) error {
 	}
 	err := invalidConfigError(errs)
 	if slices.ContainsFunc(errs, func(f api.ConfigError) bool { return f.Missing != "" }) {
-		err.Explain = "The files refer to objects, such as hosts, that they do not define. " +
-			"If other files define these objects, pass all files together. " +
-			"If the objects are already configured on the witnesses, add --online."
+		err.Explain = "The files refer to hosts or other objects that are not defined in these files. If other files " +
+			"define these objects, pass all files together. If the objects are already configured on the witnesses, " +
+			"add --online."
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func (a *app) exportRecords(ctx context.Context, args []string) error {
 func (a *app) importRecords(c *cobra.Command) action {
 	var zone string
 	var yes, dry bool
-	c.Flags().StringVar(&zone, "zone", "", "configured zone to import the records into")
+	c.Flags().StringVar(&zone, "zone", "", "zone to import the records into (must already be configured)")
 	c.Flags().BoolVar(&yes, "yes", false, "apply the changes without asking for confirmation")
 	c.Flags().BoolVar(&dry, "dry-run", false, "show the changes without applying them")
 	_ = c.MarkFlagRequired("zone")

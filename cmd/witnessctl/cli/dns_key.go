@@ -212,7 +212,8 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 			"active":   "-",
 			"leaving":  "removed in " + formatSeconds(k.SecondsLeft),
 			"ending":   "delete the DS record from the parent zone",
-			"idle":     "removed in " + formatSeconds(k.SecondsLeft) + ", unless the zone is configured again",
+			"idle": "removed in " + formatSeconds(k.SecondsLeft) + ", unless you add the zone to the " +
+				"configuration again",
 		}[k.Stage]
 		// A zone signing key, which signs only the records, has no DS record. It needs no step in
 		// the parent zone.
@@ -228,8 +229,9 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
 		case k.DS != "" && k.Stage == "incoming":
 			// If the DS record were added too early, resolvers would treat the zone as forged.
-			fmt.Fprintf(w, "Wait %s, because resolvers could reject the zone if the DS record is added too early. "+
-				"Then add this DS record to the parent zone: %s\n", formatSeconds(k.SecondsLeft), k.DS)
+			fmt.Fprintf(w, "Wait %s before you change the parent zone. If you add the DS record earlier, resolvers "+
+				"could reject your zone. Then add this DS record to the parent zone: "+
+				"%s\n", formatSeconds(k.SecondsLeft), k.DS)
 		}
 	}
 }

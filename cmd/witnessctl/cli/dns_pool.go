@@ -72,7 +72,7 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 			if !f.Expires.IsZero() {
 				until = "for another " + formatSeconds(f.Expires.Sub(body.Now).Seconds())
 			}
-			fmt.Fprintf(w, "pool %s: override \"%s\" applies %s. It was set by %s%s\n",
+			fmt.Fprintf(w, "pool %s: the manual override \"%s\" applies %s. It was set by %s%s\n",
 				p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, formatReasonSuffix(f.Reason))
 		}
 	}
@@ -129,7 +129,7 @@ func (a *app) overridePool(c *cobra.Command) action {
 
 // addForFlag defines the flag --for, which limits the duration of an override.
 func addForFlag(c *cobra.Command) *time.Duration {
-	duration := c.Flags().Duration("for", 0, "how long the change stays in effect (default: until you clear it)")
+	duration := c.Flags().Duration("for", 0, "how long the override stays in effect (default: until you clear it)")
 	_ = c.RegisterFlagCompletionFunc("for",
 		cobra.FixedCompletions([]string{"10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
 	return duration

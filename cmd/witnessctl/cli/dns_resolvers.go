@@ -48,8 +48,8 @@ func (a *app) testResolvers(c *cobra.Command) action {
 		}
 		watch := 2*time.Duration(answer.ttl)*time.Second + 3*time.Second
 		if watch > maxResolverTestDuration {
-			return fmt.Errorf("cannot test %s, because its TTL of %d s is too long. The test would take %s. "+
-				"Lower the TTL first", args[0], answer.ttl, watch)
+			return fmt.Errorf("cannot test %s, because its TTL of %d s is too long. The test waits for the TTL to "+
+				"expire twice, which would take %s. Lower the TTL first", args[0], answer.ttl, watch)
 		}
 		reports := make([]resolverReport, len(*resolvers))
 		var local []resolverReport
@@ -194,8 +194,8 @@ func testResolver(
 	case len(stale) == 0:
 		return resolverReport{Resolver: resolver, HonorsTTL: ok, Result: result}
 	case ok:
-		result = "the resolver honors the TTL, so caching is not the cause. Look for a local record with this name " +
-			"on the resolver or its upstream server. A local record overrides the record that the witnesses serve"
+		result = "the resolver honors the TTL, so caching is not the cause. Check whether the resolver or its " +
+			"upstream server has a local record for this name, which would override the record that the witnesses serve"
 	}
 	return resolverReport{Resolver: resolver, Result: answer.describeStale(stale) + "; " + result, Stale: stale}
 }

@@ -206,7 +206,7 @@ func readAuditKeys(path string) ([]archive.Key, error) {
 	}
 	for _, k := range body.Keys {
 		if _, err := audit.ParsePublicKey(k.PublicKey); err != nil {
-			return nil, fmt.Errorf("the public key %s of witness %s is invalid in the file %s: "+
+			return nil, fmt.Errorf("the public key %s of witness %s in the file %s is invalid: "+
 				"%w", k.ID, k.Witness, path, err)
 		}
 	}
@@ -245,8 +245,8 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 			return a.verifyReport(file, keys, csvFile)
 		}
 		if csvFile != "" {
-			return errors.New("nothing was verified, because --csv requires a report as the argument. " +
-				"Pass the HTML or JSON file of the service level report")
+			return errors.New("nothing was verified, because --csv works only when the file to verify is a report. " +
+				"Pass the HTML or JSON file of the service level report as the command's argument")
 		}
 		r, err := archive.Verify(file, keys)
 		if err != nil {
@@ -273,9 +273,9 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		case !r.Trusted:
 			return &exitError{
 				ExitUnconfirmed,
-				errors.New("the file is consistent, but its origin is not verified. Its signatures were checked " +
-					"only against keys in the file itself, which could be forged. Save the witnesses' public keys " +
-					"with `witnessctl audit keys -o json`, and pass them with --keys"),
+				errors.New("the file is consistent, but its origin is not verified. Its signatures were checked only " +
+					"against keys stored in the same file, and a forger could have replaced those keys. Save the " +
+					"witnesses' public keys with `witnessctl audit keys -o json`, and pass them with --keys"),
 			}
 		}
 		return nil
@@ -286,7 +286,7 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 // gaps and the signatures.
 func writeVerification(w io.Writer, r *archive.Report) {
 	if r.LastSeq >= r.FirstSeq && r.ClusterID != "" {
-		fmt.Fprintf(w, "the file covers events %d to %d of witness cluster %s, which witness %s archived\n",
+		fmt.Fprintf(w, "the file covers events %d to %d of witness cluster %s, from the archive of witness %s\n",
 			r.FirstSeq, r.LastSeq, r.ClusterID, r.Witness)
 	}
 	for _, g := range r.Gaps {

@@ -369,11 +369,10 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 		}
 	}
 	if untested := listUntestedDevices(b); len(untested) > 0 {
-		fmt.Fprintf(w, "? untested fence devices: %s\n"+
-			"    An untested device may be wired to the wrong machine.\n    Failovers are therefore slower, because "+
-			"they wait for the primary's lease to expire.\n"+
-			"    In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`.\n"+
-			"    For Pacemaker, test one standby node at a time with `witnessctl fence reboot HOST`.\n",
+		fmt.Fprintf(w, "? untested fence devices: %s\n    An untested device may be wired to the wrong machine.\n    "+
+			"To be safe, a failover also waits for the primary's lease to expire, which takes longer.\n    To test "+
+			"the devices, run `witnessctl cluster test-fencing CLUSTER` in a maintenance window.\n    For Pacemaker, "+
+			"test one standby node at a time with `witnessctl fence reboot HOST`.\n",
 			strings.Join(untested, ", "))
 	}
 }

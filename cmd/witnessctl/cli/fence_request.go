@@ -34,11 +34,11 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		options := addRequestFlags(c, powerRequestTimeout)
 		request := api.FenceRequest{Op: op}
-		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
+		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show whether each safety rule would allow the request, "+
+			"and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
-			"cluster node on whose behalf you send the request. "+
-				"The request is accepted only if that node is the primary. "+
-				"In a corosync cluster, the node must instead have the vote of the quorum device")
+			"cluster node that is requesting the power action. The witnesses accept the request only if this node is "+
+				"the primary or, in a corosync cluster, has the vote of the quorum device")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within this time (default 30s)")
 		var yes bool
@@ -197,8 +197,8 @@ func addRequestFlags(c *cobra.Command, timeout time.Duration) *requestOptions {
 	o.addKeyFlag(c)
 	o.addWaitFlags(c, timeout)
 	c.Flags().StringSliceVar(&o.override, "override", nil,
-		"IDs of the safety rules to override. A refused request shows these IDs. "+
-			"The override is recorded in the audit log")
+		"IDs of the safety rules to override. If a rule refuses a request, the error shows the rule's ID. The "+
+			"override is recorded in the audit log")
 	return o
 }
 

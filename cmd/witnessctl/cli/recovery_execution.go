@@ -189,8 +189,8 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	writeUnmetRules(w, e)
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Timeline of cluster %s, measured by step %q. "+
-				"Times are in seconds after the last write before the outage:\n",
+			fmt.Fprintf(w, "Timeline of cluster %s, measured by step %q. Times are in seconds, counted from the last "+
+				"write before the outage:\n",
 				s.Cluster, s.ID)
 			for _, p := range m.Phases {
 				fmt.Fprintf(w, "  %+7.2f s  %s\n", p.At.Std().Seconds(), p.Name)
@@ -314,9 +314,9 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 			_ = a.withServer(server).send(ctx, request, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach the leader of the witnesses. The "+
-				"abort takes effect as soon as the witnesses have elected a leader.\nIf the plan or drill has paused "+
-				"client connections, this witness resumes them now.\n",
+			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach the Raft leader. The abort takes "+
+				"effect as soon as the witnesses have elected a leader.\nIf the plan or drill has paused client "+
+				"connections, witness %[1]s resumes those connections now, without waiting for a leader.\n",
 				body.Node)
 		})
 	}

@@ -173,7 +173,8 @@ func addStartFlags(c *cobra.Command) *startOptions {
 }
 
 func (o *startOptions) addToFlag(c *cobra.Command) {
-	c.Flags().StringVar(&o.To, "to", "", "site or member to promote (default: the best replica)")
+	c.Flags().StringVar(&o.To, "to", "", "member to promote, or site in which to promote a member (default: the best "+
+		"replica)")
 }
 
 // runPlan defines the flags of `plan run` and returns its action.

@@ -52,7 +52,7 @@ before you run the drill or plan. You cannot add an objective afterward with a n
 				use:     "accept ID",
 				args:    cobra.ExactArgs(1),
 				changes: reasonRequired,
-				short:   "Accept the result of a drill or plan run, and close the alert if a drill failed",
+				short:   "Accept the result of a drill or plan run, which closes a failed drill's alert",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
 					return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{
@@ -95,8 +95,10 @@ func (a *app) writeReport(c *cobra.Command) action {
 
 // addNote defines the flags of `report note` and returns its action.
 func (a *app) addNote(c *cobra.Command) action {
-	owner := c.Flags().String("owner", "", "user who is responsible for the action")
-	due := c.Flags().String("due", "", "due date of the action, such as 2027-03-31")
+	owner := c.Flags().String("owner", "", "user who is responsible for the follow-up task (for a note of kind "+
+		"'action')")
+	due := c.Flags().String("due", "", "due date of the follow-up task, such as 2027-03-31 (for a note of kind "+
+		"'action')")
 	return func(ctx context.Context, args []string) error {
 		return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{
 			Kind:  args[1],
@@ -145,8 +147,8 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 					result.Head.Seq, formatTime(time.UnixMilli(result.Head.Wall)))
 			}
 			for _, id := range result.UnknownKeys {
-				fmt.Fprintf(w, "A signature on the report was ignored. The signing key %s is not trusted or was "+
-					"already retired.\n", id)
+				fmt.Fprintf(w, "A signature on the report was ignored, because its key %s is not trusted or had been "+
+					"retired.\n", id)
 			}
 			if result.IsValid() {
 				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n",
@@ -163,9 +165,10 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 	case result.Error != "":
 		return &exitError{ExitRefused, errors.New(result.Error)}
 	case keys == nil:
-		return &exitError{ExitUnconfirmed, errors.New("the report is consistent, but its origin is not verified. " +
-			"Its signatures were checked only against keys in the report itself, which could be forged. Save the " +
-			"witnesses' public keys with `witnessctl audit keys -o json`, and pass them with --keys")}
+		return &exitError{ExitUnconfirmed, errors.New("the report matches its signatures, but its origin is not " +
+			"verified. The signatures were checked only against the public keys in the report itself, and those keys " +
+			"could be forged. Save the witnesses' public keys with `witnessctl audit keys -o json`, and pass them " +
+			"with --keys")}
 	case len(result.UnknownKeys) > 0:
 		return &exitError{
 			ExitUnconfirmed,
@@ -176,7 +179,7 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 	}
 	return &exitError{
 		ExitUnconfirmed,
-		fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, "+
-			"but the report has only %d. No modification was found", len(result.SignedBy)),
+		fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, but the report has "+
+			"only %d. There is no sign that the report was modified", len(result.SignedBy)),
 	}
 }

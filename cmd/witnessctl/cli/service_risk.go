@@ -55,7 +55,8 @@ func (a *app) showRisks(c *cobra.Command) action {
 func writeRisks(w io.Writer, body *adminapi.RisksBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	if body.Services == 0 {
-		fmt.Fprintln(w, "No service is defined, or you may not view any. To define one, see docs/guides/services.md.")
+		fmt.Fprintln(w, "No service is defined, or you are not permitted to view any. To define a service, see "+
+			"docs/guides/services.md.")
 		return
 	}
 	fmt.Fprintf(w, "Found %s in %s.", formatCount(len(body.Risks), "risk"), formatCount(body.Services, "service"))

@@ -71,8 +71,9 @@ func (w *witnessSetup) checkCanSetUp() error {
 		if filepath.Base(name) == daemonFile && !hasName {
 			continue
 		}
-		errs = append(errs, fmt.Errorf("%s already exists, so this machine is already a witness. "+
-			"If that witness is no longer used, move the file away. Otherwise, choose another directory with --dir",
+		errs = append(errs, fmt.Errorf("%s already exists, so this machine is already a witness. If the existing "+
+			"witness is no longer used, move the file away. To keep the existing witness, choose another directory "+
+			"for the new one with --dir",
 			name))
 	}
 	return errors.Join(append(errs, w.checkAddressIsLocal())...)
@@ -358,8 +359,8 @@ func suggestWitnessName(first string, increment int) string {
 
 // printInvitations prints one join command for each invitation token.
 func printInvitations(out io.Writer, first string, tokens []string) {
-	fmt.Fprintf(out, "\nTo add two more witnesses, run one of these commands on each machine within an hour.\n"+
-		"Replace ADDRESS and SITE with that machine's address and site.\n\n")
+	fmt.Fprintf(out, "\nTo add two more witnesses, run these commands within an hour, one on each new "+
+		"machine.\nReplace ADDRESS and SITE with that machine's address and site.\n\n")
 	for i, token := range tokens {
 		fmt.Fprintf(out, "  witnessctl join %s --name %s --address ADDRESS --site SITE\n",
 			token, suggestWitnessName(first, i+1))

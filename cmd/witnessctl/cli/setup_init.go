@@ -84,9 +84,9 @@ func (a *app) initCluster(c *cobra.Command) action {
 	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
 
 	f.StringArrayVar(&o.witnesses, "witness", nil,
-		"prepare a configuration directory for this witness, given as NAME=ADDRESS[=SITE] (repeatable)")
+		"witness to prepare a configuration directory for, as NAME=ADDRESS[=SITE] (repeat for each witness)")
 	f.StringVar(&o.clientDir, "client", "",
-		"directory for the admin certificate (default: ~/.config/quorate, or DIR/client with --witness)")
+		"directory for the admin certificate (default: ~/.config/quorate, or DIR/client if you use --witness)")
 	f.StringVar(&o.caKeyOut, "ca-key-out", "", "file to write a copy of the CA key to (store it offline)")
 	f.StringVar(&o.caKeyIn, "ca-key", "",
 		"key file of an existing CA, saved earlier with --ca-key-out. Use it to rebuild the witness cluster after "+
@@ -344,8 +344,8 @@ func (o *initOptions) writeNextSteps(w io.Writer, report *initReport) {
 		return
 	}
 	fmt.Fprintln(w,
-		"Copy each directory to /etc/quorate on its machine, and delete the local copy. "+
-			"Then start witnessd on each machine:")
+		"Copy each directory listed below to /etc/quorate on that witness's machine, and delete the local copy. Then "+
+			"start witnessd on each machine:")
 	fmt.Fprintln(w)
 	for _, n := range report.Witnesses {
 		fmt.Fprintf(w, "  %s → %s (%s)\n", n.Dir, n.Name, n.Address)

@@ -109,9 +109,9 @@ func (j *joinReport) writeNextSteps(out io.Writer) {
 			j.Name, j.Dir, j.cluster, filepath.Join(j.Dir, daemonFile))
 	}
 	if j.Client != "" {
-		fmt.Fprintf(out, "witnessctl on this machine authenticates as the witness (%s). "+
-			"This identity has read access, and can remove this witness from the witness cluster.\nFor other changes, "+
-			"use your own certificate or token.\n", j.Client)
+		fmt.Fprintf(out, "On this machine, witnessctl now uses the witness's own identity (configured in %s). This "+
+			"identity has read access, and can remove this witness from the witness cluster.\nFor other changes, use "+
+			"your own certificate or token.\n", j.Client)
 	}
 }
 
@@ -210,8 +210,8 @@ func requestJoin(ctx context.Context, token *pki.JoinToken, request enroll.JoinR
 		case err == nil && got.CA != string(pki.EncodeCert(ca.Raw)):
 			return nil, &exitError{
 				ExitRefused,
-				fmt.Errorf("cannot join through %s, because that server cannot be trusted. "+
-					"The CA certificate in its response is not the CA that signed its TLS certificate", server),
+				fmt.Errorf("cannot join through %s, because that server cannot be trusted. The server returned a CA "+
+					"certificate that differs from the CA that signed the server's TLS certificate", server),
 			}
 		case err == nil:
 			return got, nil

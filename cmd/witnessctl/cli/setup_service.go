@@ -70,8 +70,9 @@ func findDaemon() (string, error) {
 	if slices.ContainsFunc(dirsHiddenFromService, func(dir string) bool {
 		return strings.HasPrefix(program, dir+"/")
 	}) {
-		return "", fmt.Errorf("the systemd service cannot access %s. Copy witnessd and witnessctl to /usr/local/bin. "+
-			"To start witnessd yourself, add --no-start", program)
+		return "", fmt.Errorf("the systemd service cannot access %s. Home and temporary directories are hidden from "+
+			"the service. Copy witnessd and witnessctl to /usr/local/bin. To start witnessd yourself, add "+
+			"--no-start", program)
 	}
 	return program, nil
 }

@@ -82,8 +82,9 @@ func (a *app) connectToWitness(ctx context.Context, name string) (*app, error) {
 		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
 	if body.Witnesses[i].API == "" {
-		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have had no contact with %[1]s "+
-			"since they were last started. Use --server to give the address of %[1]s", name)
+		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have not learned it, because "+
+			"they have had no contact with %[1]s since their last restart. Use --server to give the address of "+
+			"%[1]s", name)
 	}
 	return a.withServer(body.Witnesses[i].API), nil
 }
@@ -187,8 +188,8 @@ func (a *app) setAppliance(ctx context.Context, name string, request api.Setting
 	return a.print(body, func(w io.Writer) {
 		fmt.Fprintln(w, describeTrial(name, trial))
 		if moved {
-			fmt.Fprintf(w, "The witness has the new address %s.\n"+
-				"Next, update this address in the Patroni and corosync configurations and in the parent DNS zones.\n",
+			fmt.Fprintf(w, "The witness has the new address %s.\nNext, update this address in the Patroni and "+
+				"corosync configurations and in the parent DNS zones.\n",
 				trial.Address)
 		}
 	})
@@ -209,9 +210,9 @@ func (a *app) confirmTrial(ctx context.Context, trial *hw.Trial, force bool) (ad
 	for {
 		if !retry.Sleep(ctx, time.Second) {
 			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting, so it is unknown whether " +
-				"the new settings were kept. If the witness is not confirmed healthy with them, the appliance " +
-				"restores its previous settings automatically. " +
-				"To see the outcome, check `witnessctl events` and the appliance's console")
+				"the new settings were kept. If the witness is not confirmed healthy with the new settings, the " +
+				"appliance restores its previous settings automatically. To see the outcome, check `witnessctl " +
+				"events` and the appliance's console")
 		}
 		var body adminapi.SettingsTrialBody
 		var apiErr *api.Error

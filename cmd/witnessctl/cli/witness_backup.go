@@ -167,8 +167,8 @@ func (a *app) printBackup(b *backup.Backup, file string) error {
 			b.Incarnation+1)
 		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.FeatureLevel)
 		fmt.Fprintf(w, "state hash %s\n", b.StateHash)
-		signed := "NOT SIGNED, so the backup's origin cannot be verified. The witness made the backup before its " +
-			"signing key was registered"
+		signed := "NOT SIGNED, so the backup's origin cannot be verified. The backup was made before the witness had " +
+			"registered its signing key"
 		if b.Signature != nil {
 			signed = "signed with key " + b.Signature.KeyID + " (check the signature with `witnessctl backup verify`)"
 		}

@@ -153,7 +153,7 @@ func (a *app) changeMembership(
 	return func(c *cobra.Command) action {
 		var request api.MembershipRequest
 		c.Flags().StringSliceVar(&request.Override, "override", nil,
-			"IDs of the safety rules to override. A refused change shows these IDs. "+
+			"IDs of the safety rules to override. When a rule refuses a change, the error message shows its ID. "+
 				"Rules that protect the quorum cannot be overridden")
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false,
 			"show the steps and their effect on the quorum without changing anything")

@@ -151,10 +151,10 @@ func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
 			}
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
-			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. "+
-				"That witness may not have rejoined the quorum with version %s, or another witness may be unhealthy. "+
-				"The remaining witnesses were not upgraded. Check `witnessctl status` and the witness's console, "+
-				"and then run the command again",
+			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. That witness may not have "+
+				"rejoined the quorum with version %s, or another witness may be unhealthy. The remaining witnesses "+
+				"were not upgraded. Check `witnessctl status` and the witness's console, and then run the command "+
+				"again",
 				u.witnessTimeout, name, u.version)
 		}
 	}
@@ -292,7 +292,8 @@ func (u *rollingUpgrade) installOnNextWitness(
 	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
 	} else if current.Name != target.Name {
-		return nil, fmt.Errorf("the upgrade order changed during the upload. Witness %s must now be upgraded before %s",
+		return nil, fmt.Errorf("the upgrade order changed during the upload. Witness %s must now be upgraded before "+
+			"%s, because the state of the witnesses has changed",
 			current.Name, target.Name)
 	}
 	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},

@@ -104,17 +104,17 @@ ensures that no client has seen a result of the entry.`,
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"names of permanently lost witnesses, whose agreement is then not needed to skip the Raft log entry. "+
-			"This is safe only if the lost witnesses always ran the same Quorate version as the other witnesses")
+		"names of permanently lost witnesses. The Raft log entry is then skipped without their agreement. This is "+
+			"safe only if the lost witnesses always ran the same Quorate version as the other witnesses")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command (possible only until the witnesses have agreed to skip the entry)")
 	force := c.Flags().Bool("force", false,
-		"run the command on a witness that has not crashed. That witness stops serving clients until the entry is "+
-			"skipped")
+		"allow the command on a witness that has not crashed. That witness then stops serving clients until the "+
+			"entry is skipped")
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {
-			return cfg.Name + " now has no pending request to skip an entry.", consensus.CancelSkip(cfg.DataDir)
+			return cfg.Name + " now has no pending request to skip a Raft log entry.", consensus.CancelSkip(cfg.DataDir)
 		}
 		if request.Index == 0 || request.Term == 0 {
 			return "", errors.New("nothing was changed. Set --index and --term to the values in the crash message")
@@ -124,9 +124,9 @@ ensures that no client has seen a result of the entry.`,
 			return "", err
 		}
 		if !crashed && !*force {
-			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry. If other witnesses "+
-				"have crashed at entry %d, add --force. With --force, this witness stops voting and serving "+
-				"clients until it has skipped the entry", cfg.Name, request.Index)
+			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If other "+
+				"witnesses have crashed on entry %d, add --force. With --force, this witness stops voting and "+
+				"serving clients until it has skipped the entry", cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
 			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)

@@ -53,8 +53,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 func (d *Device) warnAboutRestarts(ready *fencing.Readiness, instance *types.Instance) {
 	id := d.config.InstanceID
 	if hibernation := instance.HibernationOptions; hibernation != nil && aws.ToBool(hibernation.Configured) {
-		ready.AddWarning("%s cannot be fenced while it is hibernated. Hibernation is enabled for this instance. "+
-			"Do not hibernate it, or replace it with an instance that is launched without hibernation", id)
+		ready.AddWarning("%s has hibernation enabled, and cannot be fenced while it is hibernated. Either never "+
+			"hibernate the instance, or replace it with one that is launched without hibernation", id)
 	}
 	if instance.InstanceLifecycle == types.InstanceLifecycleTypeSpot {
 		ready.AddWarning("EC2 can interrupt and restart %s at any time, because it is a Spot Instance. "+
@@ -73,9 +73,10 @@ func (d *Device) warnAboutRestarts(ready *fencing.Readiness, instance *types.Ins
 func (d *Device) checkNotSuspended(instance *types.Instance) error {
 	switch stopReasonOf(instance) {
 	case reasonHibernated:
-		return newPermanentError("%s is hibernated, so Quorate can neither fence it nor boot it. "+
-			"Starting the instance would resume the old database process. You can terminate the instance. "+
-			"To keep it instead, block its network access, then start it and stop it again", d.config.InstanceID)
+		return newPermanentError("%s is hibernated, so Quorate can neither fence it nor boot it. Starting the "+
+			"instance would resume the old database process. Either terminate the instance, or discard its saved "+
+			"memory. To discard the memory, block the instance's network access, start the instance, and then stop "+
+			"it without hibernation", d.config.InstanceID)
 	case reasonSpotInterruption:
 		return newPermanentError("%s is an interrupted Spot Instance, so Quorate can neither fence it nor boot it. "+
 			"EC2 can restart it at any time. Wait for the restart, or terminate the instance", d.config.InstanceID)
@@ -90,7 +91,7 @@ func (d *Device) checkAutoScaling(instance *types.Instance) error {
 	if group == "" {
 		return nil
 	}
-	return newPermanentError("%s cannot be fenced, because its Auto Scaling group would then terminate it. "+
+	return newPermanentError("%s cannot be fenced, because its Auto Scaling group would terminate it after a stop. "+
 		"Detach the instance from the group %q", d.config.InstanceID, group)
 }
 
@@ -181,8 +182,9 @@ func (d *Device) checkStartPermission(ctx context.Context) error {
 func (d *Device) explainDryRun(action string, err error) error {
 	switch {
 	case err == nil:
-		return newPermanentError("the server may have executed %s, although the request was a dry run. "+
-			"Set `url` to an endpoint of Amazon EC2, or remove that setting", action)
+		return newPermanentError("the server may have executed %s, although the request was a dry run. Amazon EC2 "+
+			"answers a dry run with an error code, but this server reported success. Set `url` to an endpoint of "+
+			"Amazon EC2, or remove `url`", action)
 	case errorCode(err) == "DryRunOperation":
 		return nil
 	}

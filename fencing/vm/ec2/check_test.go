@@ -48,7 +48,7 @@ func TestCheckReportsProblemsAndSwitchesNothing(t *testing.T) {
 				f.useInstanceRole()
 				f.isUnreachable = true
 			},
-			errors: []string{"It must run on EC2"},
+			errors: []string{"The witness must run on EC2"},
 		},
 		"unknown instance": {
 			prepare: func(f *fixture) { f.settings["instance_id"] = "i-00000000" },

@@ -130,7 +130,7 @@ func (r *instanceRole) requestMetadata(ctx context.Context, method, path string,
 type metadataError struct{ cause error }
 
 func (e metadataError) Error() string {
-	return "this witness cannot get the credentials of its instance role. It must run on EC2 with the metadata " +
-		"service enabled. " +
-		"If the witness runs in a container, set the metadata hop limit of the instance to 2.\n" + e.cause.Error()
+	return "this witness cannot get the credentials of its instance role. The witness must run on EC2 with the " +
+		"metadata service enabled. If the witness runs in a container, set the metadata hop limit of the instance " +
+		"to 2.\n" + e.cause.Error()
 }

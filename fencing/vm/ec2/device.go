@@ -139,7 +139,8 @@ func (d *Device) requestStop(ctx context.Context) (wasStopped bool, err error) {
 	}
 	changes := output.StoppingInstances
 	if len(changes) != 1 || aws.ToString(changes[0].InstanceId) != d.config.InstanceID {
-		return false, fmt.Errorf("the response to StopInstances does not contain exactly the instance %s",
+		return false, fmt.Errorf("unexpected response to StopInstances. EC2 should have listed the instance %s and "+
+			"no other",
 			d.config.InstanceID)
 	}
 	return isStopped(changes[0].PreviousState) && isStopped(changes[0].CurrentState), nil
@@ -168,7 +169,8 @@ func (d *Device) On(ctx context.Context) error {
 	case types.InstanceStateNameShuttingDown, types.InstanceStateNameTerminated:
 		return newPermanentError("%s cannot be started because it was terminated", d.config.InstanceID)
 	default:
-		return fencing.WrapNotSent(fmt.Errorf("%s cannot be started in the state %q", d.config.InstanceID, state))
+		return fencing.WrapNotSent(fmt.Errorf("%s cannot be started while it is in the state %q",
+			d.config.InstanceID, state))
 	}
 	if err := d.checkNotSuspended(instance); err != nil {
 		return err
@@ -197,7 +199,8 @@ func (d *Device) describeInstance(ctx context.Context) (*types.Instance, error) 
 		return nil, d.newNotFoundError()
 	}
 	if len(instances) > 1 || aws.ToString(instances[0].InstanceId) != d.config.InstanceID {
-		return nil, fmt.Errorf("the response to DescribeInstances does not contain exactly the instance %s",
+		return nil, fmt.Errorf("unexpected response to DescribeInstances. EC2 should have listed the instance %s "+
+			"and no other",
 			d.config.InstanceID)
 	}
 	d.lastDescription = &instances[0]

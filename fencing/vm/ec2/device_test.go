@@ -185,7 +185,7 @@ func TestThrottlingOnlyDelaysThePowerOff(t *testing.T) {
 
 func TestStopThatCouldDestroyDataIsNotSent(t *testing.T) {
 	for reason, prepare := range map[string]func(*fixture){
-		"would then terminate it":  func(f *fixture) { f.instance.Tags["aws:autoscaling:groupName"] = "db" },
+		"would terminate it":       func(f *fixture) { f.instance.Tags["aws:autoscaling:groupName"] = "db" },
 		"erase its instance store": func(f *fixture) { f.instance.HasInstanceStore = true },
 		"timed out after": func(f *fixture) {
 			f.failAction("DescribeInstanceTypes", fakeec2.Fault{ErrorCode: "InternalError"})

@@ -89,9 +89,9 @@ func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
 		return
 	}
 	readiness.Unverified = append(readiness.Unverified, fmt.Sprintf(
-		"the privileges to stop and start the VM were not verified, so fencing may be denied. "+
-			"libvirt checks them only when it executes a command. If the hypervisors restrict libvirt with polkit, "+
-			"allow the actions `stop`, `start` and `hibernate` (org.libvirt.api.domain.*) for the VM %s on every "+
+		"the privileges to stop and start the VM were not verified, so fencing may be denied. libvirt checks these "+
+			"privileges only during a real stop or start. If the hypervisors restrict libvirt with polkit, allow "+
+			"the actions `stop`, `start` and `hibernate` (org.libvirt.api.domain.*) for the VM %s on every "+
 			"hypervisor. Then test a real power-off with `witnessctl cluster test-fencing`", d.vmName))
 }
 
@@ -175,14 +175,15 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 				name, h.Label)
 		}
 		if status.isActive() && !details[i].persistent {
-			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. "+
-				"Quorate could not start it there again, and may be unable to confirm an interrupted power-off. "+
-				"Make %s persistent on %s with `virsh define`, and use `--persistent` whenever you migrate "+
-				"it", name, h.Label)
+			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. After "+
+				"fencing, Quorate would be unable to start the VM there again. If a power-off is interrupted, "+
+				"Quorate may also be unable to confirm that the VM is off. Make %s persistent on %s with `virsh "+
+				"define`, and use `--persistent` whenever you migrate it", name, h.Label)
 		}
 	}
 	if len(runningOn) > 1 {
 		readiness.AddWarning("the VM is running on several hypervisors (%s), and fencing would stop it on all of "+
-			"them. If one of these VMs is a copy, give the copy a new UUID", strings.Join(runningOn, ", "))
+			"them. These VMs have the same UUID. If one of them is a copy, give the copy a new UUID",
+			strings.Join(runningOn, ", "))
 	}
 }

@@ -87,8 +87,8 @@ func (h *hypervisor) call(ctx context.Context, calls func() error) error {
 		return newPermanentError("the connection is read-only, so it cannot power the VM off or on. "+
 			"Use libvirt's read-write socket.\n%w", err)
 	case hasCode(err, golibvirt.ErrAccessDenied) && !isPermanent(err): // A command explains its own denial.
-		return newPermanentError("the account lacks a privilege to read the state of the VM. "+
-			"The polkit rules must not deny any of these actions: org.libvirt.api.connect.getattr, connect.read, "+
+		return newPermanentError("the account lacks a privilege to read the state of the VM. Make sure that the "+
+			"polkit rules allow all of these actions: org.libvirt.api.connect.getattr, connect.read, "+
 			"connect.search-domains, domain.getattr, domain.read.\n%w", err)
 	}
 	return err

@@ -55,10 +55,10 @@ func (d *Device) checkMigration(ctx context.Context, s survey) error {
 			return err
 		}
 	}
-	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. "+
-		"It has migrated away from %s, and no listed hypervisor is known to have received it. "+
-		"Add the hypervisor that now runs the VM to `url`. If the VM is not running anywhere, start it with "+
-		"`virsh start %s`, or run `witnessctl fence confirm-off`", d.hypervisors[source].Label, d.vmName)
+	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. It has migrated "+
+		"away from %s, and no listed hypervisor is known to have received it. Add the hypervisor that now runs the "+
+		"VM to `url`. If the VM is not running anywhere, either start it with `virsh start %s`, or confirm that it "+
+		"is off with `witnessctl fence confirm-off`", d.hypervisors[source].Label, d.vmName)
 }
 
 // wasLastSeenOnTarget reports whether a device check has last found the VM on a listed hypervisor
@@ -72,8 +72,8 @@ func (d *Device) wasLastSeenOnTarget(ctx context.Context, s survey) (bool, error
 		}))
 	})
 	if err := errors.Join(errs...); err != nil {
-		return false, fmt.Errorf("the VM may have migrated to a hypervisor that is not in `url`. "+
-			"That cannot be checked, because a listed hypervisor did not report its host name.\n%w", err)
+		return false, fmt.Errorf("the VM may have migrated to a hypervisor that is not in `url`. Quorate cannot "+
+			"check where the VM went, because a listed hypervisor did not report its host name.\n%w", err)
 	}
 	// Several hypervisors may have the same name.
 	for i, status := range s.statuses {

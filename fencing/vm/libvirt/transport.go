@@ -62,7 +62,7 @@ func openSSHStream(conn net.Conn, config *vm.LibvirtConfig, host vm.LibvirtHost)
 			"Check `user`, and `client_key` or `password`", config.User)
 	}
 	if _, ok := errors.AsType[*ssh.AlgorithmNegotiationError](err); ok {
-		return nil, newPermanentError("the SSH server offers no usable algorithm. "+
+		return nil, newPermanentError("the witness and the hypervisor's SSH server have no algorithm in common. "+
 			"Check that `host_keys` has a current key of the hypervisor.\n%w", err)
 	}
 	if err != nil {
@@ -71,8 +71,8 @@ func openSSHStream(conn net.Conn, config *vm.LibvirtConfig, host vm.LibvirtHost)
 	stream, err := ssh.NewClient(session, channels, requests).Dial("unix", host.Socket)
 	// The refusal is not permanent, because sshd sends the same one while libvirt restarts.
 	if _, ok := errors.AsType[*ssh.OpenChannelError](err); ok {
-		return nil, fmt.Errorf("sshd cannot open %s. Check that libvirt is running, that the user %s may use "+
-			"this socket, and that sshd allows forwarding.\n%w", host.Socket, config.User, err)
+		return nil, fmt.Errorf("sshd cannot open %s on the hypervisor. Check that libvirt is running, that the "+
+			"user %s may use this socket, and that sshd allows forwarding.\n%w", host.Socket, config.User, err)
 	}
 	return stream, err
 }

@@ -50,11 +50,12 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"Make sure that its database does not start as a primary at boot, or run `qm set %[1]d --onboot 0`", vmid)
 	}
 	if script := config.textOf("hookscript"); script != "" {
-		ready.AddWarning("VM %d has a hook script, which can delay fencing. "+
-			"Make sure that %s returns quickly and never starts the VM", vmid, script)
+		ready.AddWarning("VM %d has a hook script, which can delay fencing. Make sure that the script %s returns "+
+			"quickly and never starts the VM", vmid, script)
 	}
 	if err := d.checkBackupJobs(ctx, &ready); err != nil {
-		ready.AddWarning("The backup jobs could not be read. A backup of VM %d would block fencing while it runs.\n%v",
+		ready.AddWarning("The backup jobs could not be read, so it is unknown whether a job backs up VM %d. The VM "+
+			"cannot be fenced during a backup.\n%v",
 			vmid, err)
 	}
 	return ready, nil
@@ -100,8 +101,8 @@ func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported err
 		}
 	}
 	if len(probes) == 1 && first != nil && len(first.membership.online) > 1 {
-		ready.AddWarning("Fencing fails whenever %s is down, even if the VM runs on another node. "+
-			"Add the other nodes of the cluster to `url`", first.endpoint.host)
+		ready.AddWarning("Fencing fails whenever %s is down, even if the VM runs on another node. The setting "+
+			"`url` lists only one node. Add the other nodes of the cluster to `url`", first.endpoint.host)
 	}
 }
 
@@ -155,8 +156,8 @@ func (d *Device) checkBackupJobs(ctx context.Context, ready *fencing.Readiness) 
 		if isUncertain(job) {
 			condition = ", if the VM is in the pool " + job.Pool
 		}
-		ready.AddWarning("VM %d cannot be fenced while it is being backed up. The backup job %s (schedule %q) locks "+
-			"the VM%s. Exclude the VM from the job, and back up the database instead",
+		ready.AddWarning("VM %d cannot be fenced while it is being backed up. The backup job %s (schedule %q) "+
+			"locks the VM%s. Exclude the VM from the job, and back up only the database instead of the whole VM",
 			guest.VMID, job.ID, job.Schedule, condition)
 	}
 	return nil

@@ -184,10 +184,10 @@ func TestCheckAvoidsANodeThatCannotForward(t *testing.T) {
 		}
 		ready := must.Get(l.newDevice().Check(t.Context()))(t)
 		expectOnly(t, ready.Errors, "")
-		expectOnly(t, ready.Warnings, "pve3 cannot reach the node of the VM")
+		expectOnly(t, ready.Warnings, "pve3 cannot reach the node that hosts the VM")
 
 		isCutOff["pve2"] = true
 		ready, _ = l.newDevice().Check(t.Context())
-		expectOnly(t, ready.Errors, "pve2 cannot reach the node of the VM")
+		expectOnly(t, ready.Errors, "pve2 cannot reach the node that hosts the VM")
 	})
 }

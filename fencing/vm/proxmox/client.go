@@ -108,7 +108,7 @@ func (e *endpoint) explainError(err error) error {
 		return fmt.Errorf("%w: the certificate of %s is not trusted. Set `cert_sha256` or `ca_file`:\n%w",
 			fencing.ErrPermanent, e.host, certificateErr)
 	case errors.Is(err, pve.ErrNodeUnreachable):
-		return fmt.Errorf("%s cannot reach the node of the VM:\n%w", e.host, err)
+		return fmt.Errorf("%s cannot reach the node that hosts the VM:\n%w", e.host, err)
 	case errors.As(err, &requestErr):
 		return fmt.Errorf("the request to %s failed:\n%w", e.host, requestErr.Err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):

@@ -224,8 +224,8 @@ func (d *Device) locateVM(ctx context.Context) (*location, error) {
 	}
 	if uuid := config.smbiosUUID(); uuid != d.config.UUID {
 		return nil, fmt.Errorf("%w: wrong machine. VM %d (%s) has the UUID %q, which differs from the setting "+
-			"`uuid`. Its VMID may have been reused. Correct `vmid` or "+
-			"`uuid`", fencing.ErrPermanent, vmid, config.textOf("name"), uuid)
+			"`uuid`. The VMID may have been reused for a different VM. Correct `vmid` or `uuid`",
+			fencing.ErrPermanent, vmid, config.textOf("name"), uuid)
 	}
 	return &location{resource: guests[i], config: config}, nil
 }

@@ -43,7 +43,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		subject string
 		check   func(context.Context) error
 	}{
-		{"the account may power the VM off and on", c.checkPrivileges},
+		{"the account is allowed to power the VM off and on", c.checkPrivileges},
 		{"the ESXi license allows API commands", c.checkLicense},
 		{"the VM starts automatically when its ESXi host boots", c.checkHost},
 		{"vSphere HA would restart the VM", c.checkHA},
@@ -58,8 +58,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 
 func (c *readinessCheck) addUnknown(subject string, err error) {
 	if fault, ok := faultOf(err).(*types.NoPermission); ok {
-		c.result.AddWarning("it is unknown whether %s. The account lacks the privilege %s. "+
-			"Give the account the role Read-only on that object", subject, describePrivilege(fault))
+		c.result.AddWarning("it is unknown whether %s. The vSphere account cannot check this, because it lacks the "+
+			"privilege %s. Give the account the role Read-only on that object", subject, describePrivilege(fault))
 		return
 	}
 	c.result.AddWarning("it is unknown whether %s.\n%v", subject, err)
@@ -76,7 +76,8 @@ func (c *readinessCheck) checkRuntime() {
 	case !c.vm.isConnected():
 		c.result.AddError(newConnectionError(c.vm))
 	case c.vm.startingTask != "":
-		c.result.AddWarning("a power-off may fail or wait until the task %s has ended", c.vm.startingTask)
+		c.result.AddWarning("while the vSphere task %s is running, a power-off may fail or be delayed",
+			c.vm.startingTask)
 	case isRunning && slices.Contains(c.vm.disabledMethods, "PowerOffVM_Task"):
 		c.result.AddError(errMethodDisabled)
 	case !isRunning && slices.Contains(c.vm.disabledMethods, "PowerOnVM_Task"):
@@ -109,7 +110,7 @@ func (c *readinessCheck) checkPrivileges(ctx context.Context) error {
 		c.result.AddError(fmt.Errorf("the VM cannot be fenced. "+advice, powerOffPrivilege))
 	}
 	if !isGranted[powerOnPrivilege] {
-		c.result.AddWarning("the VM cannot be powered on after it was fenced. "+advice, powerOnPrivilege)
+		c.result.AddWarning("if the VM is fenced, Quorate cannot power it on again. "+advice, powerOnPrivilege)
 	}
 	return nil
 }
@@ -213,8 +214,8 @@ func (c *readinessCheck) checkVCenterPlacement(ctx context.Context) error {
 			return err
 		}
 		if property[reference](vCenter, "runtime.host").Value == c.vm.runtime.Host.Value {
-			c.result.AddWarning("no VM can be fenced through vCenter if this VM's ESXi host fails. vCenter (VM %s) "+
-				"runs on the same host. Separate the two VMs with an anti-affinity rule",
+			c.result.AddWarning("vCenter (VM %s) runs on the same ESXi host as this VM. If that host fails, no VM "+
+				"can be fenced through vCenter. Separate the two VMs with an anti-affinity rule",
 				property[string](vCenter, "name"))
 			break
 		}

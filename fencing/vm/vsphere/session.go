@@ -141,7 +141,7 @@ func (s *session) checkStandalone(ctx context.Context) error {
 	}
 	if manager := property[string](host, path); manager != "" {
 		return fmt.Errorf("%w: the VM cannot be fenced through this ESXi host. The vCenter at %s manages the host, "+
-			"so the VM could run on another host. Set `url` to that vCenter", fencing.ErrPermanent, manager)
+			"and could move the VM to another host. Set `url` to that vCenter", fencing.ErrPermanent, manager)
 	}
 	return nil
 }

@@ -286,7 +286,7 @@ func TestSimulatorCheck(t *testing.T) {
 		},
 		"privileges unknown": {
 			change:      func(s *simulation) { s.faults["HasPrivilegeOnEntities"] = &types.NotSupported{} },
-			wantWarning: "unknown whether the account may",
+			wantWarning: "unknown whether the account is allowed",
 		},
 		"HA by default": {
 			change: func(s *simulation) { s.enableHA("medium", "clusterRestartPriority") }, wantWarning: "HA restarts",

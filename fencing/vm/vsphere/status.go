@@ -95,8 +95,9 @@ func (s *session) findByUUID(ctx context.Context) (reference, error) {
 	}
 	switch matches := found.Returnval; len(matches) {
 	case 0:
-		return reference{}, fmt.Errorf("%w: no VM with the instance UUID %s was found. Check that `uuid` is not the "+
-			"BIOS UUID, and that the account has a role on the VM. A restore from a backup can change the UUID",
+		return reference{}, fmt.Errorf("%w: no VM with the instance UUID %s was found. Check that `uuid` is not "+
+			"the BIOS UUID, and that the account has a role on the VM. If the VM was restored from a backup, its "+
+			"instance UUID may have changed",
 			fencing.ErrPermanent, s.config.UUID)
 	case 1:
 		return matches[0], nil

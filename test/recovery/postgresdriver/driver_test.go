@@ -27,7 +27,7 @@ func TestStalledStandbyIsRejected(t *testing.T) {
 	pg1.setParameter("wal_sender_timeout", "1h")
 	receiver := pg2.runSQL("SELECT pid FROM pg_stat_wal_receiver")
 	pg2.runScript("kill -STOP " + receiver)
-	outcome := g.expectCheck("pg2", "standby.receiving", "the primary pg1 reports it as streaming")
+	outcome := g.expectCheck("pg2", "standby.receiving", "primary pg1 still reports the replica as streaming")
 	t.Logf("replay_lag is %s, and Quorate reports %s",
 		pg1.runSQL("SELECT replay_lag FROM pg_stat_replication"), outcome.TargetLag.Lag)
 	if outcome.TargetLag.LagBytes == 0 || outcome.TargetLag.Lag == 0 {
@@ -83,7 +83,7 @@ func TestCanceledCommitCountsAsLost(t *testing.T) {
 	// The standby may have one more write than was acknowledged, if only its response was cut off.
 	survived, _ := strconv.ParseInt(pg2.runSQL("SELECT n FROM quorate.marker"), 10, 64)
 	g.promoteServer(recovery.StepFailover, pg2)
-	loss := g.expectVerify("loss timeline", "", "the server warned that no replica",
+	loss := g.expectVerify("loss timeline", "", "at commit time that no replica",
 		"Only pg1 has the WAL").Measurement.Loss
 	isCountWrong := loss.Transactions != committed-survived || loss.Transactions < 2 || loss.InDoubt != 1
 	if isCountWrong || loss.Confirmed != committed || loss.Bytes == 0 {

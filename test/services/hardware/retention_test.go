@@ -99,7 +99,7 @@ func TestBackupRetention(t *testing.T) {
 	}
 	waitCtl(t, wc, "cluster backups shop", "Newest backup: unknown", "Retention: unknown")
 	agent := startAgent()
-	waitCtl(t, wc, "cluster backups shop", "Retention: young", "requires 35 days", "no restore drill has succeeded")
+	waitCtl(t, wc, "cluster backups shop", "Retention: young", "retention of 35 days", "no restore drill has succeeded")
 	waitMetrics(t, wc, `quorate_cluster_backup_retention{cluster="shop",status="young"} 1`,
 		`quorate_cluster_backup_retention{cluster="crm",status="short"} 1`)
 	must.Equal(t, strings.Contains(wc.Ctl(t, "alert", "list", "-o", "json"), "backup-retention-short"), false)

@@ -177,7 +177,8 @@ func newUnknownAccountError(account oidcAccount, s *witness.State) error {
 		text = fmt.Sprintf("the login %s is linked to another account at the identity provider", account)
 	}
 	return errors.New(
-		text + ". An admin can add the login " + access.SubjectPrefix + account.Subject + " to a Quorate user",
+		text + ". To grant access, an admin can add the " +
+			"login " + access.SubjectPrefix + account.Subject + " to a Quorate user",
 	)
 }
 

@@ -201,10 +201,9 @@ func (c *Core) failsafeReport() api.FailsafeReport {
 	for _, p := range c.failsafe.peers {
 		report.Reached = report.Reached && p.answered && p.missed <= maxMissedRounds
 		if p.missed > maxMissedRounds {
-			report.Error = truncateReportText(fmt.Sprintf("%s gets no reply to its failsafe requests from %s at %s, "+
-				"UDP port %d. Check the firewall, and read the agent's log on %[2]s. "+
-				"Without these replies, failsafe mode cannot keep the primary writable while the witnesses are "+
-				"unreachable",
+			report.Error = truncateReportText(fmt.Sprintf("%s sends failsafe requests to %s (%s, UDP port %d), but "+
+				"gets no reply. Check the firewall, and read the agent's log on %[2]s. Without replies, failsafe "+
+				"mode cannot keep the primary writable while the witnesses are unreachable",
 				c.Member, p.Member, strings.Join(p.Addresses, ", "), p.Port))
 		}
 	}

@@ -109,12 +109,11 @@ func (h Handler) refuseWrites(ctx context.Context, leaseErr error) (ExitCode, st
 	other, err := h.OtherAloneHolder(ctx)
 	switch {
 	case err != nil:
-		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
-			"The query to the witnesses for the current lease holder also failed: %v", h.Resource, leaseErr, err)
+		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. In addition, the "+
+			"witnesses could not be asked which member holds the lease: %v", h.Resource, leaseErr, err)
 	case other != "":
-		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. "+
-			"%s holds the lease and is writing without replicating to this host. "+
-			"Reconnect the DRBD resource", h.Resource, other)
+		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. The member %s holds "+
+			"the lease and is writing without replicating to this host. Reconnect the DRBD resource", h.Resource, other)
 	}
 	return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
 		"To move the lease to this host, use `witnessctl switchover`", h.Resource, leaseErr)

@@ -227,8 +227,8 @@ func (a *agent) awaitResult(ctx context.Context, body *api.RequestStatusBody) er
 			wait = min(wait, time.Until(deadline))
 		}
 		if wait <= 0 || ctx.Err() != nil {
-			return fmt.Errorf("fencing request %d did not finish within the time limit and is still open. "+
-				"Follow it with `witnessctl events`", id)
+			return fmt.Errorf("fencing request %d did not finish within the time limit and is still open. Check its "+
+				"progress with `witnessctl events`", id)
 		}
 		var next api.RequestStatusBody
 		query := url.Values{"wait": {wait.Round(time.Millisecond).String()}}

@@ -118,8 +118,8 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	case processes["watcher: Pacemaker"] == "" || processes["watcher: Cluster"] == "":
 		return errors.New("sbd does not watch Pacemaker and corosync. Set SBD_PACEMAKER=yes")
 	case len(processes) > 3 || sbdDisk.MatchString(config):
-		return errors.New("sbd uses a shared disk, so it may not reset a node that loses quorum. " +
-			"The node keeps running as long as it can access that disk")
+		return errors.New("sbd uses a shared disk, so a node that loses quorum might not be reset. SBD lets such a " +
+			"node keep running as long as the node can access that disk")
 	case sbdDebugMode.MatchString(config):
 		return errors.New("sbd runs in debug mode. Remove -Z from SBD_OPTS")
 	}
@@ -161,7 +161,8 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 	}
 	for _, option := range []string{"two_node", "last_man_standing", "auto_tie_breaker"} {
 		if number("quorum."+option) != 0 {
-			return fmt.Errorf("the corosync option %s is set, so a node can keep quorum without the witnesses", option)
+			return fmt.Errorf("the corosync option %s is set, so an isolated node could keep quorum without the "+
+				"witnesses, and SBD would not reset it", option)
 		}
 	}
 	if values["quorum.device.model"] != "net" {

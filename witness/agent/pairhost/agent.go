@@ -77,8 +77,8 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	}
 	if _, err := os.Lstat(agentConfigPath); err == nil || agentService.isRunning() {
 		p.Problemf("The agent is already configured in %s. Adopting this pair would restart the agent, which would "+
-			"move every primary on this host to another host. If the agent is in use, add the pair to its "+
-			"configuration file manually. If the agent is not in use, remove that file.", agentConfigPath)
+			"move every primary on this host to another host. If the agent already manages other services, add the "+
+			"pair to its configuration file manually. If the agent is not in use, remove that file.", agentConfigPath)
 	}
 	config := agentConfig{
 		Witnesses: request.Witnesses,
@@ -89,8 +89,8 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	}
 	if selffence.InContainer() {
 		config.Reset = "none"
-		p.Warnf("This host is a container, so the agent cannot reboot it. " +
-			"If the database server fails to stop, the agent cannot force it down with a reboot (sysrq).")
+		p.Warnf("This host is a container, so the agent cannot reboot it. On other hosts, the agent uses a reboot " +
+			"(sysrq) as a last resort if the database server fails to stop.")
 	}
 	p.driver["start"] = []string{"systemctl", "start", server.name}
 	sections := map[string]map[string]any{string(request.Engine): p.driver}
@@ -119,7 +119,8 @@ func planWatchdog(r *pairproto.Request, p *plan) string {
 	switch {
 	case err == nil:
 		p.addChange(nil,
-			"Arm the watchdog %s. The watchdog resets the host if a primary has lost its lease and cannot be stopped.",
+			"Arm the watchdog %s. The watchdog resets the host if a primary on it has lost its lease and cannot be "+
+				"stopped.",
 			device)
 	case r.RequireWatchdog:
 		p.Problemf("--fencing self requires a hardware watchdog, and none is usable. Cause: %s.", err)
@@ -175,8 +176,8 @@ func (h *host) verifyAgentConfig(ctx context.Context, e engine) error {
 	findings := &h.response.Findings
 	for _, witness := range config.Client.Witnesses {
 		if err := checkWitness(ctx, witness, config.Client.Identity, h.request.Cluster); err != nil {
-			findings.Problemf("The agent cannot use the witness %s. Check that the firewall allows the connection. "+
-				"The error is: %s", witness, err)
+			findings.Problemf("The agent's test request to the witness %s failed. Check that the firewall allows the "+
+				"connection. The error is: %s", witness, err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
@@ -192,8 +193,8 @@ func (h *host) verifyAgentConfig(ctx context.Context, e engine) error {
 	}
 	addStatus(findings, status)
 	if err := e.checkPeer(ctx); err != nil {
-		findings.Problemf("This host cannot log in to the server on %s, so it could not replicate from that server. "+
-			"Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
+		findings.Problemf("This host cannot log in to the server on %s, so it would be unable to replicate from that "+
+			"server. Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
 	}
 	return nil
 }
@@ -209,7 +210,7 @@ func addStatus(f *pairproto.Findings, status driver.Status) {
 		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.IneligibleReason, "."))
 	}
 	if status.NoFailover != "" && status.Role == driver.RolePrimary {
-		f.Warnf("After a failover, this server could not become the primary again: %s.",
+		f.Warnf("After a failover to the replica, this server would not be eligible to become the primary again: %s.",
 			strings.TrimSuffix(status.NoFailover, "."))
 	} else if status.NoFailover != "" {
 		f.Problemf("The server would never be promoted in a failover: %s.", strings.TrimSuffix(status.NoFailover, "."))

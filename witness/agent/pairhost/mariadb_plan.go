@@ -170,15 +170,15 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 		p.Problemf("The replica uses the named connection '%s'. To replace it with the default connection, run STOP "+
 			"SLAVE '%[1]s' and RESET SLAVE '%[1]s' ALL. Then run CHANGE MASTER without a connection name.", name)
 	} else if _, err := s.readLinkPassword(); err != nil {
-		p.Problemf("Cannot read the current replication password. The adoption must save this password for a "+
-			"rollback. Cause: %s.", err)
+		p.Problemf("Cannot read the current replication password. The adoption must save this password so that a "+
+			"rollback can restore it. Cause: %s.", err)
 	}
 	if err := checkLinkRunning(link); err != nil {
 		p.Problemf("Repair the replica before you adopt the pair. The problem is that %s.", err)
 	}
 	if link["SQL_Delay"] != "0" {
-		p.Problemf("The replica is delayed by %s s, so it could not take over in time. "+
-			"Set master_delay = 0 with CHANGE MASTER.",
+		p.Problemf("The replica is delayed by %s s, so it would be too far behind to take over in a failover. Set "+
+			"master_delay = 0 with CHANGE MASTER.",
 			link["SQL_Delay"])
 	}
 	if s.variables["read_only"] == "OFF" {
@@ -304,9 +304,9 @@ func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 	for _, account := range accounts {
 		user := account["User"]
 		if user == replicationUser {
-			p.Problemf("The account %s already exists. The adoption creates its own replication account with that "+
-				"name. Run SET sql_log_bin = 0 so that your change is not replicated, and then drop the existing "+
-				"account in the same session.", user)
+			p.Problemf("The account %s already exists. The adoption needs that name for its own replication account, "+
+				"so drop the existing account. Before you drop it, run SET sql_log_bin = 0 in the same session, so "+
+				"that DROP USER is not replicated.", user)
 		}
 		for prefix, product := range managerAccounts {
 			if strings.HasPrefix(strings.ToLower(user), prefix) {
@@ -352,8 +352,8 @@ func (s *mariadbServer) planDriver(p *plan) {
 		p.driver["replica_clients"] = config.ReplicaClients
 	}
 	if r.Self.IsPrimary() && r.Peer.Settings["Master_SSL_Verify_Server_Cert"] == "Yes" {
-		p.Warnf("This server will not verify the primary's TLS certificate when it becomes a replica. The " +
-			"current replica does verify the certificate. To keep that check after a failover, set " +
+		p.Warnf("If this server becomes a replica after a failover, it will not verify the primary's TLS " +
+			"certificate. The current replica does verify the certificate. To make this server verify it too, set " +
 			"`replication.ca` in agent.yaml on this host.")
 	}
 	if r.Login.User != "" {

@@ -314,9 +314,9 @@ func (c *redisConfig) renamedCommands() (map[string]string, error) {
 		if name != "" {
 			renamed[command] = name
 		} else if isRenamed && slices.Contains(requiredCommands, command) {
-			return nil, unsupportedf("The agent needs the command %s, but rename-command has disabled it. "+
-				"In rename-command, "+
-				"replace the empty name with a name that is hard to guess. Then restart the server.", command)
+			return nil, unsupportedf("The agent needs the command %s, but rename-command has disabled it. In the "+
+				"server's rename-command line for that command, replace the empty string with a new name that is "+
+				"hard to guess. Then restart the server.", command)
 		}
 	}
 	return renamed, nil

@@ -149,7 +149,7 @@ func (s *redisServer) listSettings() []redisSetting {
 		settings = append(settings, redisSetting{
 			"min-replicas-to-write",
 			"0",
-			"so that a new primary accepts writes while it has no replica",
+			"so that a newly promoted primary accepts writes even while it has no replica",
 		})
 	}
 	bound := s.settings["bind"]

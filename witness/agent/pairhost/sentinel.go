@@ -96,9 +96,9 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 		return nil, err
 	}
 	if len(found) == 0 {
-		f.Problemf("Cannot remove this pair from its Sentinels. Sentinels are connected from %s, but the addresses "+
-			"and ports on which they listen are unknown. Run SENTINEL REMOVE on each Sentinel "+
-			"yourself.", strings.Join(clients, ", "))
+		f.Problemf("Cannot remove this pair from its Sentinels. Sentinels are connected to this server from %s, but "+
+			"the adoption could not find the addresses and ports on which they accept commands. Run SENTINEL REMOVE "+
+			"on each Sentinel yourself.", strings.Join(clients, ", "))
 	}
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])
@@ -178,7 +178,8 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 				found.Address)
 		}
 		if script := cmp.Or(found.Master["client-reconfig-script"], found.Master["notification-script"]); script != "" {
-			p.Warnf("The Sentinel at %s will no longer run the script %s. A rollback does not restore that setting.",
+			p.Warnf("The Sentinel at %s will no longer run the script %s for this pair. A rollback of the adoption "+
+				"does not add the script to the Sentinel again.",
 				found.Address, script)
 		}
 	}

@@ -87,12 +87,12 @@ func InContainer() bool {
 func checkResetAllowed(c Config) error {
 	switch {
 	case os.Getenv("QUORATE_NEVER_RESET") != "" && (c.Reset != "none" || c.Watchdog != ""):
-		return errors.New("the environment variable QUORATE_NEVER_RESET forbids resetting this host, but agent.yaml " +
-			"allows it. Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
+		return errors.New("the environment variable QUORATE_NEVER_RESET forbids resetting this host, but the " +
+			"settings in agent.yaml allow a reset. Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
 	case c.Reset != "none" && InContainer():
-		return errors.New("the default `reset: sysrq` cannot be used in a container, " +
-			"because it would reset the whole host. " +
-			"Add `reset: none` at the top level of the agent's configuration file (by default /etc/quorate/agent.yaml)")
+		return errors.New("the default `reset: sysrq` cannot be used in a container, because it would reboot the " +
+			"machine that runs the container. Add `reset: none` at the top level of the agent's configuration file " +
+			"(by default /etc/quorate/agent.yaml)")
 	}
 	return nil
 }

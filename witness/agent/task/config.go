@@ -118,12 +118,12 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 		errs = append(errs, c.Drift.ValidationErrors()...)
 	}
 	if c.Barman != nil && c.PgBackRest != nil {
-		errs = append(errs, "`barman` and `pgbackrest` cannot both be set. A task reports the backups of only one tool")
+		errs = append(errs, "`barman` and `pgbackrest` cannot both be set. An entry in `tasks` can report the "+
+			"backups of only one tool")
 	}
 	if len(c.buildJobs()) == 0 && c.Barman == nil && c.Drift == nil {
-		errs = append(errs, "the entry must have at least one of the keys `commands`, `pacemaker`, `pgbackrest`, "+
-			"`barman`, "+
-			"`network_drills` and `drift`")
+		errs = append(errs, "each entry in `tasks` must have at least one of the keys `commands`, `pacemaker`, "+
+			"`pgbackrest`, `barman`, `network_drills` and `drift`")
 	}
 	return errs
 }

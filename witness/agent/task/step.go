@@ -52,8 +52,8 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	case rec != nil:
 		return w.interruptedOutcome(name)
 	case !known && name == jobNetwork:
-		return w.failedOutcome("network drills are not allowed. To allow them, "+
-			"add `network_drills: true` to the `tasks` entry for the cluster %s in agent.yaml", w.Cluster)
+		return w.failedOutcome("network drills are not allowed on this host. To allow them, add `network_drills: "+
+			"true` to the `tasks` entry for the cluster %s in agent.yaml", w.Cluster)
 	case !known:
 		return w.failedOutcome("the agent has no command %s. The available commands are %s. "+
 			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml",

@@ -91,8 +91,8 @@ func (a *address) logChange(isPresent bool) {
 func (a *address) chooseLink(found location) (link int, _ Problem) {
 	switch {
 	case found.isForeign:
-		return 0, Problem{Message: "the virtual IP cannot move, because another program has added it to this host. " +
-			"Stop that program and remove the address, or choose an unused address"}
+		return 0, Problem{Message: "the agent cannot manage the virtual IP, because another program has added it to " +
+			"this host. Stop that program and remove the address, or choose an unused address"}
 	case found.presence != core.Absent && (a.interfaceName == "" || found.link == a.link):
 		return found.link, Problem{}
 	case lacksCapabilities():

@@ -130,7 +130,8 @@ func parseQuorumStatus(output string) (core.Choice, error) {
 		}
 	}
 	if lowest == 0 || values["Ring ID"] == "" {
-		return core.Choice{}, fmt.Errorf("the output lacks the node list or the ring ID: %.200q", output)
+		return core.Choice{}, fmt.Errorf("the output of corosync-quorumtool lacks the node list or the ring ID: "+
+			"%.200q", output)
 	}
 	isLowest := values["Node ID"] == strconv.FormatUint(lowest, 10)
 	return core.Choice{IsChosen: isLowest && values["Quorate"] == "Yes", Version: values["Ring ID"]}, nil

@@ -123,9 +123,8 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 		if err != nil {
 			s.answeredAt = 0 // The lease must be known before a restarted Patroni responds again.
 			s.patroniProblem = newProblem("the virtual IP would be removed if the witnesses became unreachable. "+
-				"The agent would then have to ask Patroni who the leader is, but it cannot query Patroni's REST API. "+
-				"Check that "+
-				"Patroni is running, and check `patroni` in agent.yaml", err)
+				"Without the witnesses, the agent relies on Patroni to identify the leader, but it cannot query "+
+				"Patroni's REST API. Check that Patroni is running, and check `patroni` in agent.yaml", err)
 			return
 		}
 		s.patroniProblem = Problem{}
@@ -172,7 +171,8 @@ func (s *patroniSource) queryPatroni(ctx context.Context) (_ core.Answer, seesLe
 		return core.NotLeader, false, fmt.Errorf("%s returned status %d without a Patroni member state", url, status)
 	}
 	if name := body.Patroni.Name; name != "" && name != s.config.Member {
-		return core.NotLeader, false, fmt.Errorf("%s belongs to the member %q, not to %s", url, name, s.config.Member)
+		return core.NotLeader, false, fmt.Errorf("the Patroni at %s reports the member name %q, but agent.yaml names "+
+			"the member %s", url, name, s.config.Member)
 	}
 	answer := core.NotLeader
 	switch {

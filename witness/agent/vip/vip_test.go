@@ -22,7 +22,7 @@ func TestAllErrorsAreReported(t *testing.T) {
 	text := errors.Join(Validate(configs, map[string]string{"shop": "a"}), CheckFiles(configs)).Error()
 	must.Contain(t, text, "entry 1: cluster:", "entry 1: member:", "entry 1: addresses:", `value must be "a"`,
 		"interface: the", "must not have a prefix length", `"db1" is not an`, "127.0.0.1 is a reserved address",
-		"is not a Patroni cluster", "patroni: `url`", "patroni: ca:", "cannot load the client certificate",
+		"do not use Patroni", "patroni: `url`", "patroni: ca:", "cannot load the client certificate",
 		"entry 3: addresses: 2001:DB8:0::1 is listed twice")
 	must.Equal(t, strings.Contains(text, "secret"), false, text)
 }

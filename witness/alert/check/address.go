@@ -44,7 +44,8 @@ func (c *Checker) CheckAddress(
 	p := &addressProbe{Checker: c, state: s, cluster: s.Cluster(clusterName), address: address}
 	p.primary = p.cluster.Spec.Member(member)
 	if p.primary == nil {
-		return newAddressResult(api.AddressUnknown, nil, "the primary is not a configured member")
+		return newAddressResult(api.AddressUnknown, nil, "the check was skipped, because the primary is not among "+
+			"the cluster's configured members")
 	}
 	login := p.findLogin()
 	if p.port = p.findPort(login); p.port == "0" {
@@ -56,13 +57,14 @@ func (c *Checker) CheckAddress(
 		return newAddressResult(api.AddressUnknown, err, "the witness has no route to %s", address)
 	case source == address:
 		return newAddressResult(api.AddressUnknown, nil,
-			"the witness's own host has the address %s, so a connection would not test the network", address)
+			"the witness's own host has the address %s, so the check was skipped. A local connection would not test "+
+				"the network", address)
 	}
 	ownAddress, err := p.findOwnAddress(ctx)
 	if err != nil {
 		return newAddressResult(api.AddressUnknown, err,
-			"the check was skipped, because the witness cannot reach the primary %s directly at its host's IP "+
-				"address", member)
+			"the check was skipped, because the witness cannot reach the primary %s directly. The check needs a "+
+				"direct connection to the primary's host for comparison", member)
 	}
 	if err := p.tryConnect(ctx, address.String()); err != nil {
 		return p.describeConnectFailure(err)
@@ -138,8 +140,8 @@ func (p *addressProbe) describeConnectFailure(err error) api.AddressCheck {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		failure, problem = api.FailureRefused, "refuses connections"
 	}
-	result := newAddressResult(api.AddressFailed, err, "port %s %s, although the primary %s answers at its host's IP "+
-		"address",
+	result := newAddressResult(api.AddressFailed, err, "port %s at this address %s, although the primary %s answers "+
+		"at its host's own IP address",
 		p.port, problem, p.primary.Name)
 	result.Failure = failure
 	return result
@@ -156,7 +158,8 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 			continue
 		}
 		if !expected.IsPrimary && !p.state.IsStandbyCluster(p.cluster) {
-			return newAddressResult(api.AddressUnknown, nil, "%s is not running as the primary", p.primary.Name)
+			return newAddressResult(api.AddressUnknown, nil, "the check was skipped, because the expected primary %s "+
+				"reports that it is not the primary", p.primary.Name)
 		}
 		found, err := method.identifyAt(ctx, p.address.String())
 		if err != nil {
@@ -178,9 +181,9 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 	}
 	if errors.Is(lastErr, errNoCredentials) {
 		return newAddressResult(api.AddressNotVerified, nil,
-			"the address responds at port %s, but no credentials are configured to identify the server. "+
-				"Redis requires a password. Add an entry with `driver: redis`, `cluster: %s` and a password "+
-				"to `endpoints` (see docs/guides/measuring.md)", p.port, p.cluster.Name)
+			"the address responds at port %s, but no credentials are configured. The witness needs the Redis "+
+				"password to identify the server. Under `endpoints`, add an entry with `driver: redis`, `cluster: "+
+				"%s` and the password (see docs/guides/measuring.md)", p.port, p.cluster.Name)
 	}
 	fix := "To let the witness identify the server, configure an endpoint or a health check with the database's " +
 		"credentials"

@@ -112,7 +112,7 @@ func (r retention) describe(now time.Time) string {
 	case api.RetentionUnknown:
 		return "no agent has reported a restorable backup in the last 15 minutes"
 	}
-	text := fmt.Sprintf("the backups reach back %s, and the cluster's tier requires %s",
+	text := fmt.Sprintf("the backups reach back %s, and the cluster's tier requires a retention of %s",
 		textutil.FormatDays(now.Sub(r.oldestAt)), textutil.FormatDays(r.required))
 	switch r.status {
 	case api.RetentionYoung:
@@ -165,7 +165,8 @@ func (c *Checker) retentionConditions(s *witness.State) (out []alert.Condition) 
 		if r := evaluate(name); r.status == api.RetentionExpiresEarly {
 			// The text has no age, because each change of the text is written to the Raft log.
 			condition := alert.NewCondition(alert.BackupRetentionShort, name,
-				"%s cannot be restored as far back as its tier requires (%s). Older backups have expired too early",
+				"the backups of %s do not cover the retention period that the cluster's tier requires (%s). Older "+
+					"backups have expired too early",
 				name, textutil.FormatDays(r.required))
 			condition.NextSteps = []api.Remedy{{Command: "witnessctl cluster backups " + name}}
 			out = append(out, AddClusterContext(s, name, condition))

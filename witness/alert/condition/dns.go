@@ -50,8 +50,9 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		for _, w := range s.DynamicRecordsByKey(name) {
 			if text := w.QuotaWarning().String(); text != "" {
 				remedy := api.Remedy{
-					Text: "use the client that has this DNS update key to delete obsolete records. Alternatively, " +
-						"move permanent records into the Quorate configuration. To see the records, run:",
+					Text: "delete obsolete records with the DNS client that uses this update key (TSIG). " +
+						"Alternatively, move permanent records into the Quorate configuration. To see the records, " +
+						"run:",
 					Command: "witnessctl dns show " + name,
 				}
 				add(withSteps(alert.NewCondition(alert.ZoneQuotaHigh, name, "%s", text), remedy), "@", name)

@@ -54,8 +54,8 @@ func openAlertmanagers(o *receiverBuilder) (out []target) {
 	}
 	urls := splitList(addresses)
 	if len(urls) == 0 || len(urls) > maxInstances {
-		o.Add("url: this setting must list every Alertmanager instance (at most %d), such as http://am1:9093, "+
-			"http://am2:9093",
+		o.Add("url: this setting must list every Alertmanager instance (at most %d), separated by commas. Example: "+
+			"http://am1:9093, http://am2:9093",
 			maxInstances)
 	}
 	for _, text := range urls {
@@ -295,9 +295,9 @@ func (am *alertmanager) probe(ctx context.Context) error {
 	}
 	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
 		return &webhook.Failure{
-			Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size %d, "+
-				"but the receiver's `url` lists %s. List every instance of that cluster in `url`, and no "+
-				"others", am.url.Host, n, textutil.FormatCount(am.instances, "instance")),
+			Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size "+
+				"%d, but the receiver's `url` lists %s. Make `url` list exactly the instances of that Alertmanager "+
+				"cluster", am.url.Host, n, textutil.FormatCount(am.instances, "instance")),
 		}
 	}
 	return nil

@@ -279,8 +279,8 @@ func openNtfy(o *receiverBuilder) []target {
 	u := o.parseURL(setting, cmp.Or(secret, address))
 	topic := strings.Trim(u.Path, "/")
 	if u.Host != "" && !ntfyTopic().MatchString(topic) {
-		o.Add("%s: the URL must end with a topic of up to 64 letters, digits, '-' and '_', as in "+
-			"https://ntfy.example.org/ops",
+		o.Add("%s: the URL must end with the ntfy topic, as in https://ntfy.example.org/ops. A topic consists of up "+
+			"to 64 letters, digits, '-' and '_'",
 			setting)
 	}
 	if address != "" && secret != "" {

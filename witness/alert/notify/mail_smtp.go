@@ -190,7 +190,7 @@ func (s *smtpSession) runExchange(what string, exchange func() error) *webhook.F
 	}
 	// The connection is closed on this side when the caller's time limit expires.
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) {
-		return &webhook.Failure{Text: fmt.Sprintf("%s did not reply to %s in time", s.server.Host, what)}
+		return &webhook.Failure{Text: fmt.Sprintf("timed out waiting for %s to accept %s", s.server.Host, what)}
 	}
 	return webhook.ConnectionFailure(s.server.Host, err)
 }

@@ -127,8 +127,8 @@ func (s sender) bodyLines(a *alert.Alert) (out []string) {
 	}
 	out = append(out, description)
 	if s.isLocal && isOpen {
-		out = append(out, fmt.Sprintf("Witness %s sent this alert on its own, because it cannot reach a majority of "+
-			"the witnesses. The other witnesses may still have a quorum.", s.witness))
+		out = append(out, fmt.Sprintf("Witness %s cannot reach a majority of the witnesses, so this alert reflects "+
+			"only its own view. The other witnesses may still have a quorum.", s.witness))
 	}
 	if len(a.Clusters) > 0 {
 		out = append(out, fmt.Sprintf("Affected clusters: %s", textutil.JoinFirst(a.Clusters, 20)))
@@ -160,7 +160,8 @@ func (s sender) bodyLines(a *alert.Alert) (out []string) {
 // is ignored, and who acknowledged it or how to do so. A local alert cannot be acknowledged.
 func (s sender) openStatusLines(a *alert.Alert) (out []string) {
 	if a.Flapping {
-		out = append(out, "This alert is flapping. It stays open until the problem has stopped recurring.")
+		out = append(out, "This alert is flapping: the problem keeps disappearing and returning. The alert stays "+
+			"open until the problem has stopped recurring.")
 	}
 	if ifIgnored := a.WorstCondition().IfIgnored; ifIgnored != "" {
 		out = append(out, fmt.Sprintf("If no action is taken: %s", ifIgnored))

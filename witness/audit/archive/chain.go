@@ -41,15 +41,15 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 		c.seq = line.Header.FirstSeq - 1
 		c.head = line.Header.PrevHash
 	case c.header == nil:
-		return nil, fmt.Errorf("the header line is missing from the top of the file. The file may have been cut off")
+		return nil, fmt.Errorf("the header line is missing. The beginning of the file may have been cut off")
 	case line.Event != nil:
 		return c.advanceEvent(line)
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
 			return nil, fmt.Errorf("the file was edited or is damaged. "+
-				"This line marks events %d to %d as missing from the archive, but that range is invalid. "+
-				"The next expected event is %d",
+				"This line records a gap in the archive from event %d to event %d, but that range is invalid. "+
+				"A gap at this position must start at event %d, and cannot end before it starts",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To
@@ -77,7 +77,7 @@ func (c *chain) advanceEvent(line *Line) (*entry.Event, error) {
 		return nil, fmt.Errorf("event %d follows event %d, so events were removed, added or reordered", ev.Seq, c.seq)
 	case entry.ChainHash(c.head, line.Event) != line.Hash:
 		return nil, fmt.Errorf("the hash of event %d does not match its content. "+
-			"This event or the line before it was changed", ev.Seq)
+			"Either this event or the preceding line of the file was modified", ev.Seq)
 	case ev.Hash != "" || bytes.ContainsAny(line.Event, "\n\r"):
 		return nil, fmt.Errorf("event %d was modified. Its line is not in the exact format that witnesses write",
 			ev.Seq)

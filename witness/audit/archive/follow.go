@@ -75,8 +75,9 @@ func (f *Follower) syncArchive(ctx context.Context) (again bool, wait time.Durat
 			return false, retryInterval
 		}
 		f.queueNote(audit.NoteGap, "witness %s started a new audit archive. "+
-			"The old archive does not match the history of the witness cluster. "+
-			"This is expected after a restore. The old archive is in %s", f.Archive.opts.Witness, movedTo)
+			"Its old archive does not match the witness cluster's current audit log, "+
+			"which is expected after a restore from backup. The old archive was moved to %s",
+			f.Archive.opts.Witness, movedTo)
 		return true, 0
 	case err != nil:
 		f.reportWriteResult(err)
@@ -109,7 +110,8 @@ func (f *Follower) reportWriteResult(err error) {
 	switch {
 	case err != nil && !f.failed:
 		f.Archive.opts.Log.Error("cannot write the audit archive. "+
-			"If this lasts too long, the archive will miss events. If the cause is an I/O error, check the disk",
+			"If writes keep failing, old events will be discarded before this witness has archived them. "+
+			"If the cause is an I/O error, check the disk",
 			"err", err)
 		f.queueNote(audit.NoteDisk, "witness %s cannot write its audit archive. Cause: %v", f.Archive.opts.Witness, err)
 	case err == nil && f.failed:

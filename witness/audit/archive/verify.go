@@ -183,13 +183,13 @@ func (v *verifier) verifyLine(raw []byte) {
 		v.recordError("%v", err)
 		return
 	case v.trailer != nil:
-		v.recordError("the file has data after the end record")
+		v.recordError("the file has data after the end record, which must be the last line of an export")
 		return
 	case line.Trailer != nil:
 		// The checksum does not cover the trailer, so its encoding must be exactly the original
 		// one.
 		if !bytes.Equal(raw, encodeLine(line)) {
-			v.recordError("the end record of the export was modified")
+			v.recordError("the end record (the last line of the export) was modified")
 		}
 		v.verifyTrailer(line.Trailer)
 		return
@@ -204,8 +204,8 @@ func (v *verifier) verifyLine(raw []byte) {
 		return
 	}
 	if line.Header != nil && line.Header.FirstSeq == 1 && line.Header.PrevHash != initialHash(line.Header.ClusterID) {
-		v.recordError("the file was edited or is damaged. Its hash chain does not start with the initial hash of "+
-			"witness cluster %s",
+		v.recordError("the file was edited or is damaged. It starts at event 1, but its starting hash is not the "+
+			"one with which the audit log of witness cluster %s begins",
 			line.Header.ClusterID)
 	}
 	if line.Checkpoint != nil {
@@ -239,7 +239,7 @@ func (v *verifier) verifyCheckpoint(c *audit.Checkpoint) {
 		return
 	}
 	if !c.IsSignedBy(public) {
-		v.recordError("the signature of witness %s at event %d is invalid", c.Witness, c.Seq)
+		v.recordError("the signature that witness %s made for event %d is invalid", c.Witness, c.Seq)
 		return
 	}
 	v.pendingCheckpoints = append(v.pendingCheckpoints, *c)
@@ -263,8 +263,8 @@ func (v *verifier) checkPendingCheckpoints() {
 		switch head, known := v.recentHashes[c.Seq]; {
 		case !known: // The event precedes the file, or was read too long ago.
 		case c.HeadHash != head:
-			v.recordError("the file was tampered with: witness %s signed a different hash for event %d. "+
-				"Events after number %d were changed, and their hashes recomputed",
+			v.recordError("the file was tampered with: witness %s signed a different hash for event %d "+
+				"than the file contains. Events after event %d were changed, and their hashes were recomputed",
 				c.Witness, c.Seq, v.report.VerifiedThrough)
 		default:
 			v.recordSignature(VerifiedSignature{Witness: c.Witness, KeyID: c.KeyID, Seq: c.Seq, Wall: c.Wall})

@@ -106,7 +106,7 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 		}
 		record := ev.HashInput()
 		if entry.ChainHash(next.head, record) != ev.Hash {
-			return nil, false, fmt.Errorf("%w. The hash of event %d does not match", errHistoryMismatch, seq)
+			return nil, false, fmt.Errorf("%w. The two differ in the hash of event %d", errHistoryMismatch, seq)
 		}
 		lines = append(lines, encodeEventLine(record, ev.Hash)...)
 		next.seq = seq

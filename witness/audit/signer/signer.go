@@ -251,7 +251,8 @@ func (n *Signer) findMismatch(state *witness.State) entry.Command {
 			continue // The mismatch has already been reported.
 		}
 		text := fmt.Sprintf("the audit logs of two witnesses differ. Witness %s signed the hash %.16s… for event %d, "+
-			"but witness %s has %.16s… for it. Compare the output of `witnessctl audit export` from both witnesses",
+			"but on witness %s that event has the hash %.16s…. "+
+			"Compare the output of `witnessctl audit export` from both witnesses",
 			signer.Witness, checkpoint.HeadHash, checkpoint.Seq, n.opts.Node.Name(), ownHash)
 		n.mismatches[signer.Witness] = text
 		n.opts.Log.Error(text)

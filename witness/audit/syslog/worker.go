@@ -227,7 +227,7 @@ func (w *worker) awaitDelivery(ctx context.Context, conn *syslog.Conn) error {
 			return err
 		case unacknowledged > 0 && time.Now().After(deadline):
 			return fmt.Errorf("the audit collector has stopped reading from the connection. "+
-				"%d bytes are still unacknowledged after %s",
+				"The collector has not acknowledged the last %d bytes within %s",
 				unacknowledged, writeTimeout)
 		case unacknowledged > 0:
 			acknowledgedAt = time.Time{}

@@ -181,10 +181,11 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected but keeps the vote. "+
-				"With the algorithm `%s` and `wait_for_all` turned on, a vote never expires. "+
+				"A vote never expires when the algorithm is `%s` and `wait_for_all` is on. "+
 				"The node may still be running, so it must be confirmed off before the vote can move. "+
 				"Run `witnessctl fence off %s`. "+
-				"If wait_for_all is off in corosync.conf, set `wait_for_all: no` in Quorate instead",
+				"If wait_for_all is actually off in corosync.conf, set `wait_for_all: no` in Quorate instead, "+
+				"so that the vote can expire",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected (%s)", name,
@@ -431,8 +432,8 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 	text := fmt.Sprintf("%s does not have the quorum device's vote in cluster %s", member, c.Name)
 	switch {
 	case isProtected && hasVote:
-		text = fmt.Sprintf("powering off %[1]s could cause an outage. That node is in the active partition of "+
-			"cluster %[3]s (%[2]s), which has the quorum device's vote",
+		text = fmt.Sprintf("powering off %[1]s could cause an outage of cluster %[3]s. "+
+			"That node is in the partition (%[2]s) that has the quorum device's vote",
 			member, c.Primary, c.Name)
 	case isProtected:
 		text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. "+

@@ -152,7 +152,8 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 	}
 	if !quorum.isQuorate() {
 		return 0, fmt.Errorf("the witnesses cannot rely on SBD to reset %[2]s, because that node might still have "+
-			"quorum. The other partition (%[1]s) has no quorum, even with the quorum device's vote",
+			"quorum. Its loss of quorum would be certain if the other partition (%[1]s) had quorum, "+
+			"but that partition has no quorum, even with the quorum device's vote",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.

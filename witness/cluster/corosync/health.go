@@ -222,7 +222,7 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			builder.AddStep("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
 			if !builder.State.IsFencingTested(spec.Host) {
 				builder.AddStep(fmt.Sprintf(
-					"the fence device of %s is untested, so verify that the host is off, and then confirm it:",
+					"the fence device of %s is untested, so verify yourself that the host is off, and then confirm it:",
 					spec.Host,
 				), "",
 					"witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")

@@ -87,7 +87,7 @@ const (
 
 // DataLoss describes the acknowledged writes that would be lost.
 type DataLoss struct {
-	Kind string `json:"kind" enum:"none,possible,unknown" doc:"whether the failure would lose committed writes. 'possible' means that it could, because replication is asynchronous"`
+	Kind string `json:"kind" enum:"none,possible,unknown" doc:"whether the failure would lose committed writes. 'possible' means that writes could be lost, because replication is asynchronous"`
 	Text string `json:"text" doc:"a text description of the expected data loss"`
 	// The remaining fields are set only for LossPossible.
 	Seconds *float64 `json:"seconds,omitempty" doc:"how many seconds of recent writes would probably be lost; present only if the replication lag is measured"`

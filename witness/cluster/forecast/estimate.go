@@ -59,7 +59,7 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 		took += backlog
 		from += ", and includes the time that the replica needs to apply its backlog of changes"
 		f.addFinding("forecast.apply-lag", "lag="+textutil.FormatAge(backlog),
-			"the replica must apply its backlog first. "+
+			"the replica must apply its backlog of changes before it can take over. "+
 				"The forecast assumes that this takes as long as the replica's current apply lag")
 	}
 	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
@@ -212,7 +212,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 			"transactions for MariaDB)"
 	}
 	f.addFinding("forecast.loss", "",
-		"replication is asynchronous, so the loss could be larger. "+
+		"replication is asynchronous, so the actual data loss could be larger than the estimate. "+
 			"The estimate is the lag of the most up-to-date replica, according to %s",
 		source)
 	if amount == "" {

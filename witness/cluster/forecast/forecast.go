@@ -168,7 +168,7 @@ func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
 		prediction = takeover + " in " + duration + ". " + f.estimateLoss(t, standbys) + t.describeWait() + ". " + basis
 		if len(t.original.Members) > 2 && len(t.State.ColocationGroup(t.original)) > 1 && t.model.hasData(t) {
 			prediction += ". This cluster fails over together with the other clusters in its colocation group. " +
-				"The failover needs a host that has the newest data of all these clusters"
+				"The failover needs a single host that has the newest data for each of these clusters"
 		}
 		if t.waitsForDeviceTest() {
 			_, _, steps := t.before.State.UntestedHosts(t.original.Name)
@@ -273,7 +273,7 @@ func (t *trial) describeWait() string {
 		return "Host " + t.host + " would be fenced first" + unchecked
 	case t.waitsForDeviceTest():
 		return "The failover would wait for " + lease + " to expire, because the fence device of " + t.host +
-			" is untested"
+			" is untested and fast failover requires a tested device"
 	}
 	return "Host " + t.host + " would be fenced when " + lease + " has expired" + unchecked
 }

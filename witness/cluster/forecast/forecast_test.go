@@ -92,7 +92,7 @@ func TestSummaries(t *testing.T) {
 		"about 7 s. About 2.0 kB of WAL would be lost. Host h1 would be fenced as soon as its failure is detected. " +
 			"The time is estimated": newDemo(t, enableFastFailover, deviceTested),
 
-		"would wait for the 30 s lease to expire, because the fence device of h1 is untested.": newDemo(t,
+		"would wait for the 30 s lease to expire, because the fence device of h1 is untested": newDemo(t,
 			enableFastFailover),
 		"about 28 s. About 2.0 kB of WAL would be lost. The failover would wait for the 30 s lease": newDemo(t,
 			unfenced),
@@ -125,7 +125,7 @@ func TestSummaries(t *testing.T) {
 			config(`{"pause":true}`)),
 		"Reason: the witnesses cannot reach any eligible replica": newDemo(t, nil,
 			gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
-		"is in progress. Status: h1 will be fenced after the primary's lease TTL has run out": newDemo(t, nil,
+		"is in progress. Status: h1 will not be fenced until the primary's lease TTL has run out": newDemo(t, nil,
 			cluster.LeaseRevoke{ID: 1}),
 		"The cluster is already down. Status: primary pg1 has lost its lease, and the failover of demo is blocked. " +
 			"Cause: demo is in maintenance mode": newDemo(t, nil,

@@ -119,7 +119,8 @@ func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) er
 	case !status.Available:
 		return errors.New("the primary stops, because failsafe mode is unavailable: " + status.Reason)
 	case len(f.Hosts) > 0:
-		return fmt.Errorf("the primary stops, because failsafe mode requires a response from %s", f.Hosts[0])
+		return fmt.Errorf("the primary stops, because failsafe mode requires a response from %s, which would be down",
+			f.Hosts[0])
 	}
 	return nil
 }

@@ -113,7 +113,8 @@ func (patroniModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) 
 	}
 	for _, m := range p.cluster.Spec.Members {
 		if keys.Failsafe[m.Name] && !p.survives(f, m.Name) {
-			return fmt.Errorf("the primary steps down, because failsafe_mode requires a response from %s", m.Name)
+			return fmt.Errorf("the primary steps down, because failsafe_mode requires a response from %s, "+
+				"which would be down", m.Name)
 		}
 	}
 	return nil

@@ -177,7 +177,8 @@ func (p *Predictor) predictReplicaLoss(f *cluster.Failure) Effect {
 			c.Primary, strings.Join(f.Hosts, " and "))
 	case c.Settings.Pause:
 		return unknownEffect(CauseUnknownState,
-			"commits might keep waiting for the lost synchronous standby, because the cluster is in maintenance mode")
+			"commits might keep waiting for the lost synchronous standby. "+
+				"The cluster is in maintenance mode, so that standby might not be replaced automatically")
 	}
 	effect := newEffect(OutcomePauses, CauseSyncStandbyLost,
 		"commits would wait until %s stops using the failed standby for synchronous replication", c.Primary)

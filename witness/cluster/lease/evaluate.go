@@ -104,7 +104,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
 				" may still be running. " +
 				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), " +
-				"but that member was running without it"})
+				"but this primary was running without self-fencing"})
 		recordBlockingRule(eval)
 	}
 }
@@ -164,7 +164,7 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 		// An untested device might power off another machine, so its result proves nothing while
 		// the primary may still be serving.
 		wait(testedFinding.Rule,
-			"%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s",
+			"%s will not be fenced until the primary's lease TTL has run out. Reason for the delay: %s",
 			pending.Host, testedFinding.Text)
 	case leading.Attempts > 0 && (leading != pending || now < pending.RetryAt):
 		// Another cluster on the host makes the attempts, or the next attempt is not due yet.

@@ -217,10 +217,10 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("the witnesses cannot rely on %[1]s to stop. "+
+		return fmt.Errorf("the witnesses cannot rely on %[1]s to stop when its lease expires. "+
 			"In failsafe mode, a primary keeps accepting writes while it can reach its replicas. "+
-			"All replicas of the cluster were replaced, "+
-			"and the witnesses cannot check whether %[1]s still reaches the old ones",
+			"All replicas of the cluster were replaced, but %[1]s may still be in contact with the old replicas, "+
+			"which the witnesses cannot check",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, "+
@@ -270,7 +270,7 @@ func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string
 		return nil
 	}
 	return fmt.Errorf("the former primary %s may be running in failsafe mode. "+
-		"In that mode, its replicas allow it to accept writes for a limited time. "+
+		"In that mode, it can accept writes without a lease for a limited time. "+
 		"The failover waits until that time is over",
 		c.LastPrimary)
 }
@@ -348,7 +348,7 @@ func reinstateLease(tx cluster.Tx, name string) {
 
 // FailsafeStatus tells an operator whether the primary would survive the loss of all witnesses.
 type FailsafeStatus struct {
-	Available bool   `json:"available" doc:"true if the primary has recently reached every replica directly, and would therefore keep running without the witnesses"`
+	Available bool   `json:"available" doc:"true if the primary would keep running without the witnesses, because it has recently reached every replica directly"`
 	Reason    string `json:"reason"`
 }
 

@@ -364,7 +364,7 @@ func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) e
 	isPositionKnown := len(otherPosition) > 0 && (other.Session != 0 || reportedAfterEpoch)
 	if !isPositionKnown {
 		return errors.New(other.Member + " has not reported its position, " +
-			"and may be the only replica that has an acknowledged write")
+			"and may have an acknowledged write that no other replica has")
 	}
 
 	isOtherAhead := other.Report.hasAllDataOf(&candidate.Report) && !candidate.Report.hasAllDataOf(&other.Report)
@@ -413,7 +413,8 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	// Rule 1: The member has read its own position after the epoch ended.
 	if candidate.Report.After != c.Epoch {
 		return fmt.Errorf("its replication position may be outdated. "+
-			"The member read that position before the last primary (epoch %d) lost its role. "+
+			"The position was read before the last primary (epoch %d) lost its role, "+
+			"so more writes may have arrived since then. "+
 			"A running agent reports a new position automatically. "+
 			"A custom client must read the position again and send it with `after: %[1]d`",
 			c.Epoch)
@@ -607,8 +608,8 @@ func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string)
 			return err
 		}
 		return errors.New(
-			"it cannot take over " + grouped.Name + ", which is in the same colocation group. " +
-				"In that cluster, " + err.Error(),
+			"it cannot take over " + grouped.Name + ", which is in the same colocation group " +
+				"and must have its primary on the same host. In that cluster, " + err.Error(),
 		)
 	}
 	return nil

@@ -167,7 +167,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	stuck := c.LacksLivePrimary() && k.Health(v, c).Status == health.Down
 	if name := c.PrimaryHost; stuck && c.PendingFence != nil {
 		builder.AddStep(fmt.Sprintf("if %s is running, restart its agent. "+
-			"The agent stops the service and reports that to the witnesses:", name),
+			"The agent then stops the service and reports the stop, so that the failover can continue:", name),
 			name, restartAgent)
 		builder.NextSteps = append(builder.NextSteps, host.WrongDeviceSteps(name, s.WrongDevices(name)...)...)
 		if c.Spec.AcceptsEvidence(host.EvidenceOperator) {
@@ -188,7 +188,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		case isRestored(c) && StateOf(c).Replica(spec.Name).Session == 0 && !isConfirmedOff(s, c, spec.Host):
 			builder.AddIneligible(spec, "has not reported since the witnesses were restored from a backup")
 			builder.AddStep("start the agent of "+spec.Name+". Or, "+
-				"if you have verified that its host is off and that it has no newer data than the other members, run:",
+				"if you have verified that its host is off and has no newer data than the other members, run:",
 				"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			stuck = false // Accepting data loss would not override this rule.
 		case spec.Name == c.Primary || builder.AddStepsIfHostOff(spec):

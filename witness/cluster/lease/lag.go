@@ -206,7 +206,7 @@ func checkServiceReachable(c *cluster.Cluster, member string) error {
 	if !slices.Contains(StateOf(c).Replica(c.Primary).Report.Unreachable, member) {
 		return nil
 	}
-	return fmt.Errorf("%s cannot connect to the address and port of %s. Clients may have the same problem. "+
+	return fmt.Errorf("primary %s cannot connect to the address and port of %s. Clients may have the same problem. "+
 		"Check the firewall of %s", c.Primary, member, c.Spec.Member(member).Host)
 }
 

@@ -183,7 +183,8 @@ func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
 		return nil
 	}
 	return entry.Refusedf("config.primary",
-		"cannot remove %[2]s while %[1]s is its primary. Stop the agents of its members first", c.Primary, c.Name)
+		"cannot remove %[2]s while %[1]s is its primary. "+
+			"First stop the agents of all members, so that the primary releases its lease", c.Primary, c.Name)
 }
 
 // Restore discards the members' state after the witnesses were restored from a backup, because that

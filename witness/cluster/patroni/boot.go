@@ -12,7 +12,8 @@ var _ cluster.BootChecker = Kind{}
 // standby when it lacks the leader key, but in maintenance mode it does not demote a primary.
 func (Kind) CheckStartsReadOnly(c *cluster.Cluster, _ string) error {
 	if c.Settings.Pause {
-		return fmt.Errorf("%s is paused. The host might start as a second primary, "+
+		return fmt.Errorf("cluster %s is paused. If the host is powered on, "+
+			"PostgreSQL might start as a second primary, "+
 			"because Patroni does not demote a primary while the cluster is paused", c.Name)
 	}
 	return nil

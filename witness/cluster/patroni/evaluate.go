@@ -465,7 +465,8 @@ func waitsForLeaseEnd(eval *cluster.Evaluator) bool {
 	finding.Verdict = health.Wait
 	finding.Inputs = fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
 	eval.Verdict.Findings = append(eval.Verdict.Findings, finding)
-	eval.Conclude(finding.Rule, "%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s",
+	eval.Conclude(finding.Rule,
+		"%s will not be fenced until the primary's lease TTL has run out. Reason for the delay: %s",
 		hostName, finding.Text)
 	return true
 }

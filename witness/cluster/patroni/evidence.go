@@ -70,7 +70,7 @@ func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, evide
 		hasWatchdog := func(m cluster.Member) bool { return StateOf(c).Members[m.Name].WatchdogMargin != 0 }
 		if len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
 			return errors.New("no member reports a watchdog with `mode: required` in its patroni.yml. " +
-				"Set one up as described in docs/concepts/site-failures.md")
+				"Set up a watchdog as described in docs/concepts/site-failures.md")
 		}
 	}
 	return nil

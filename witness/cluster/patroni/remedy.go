@@ -49,22 +49,24 @@ func addUnblockSteps(builder *cluster.RemediationBuilder, rule string) {
 			"To see the device's errors, run:", c.Name, hostName),
 			"", "witnessctl fence test "+hostName)
 	case "fence.rate":
-		builder.AddStep(fmt.Sprintf("%s was fenced repeatedly. "+
-			"Find the cause. Then power the host off by overriding the fencing rate limit:", hostName), "",
+		builder.AddStep(fmt.Sprintf("%s was fenced repeatedly, so the fencing rate limit blocks another power-off. "+
+			"Find out why the host keeps failing. Then override the limit to power the host off:", hostName), "",
 			"witnessctl fence off "+hostName+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.RuleHeard:
 		builder.AddStep("find and stop whatever is overloading the witnesses. "+
 			"They are rejecting requests from "+hostName+", so a healthy primary could look down. "+
 			"The failover continues automatically when no request has been rejected for about one Patroni cycle "+
-			"(`loop_wait`). Only if you are sure that "+c.Primary+" serves no clients, power its host off:",
+			"(`loop_wait`). To fail over sooner, power off the primary's host, "+
+			"but only if you are sure that "+c.Primary+" serves no clients:",
 			"",
 			"witnessctl fence off "+hostName+" --reason 'it serves no clients'")
 	case rulePromotable:
 		builder.AddStep(fmt.Sprintf("find out why no replica can acquire the leader key, and fix that. "+
 			"Or restart Patroni on the old primary %s:", c.Primary), hostName, restartPatroni)
 	case "candidate.connected":
-		builder.AddStep("fix the network between the witnesses and the hosts. Only if you are sure that "+c.Primary+
-			" serves no clients, power its host off:",
+		builder.AddStep("fix the network between the witnesses and the hosts. "+
+			"Alternatively, power off the primary's host, but only if you are sure that "+c.Primary+
+			" serves no clients:",
 			"",
 			"witnessctl fence off "+hostName+" --reason 'it serves no clients'")
 	case "patroni.managed":
@@ -114,7 +116,8 @@ func addMemberRecoverySteps(builder *cluster.RemediationBuilder) {
 			builder.AddIneligible(spec, "is not connected to the witnesses")
 			builder.AddStep(fmt.Sprintf("%s is a former primary and may still be running. "+
 				"It should rejoin when its host %s is reachable again. "+
-				"If it does not, stop its PostgreSQL first and then restart Patroni", spec.Name, spec.Host), "", "")
+				"If it does not rejoin, stop PostgreSQL on that host first, and then restart Patroni",
+				spec.Name, spec.Host), "", "")
 		case m == nil:
 			builder.AddIneligible(spec, "is not connected to the witnesses")
 			builder.AddStep(fmt.Sprintf("if %s does not rejoin automatically, restart Patroni:", spec.Name), spec.Host,
@@ -161,8 +164,9 @@ func addEligibilitySteps(
 		if race.keys.LeaderDown {
 			when = "When the cluster has a primary again,"
 		}
-		builder.AddStep(fmt.Sprintf("%s has writes that no other member has. Save them if you need them. "+
-			"%s reinitialize it from the primary:", spec.Name, when),
+		builder.AddStep(fmt.Sprintf("%s has writes that no other member has. "+
+			"Reinitializing discards these writes, so save them if you need them. "+
+			"%s reinitialize the member from the primary:", spec.Name, when),
 			spec.Host,
 			patronictlCommand(builder.Cluster, "reinit", spec.Name))
 	default:

@@ -161,7 +161,7 @@ func checkCanAcquireLeaderKey(view cluster.View, c *cluster.Cluster, m *cluster.
 	}
 	if !registry.IsInClusterQuota([]byte(c.Spec.Prefix()+"leader")) && registry.KV.Size() > cluster.SharedQuota {
 		return errors.New("the witnesses' key-value store is full. " +
-			"Delete keys, or upgrade all witnesses so that each cluster gets its own quota")
+			"Delete unused etcd keys, or upgrade all witnesses to a version that gives each cluster its own quota")
 	}
 	lease, ok := registry.KV.Lease(m.Lease)
 	if !ok {

@@ -69,8 +69,8 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
 		status.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
-		status.Reason = "the `quorum` value in Patroni's /sync key does not guarantee that at least one standby has " +
-			"every commit"
+		status.Reason = "the `quorum` value in Patroni's /sync key is out of range for the number of standbys, " +
+			"so a commit may not have reached any standby"
 	case key.ModRevision <= StateOf(c).StaleSyncRevision:
 		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change, " +
 			"so its list of synchronous standbys may be outdated"

@@ -127,7 +127,7 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)
 		status.Available = true
-		status.Reason = fmt.Sprintf("the watchdog of %s resets its host after %s without a lease renewal",
+		status.Reason = fmt.Sprintf("the watchdog of %s resets its host if Patroni does not renew its lease for %s",
 			c.Primary, timeout)
 		if c.PendingFence != nil {
 			// Patroni writes /status between the lease renewal and the feeding of the watchdog,

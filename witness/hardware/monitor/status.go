@@ -43,7 +43,7 @@ func (m *Monitor) currentAreas(s *witness.State, name string) (power, storage ar
 	hasSeveralFeeds := s.HostSpec(name) != nil && len(s.HostSpec(name).PowerFeeds) > 1
 	if hasSeveralFeeds && power.Health == api.HardwareOK && power.Redundancy == api.HardwareNotRedundant {
 		power.Health = api.HardwareDegraded
-		power.Reason += ", although `power_feeds` lists several feeds for the host"
+		power.Reason += ", although the host's `power_feeds` setting lists several power feeds"
 	}
 	return power, r.Storage
 }

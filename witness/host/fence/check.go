@@ -206,6 +206,6 @@ func describeStoppedVM(device *host.Device) string {
 		return "the VM is not running on any hypervisor listed in `url`. If it is running on another hypervisor, " +
 			"fencing would not stop it. In that case, add that hypervisor to `url`"
 	}
-	return "the VM is powered off. If the host is in fact running, this device is configured for another VM, " +
-		"and fencing would not stop the host. In that case, correct the ID of the VM"
+	return "the VM is powered off. If the host is in fact running, this device points to the wrong VM, " +
+		"and fencing would not stop the host. In that case, correct the VM's ID in the device settings"
 }

@@ -84,12 +84,13 @@ func (g *hypervisorGuard) awaitLostContacts(ctx context.Context, hypervisor stri
 func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 	v := g.fencer.View()
 	if len(v.Alive) <= len(v.Voters)/2 {
-		return fmt.Errorf("witness %s is cut off from the other witnesses, which may still reach hypervisor %s",
+		return fmt.Errorf("witness %s is cut off from the other witnesses, so it cannot verify that "+
+			"hypervisor %s is unreachable for them too",
 			v.Self(), hypervisor)
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
 		return fmt.Errorf("hypervisor %s may still be reachable from witness %s. "+
-			"That witness might be able to power off just the VM %s, instead of the whole hypervisor",
+			"The whole hypervisor is not powered off while that witness might be able to stop just the VM %s",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}
 	return nil

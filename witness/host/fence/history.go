@@ -127,7 +127,7 @@ func unfinishedStopAdvice(name string, devices []fencing.DeviceEvidence) string 
 	for i := range devices {
 		if places := devices[i].UnfinishedStop; places != "" {
 			return fmt.Sprintf(" Quorate could not confirm that a power-off finished on %s. "+
-				"The VM may still write data even if it is listed as off. "+
+				"The VM may still write data even if the hypervisor lists it as off. "+
 				"Check on the hypervisor that the VM's process has exited, and then run "+
 				"`witnessctl fence confirm-off %s`.", places, name)
 		}

@@ -47,7 +47,7 @@ func checkReportedHostName(cfg *witness.Config, device string, state *fencing.De
 	}
 	return fmt.Errorf("the device controls a machine called %q, "+misnamedMarker+
 		" (%s). Correct the device's address or the host's `fence` list. "+
-		"If the reported name is just outdated, set `hostname: %s` on the device",
+		"If this is the right machine and it only reports an old name, set `hostname: %s` on the device",
 		state.Readiness.HostName, other, state.Readiness.HostName)
 }
 
@@ -60,7 +60,8 @@ func checkNotOtherHypervisor(cfg *witness.Config, device *host.Device, reported 
 		return nil
 	}
 	return fmt.Errorf("the device of hypervisor %[1]s controls a machine called %[2]q, "+misnamedMarker+
-		". Correct the device's address. If the reported name is just outdated, set `hostname: %[2]s` on the device",
+		". Correct the device's address. If this is the right machine and it only reports an old name, "+
+		"set `hostname: %[2]s` on the device",
 		device.Hypervisor, reported)
 }
 

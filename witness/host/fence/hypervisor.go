@@ -99,11 +99,12 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("the platform does not confirm that hypervisor %s is down, or cannot rule out that %s "+
-			"is running on another hypervisor",
+		return fmt.Errorf("the virtualization platform has not confirmed both that hypervisor %s is down and that "+
+			"the VM %s cannot be running elsewhere",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
-		return fmt.Errorf("the platform reports that the unreachable hypervisor is %s, not %s", reported, hypervisor)
+		return fmt.Errorf("the virtualization platform reports that the VM's unreachable hypervisor is %s, not %s",
+			reported, hypervisor)
 	}
 	return nil
 }
@@ -131,7 +132,7 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 	case v.State.Registry.WitnessLocation(v.Self()).Hypervisor == hypervisor:
 		return fmt.Errorf("witness %s runs on hypervisor %s itself", v.Self(), hypervisor)
 	case lost.LosesQuorum(v.Presence):
-		return fmt.Errorf("the witnesses would lose their quorum without hypervisor %s", hypervisor)
+		return fmt.Errorf("the witnesses would lose their quorum if hypervisor %s were powered off", hypervisor)
 	}
 	return nil
 }

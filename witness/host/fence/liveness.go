@@ -145,7 +145,7 @@ func describeWrongDevices(cfg *witness.Config, devices []string) string {
 	}
 	if len(out) > 1 {
 		return "Fence devices " + strings.Join(out, " and ") + " report Off although the host is running. " +
-			"The host probably has another power source"
+			"The host probably also gets power from a source that these devices do not switch"
 	}
 	return "Fence device " + strings.Join(out, "") + " reports Off although the host is running. " +
 		"The device is probably configured for the wrong machine"

@@ -95,8 +95,8 @@ func (c *Checker) findOwnLocation(ctx context.Context, cfg *witness.Config) (hos
 		case len(running) == 1:
 			return host.NewLocation(running[0].Placement.Hypervisor, running[0].Placement.Zone), nil
 		case len(running) > 1:
-			errs = append(errs, fmt.Errorf("device %s reports several VMs that have one of this witness's "+
-				"MAC addresses", device))
+			errs = append(errs, fmt.Errorf("device %s cannot identify this witness's VM, because several "+
+				"running VMs match the witness's MAC addresses", device))
 		}
 	}
 	return host.Location{}, errors.Join(errs...)

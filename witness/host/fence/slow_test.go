@@ -180,7 +180,7 @@ func TestSlowRequestHandsOverToAFailover(t *testing.T) {
 
 func TestSlowPowerOffEndsIfTheSituationChanges(t *testing.T) {
 	for want, change := range map[string]func(*testing.T, *memlog.Node){
-		"h3 seems to have been started again": func(t *testing.T, c *memlog.Node) {
+		"h3 seems to have restarted": func(t *testing.T, c *memlog.Node) {
 			c.ExpireLease(t, 3)
 			c.Must(t, cluster.LeaseGrant{ID: 13, TTL: 30},
 				memlog.PutDemoKey("members/pg3", `{"role":"replica","state":"running"}`, 13))

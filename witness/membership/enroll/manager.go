@@ -174,7 +174,7 @@ func (k *CertManager) importCA(ctx context.Context) error {
 	ca, keyPEM, err := findCAForKey(raw, k.Identity.Current().CACerts)
 	if err != nil {
 		return fmt.Errorf("cannot move the CA key from %s into the witnesses' encrypted storage. "+
-			"Check that the file has the key of this witness cluster's CA. Cause: %w", path, err)
+			"Check that the file contains the private key of this witness cluster's CA. Cause: %w", path, err)
 	}
 	state := k.Node.State()
 	if stored := state.CA(); stored != nil && stored.Cert == string(ca.PEM()) {

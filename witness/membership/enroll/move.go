@@ -58,8 +58,8 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 		err = pki.ReplaceFile(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("clients cannot verify this witness's certificate when they connect to %s. "+
-			"Adding that address to the certificate failed: %w",
+		return fmt.Errorf("cannot add the address %s to this witness's certificate. "+
+			"Clients that connect to that address cannot verify the certificate. Cause: %w",
 			host, err)
 	}
 	k.Log.Info("added the new address to the certificate of this witness", "address", host)

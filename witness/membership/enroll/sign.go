@@ -166,7 +166,7 @@ func (k *CertManager) checkAddressUnused(name, address string) error {
 			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
 				"%s is already the address of witness %s. "+
 					"Use another address, or first remove that witness with `witnessctl witness remove %[2]s`. "+
-					"If you already have an invitation, you can use it for the next attempt",
+					"If you are joining with an invitation, you can use the same invitation for the next attempt",
 				membership.CanonicalHost(peer), memberName)}
 		}
 	}

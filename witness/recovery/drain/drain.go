@@ -158,7 +158,7 @@ func (s *Step) runOnInstance(
 	if err != nil && !errors.As(err, new(PermanentError)) {
 		s.MarkUnconfirmed()
 		return "was skipped, because it did not respond as expected. " +
-			"It runs on the host of the failed primary, so it may be down", nil
+			"This proxy runs on the same host as the failed primary, so it may be down too", nil
 	}
 	return text, err
 }

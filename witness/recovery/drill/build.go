@@ -82,7 +82,8 @@ func checkSwitchoverIsTested(execution *recovery.Execution) *entry.Error {
 	for _, target := range execution.Targets {
 		if target.To != "" && target.To == target.From {
 			return entry.Refusedf(RuleSubject, "the drill would test nothing, "+
-				"because %s is already the primary of %s. Switch back first, or remove `to` from the drill",
+				"because %s is already the primary of %s. Switch over to another member first, "+
+				"or remove the setting `to` from the drill",
 				target.To, target.Cluster)
 		}
 	}
@@ -131,7 +132,7 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 		for _, m := range c.Spec.Members {
 			if v.DrillState.clusters.Host(m.Host).Fenced {
 				return entry.Refusedf(RuleUnhealthy, "a drill requires all hosts to be on, "+
-					"but %s of cluster %s is off. Run `witnessctl fence on %[1]s`", m.Host, name)
+					"but host %s of cluster %s is off. Run `witnessctl fence on %[1]s`", m.Host, name)
 			}
 		}
 	}
@@ -166,7 +167,7 @@ func (v View) chooseSubject(spec *Spec) (string, *entry.Error) {
 				continue
 			}
 			if host := v.hostFenceableOnlyBy(name); host != "" {
-				refusal = fmt.Sprintf("cannot take witness %s offline, because no other witness can fence %s",
+				refusal = fmt.Sprintf("cannot take witness %s offline, because no other witness can fence host %s",
 					name, host)
 			} else {
 				candidates = append(candidates, name)

@@ -166,7 +166,7 @@ func TestRefusals(t *testing.T) {
 			Items:   []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc", Down: true}},
 		})
 	}
-	expectRefusal(drill.RuleSubject, "w1 offline, because no other witness can fence n")
+	expectRefusal(drill.RuleSubject, "w1 offline, because no other witness can fence host n")
 	w.runRound(58 * time.Minute)
 	expectRefusal(drill.RuleBlocked, "would overlap a blackout window (Fri 01:00-02:00)")
 	w.skew = -50 * 365 * 24 * time.Hour

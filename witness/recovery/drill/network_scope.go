@@ -101,8 +101,8 @@ func checkNonProduction(cfg Config, tested []string) error {
 	production := slices.DeleteFunc(services, func(name string) bool { return !cfg.Service(name).IsProduction() })
 	if len(production) > 0 {
 		return fmt.Errorf("it could affect production services (%s). "+
-			"Choose another cluster or site. The drill affects every cluster that shares a host with the tested "+
-			"clusters. All services that use those clusters must have `environment: non-production`",
+			"The drill affects the tested clusters and every cluster that shares a host with them. "+
+			"Choose a cluster or site where all affected services have `environment: non-production`",
 			textutil.JoinFirst(production, 5))
 	}
 	unused := slices.DeleteFunc(clusters, func(name string) bool { return len(graph.ServicesOf(name)) > 0 })

@@ -53,8 +53,8 @@ func (v View) checkPrimariesKept(e *recovery.Execution) error {
 			continue
 		}
 		if c.Epoch != target.Epoch || c.LacksLivePrimary() {
-			return fmt.Errorf("%s lost its primary %s, although the drill's network fault "+
-				"should not have caused that. "+
+			return fmt.Errorf("%s lost its primary %s, although the drill was not "+
+				"expected to cause a failover of this cluster. "+
 				"Run `witnessctl cluster history %[1]s` to see the cause", c.Name, target.From)
 		}
 	}
@@ -101,8 +101,8 @@ func (v View) pollReplicaLossStep(e *recovery.Execution, step *recovery.Step, c 
 			return nil
 		}
 		return newEndStep(e, step, false, "the witnesses did not notice that %s was isolated for %s. "+
-			"The member may still have reached the witnesses. Check that the member and witness-agent "+
-			"on its host use the same witness addresses",
+			"The member may have reached the witnesses at an address that the drill did not block. "+
+			"Check that the member and the agent on its host use the same witness addresses",
 			member, e.Fault.Duration)
 	}
 	return newEndStep(e, step, true, "as expected, the witnesses lost contact with %s, and %s is still the primary",

@@ -221,7 +221,7 @@ drills: [{name: d, DRILL}]`
 		{"DRILL", "kind: partition, site: empty", "would test nothing"},
 		{"DRILL", "kind: partition", "a cluster, a site or both"},
 		{"DRILL", "kind: partition, cluster: test, duration: 2h", "a `duration` between 10s and 1h"},
-		{"DRILL", "kind: partition, cluster: test, delay: 1s", "delay cannot be used"},
+		{"DRILL", "kind: partition, cluster: test, delay: 1s", "`delay` cannot be used"},
 		{"DRILL", "kind: delay, cluster: test", "a `delay` between 10ms and 5s"},
 	} {
 		text := strings.NewReplacer(test.key, test.value, "DRILL", "kind: partition, cluster: test",

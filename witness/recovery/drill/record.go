@@ -185,11 +185,11 @@ func (d *State) checkCanAddNote(n Note) *entry.Error {
 		return nil // The first acceptance of a report is exempt from the quotas below.
 	case d.countUserNotes() >= maxUserNotes:
 		return entry.Errorf(entry.CodeExhausted,
-			"the note was not added, because the limit of %d notes for all reports has been reached. "+
+			"the note was not added, because all reports together have reached the limit of %d notes. "+
 				"You can add notes again when older reports expire", maxUserNotes)
 	case n.Who.Principal != "" && d.countNotesBy(n.Who.Principal) >= maxNotesPerPrincipal:
-		return entry.Errorf(entry.CodeExhausted, "the note was not added, because %s already has %d notes in reports. "+
-			"Notes no longer count toward the limit after their reports expire", n.Who.Principal, maxNotesPerPrincipal)
+		return entry.Errorf(entry.CodeExhausted, "the note was not added, because %s has reached the limit of %d "+
+			"notes per user. A note stops counting when its report expires", n.Who.Principal, maxNotesPerPrincipal)
 	case len(d.Notes(n.ReportID)) >= maxNotesPerReport:
 		return entry.Errorf(entry.CodeExhausted,
 			"the note was not added, because report %d has reached the limit of %d notes",

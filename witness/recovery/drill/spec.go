@@ -111,7 +111,8 @@ var Kinds = []Kind{
 		true,
 		[]string{"cluster", "host", "duration"},
 	},
-	{KindWitnessLoss, "the other witnesses keep their quorum while one witness is offline, no primary changes, " +
+	{KindWitnessLoss, "the other witnesses keep their quorum while one witness is offline, " +
+		"every cluster keeps its primary, " +
 		"and the witness rejoins automatically", 3 * time.Minute, true, []string{"witness", "duration"}},
 	{
 		KindRestore,
@@ -123,15 +124,15 @@ var Kinds = []Kind{
 	{KindAlert, "an operator acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
 	{
 		KindPartition,
-		"the partition is observed, each isolated primary is replaced within the RTO and RPO, " +
-			"no other primary changes, and the isolated members rejoin",
+		"the witnesses detect the partition, each isolated primary is replaced within the RTO and RPO, " +
+			"the other clusters keep their primaries, and the isolated members rejoin",
 		15 * time.Minute,
 		true,
 		[]string{"cluster", "site", "duration"},
 	},
 	{
 		KindDelay,
-		"the added latency is measured, no primary changes, " +
+		"the added latency is measured, every cluster keeps its primary, " +
 			"and all clusters can still survive a host failure afterwards",
 		15 * time.Minute,
 		true,

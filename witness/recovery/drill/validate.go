@@ -112,7 +112,7 @@ func (s *Spec) validateSettings(v *host.Validator, path string, drillKind Kind, 
 	}
 	for _, key := range textutil.SortedKeys(isSet) {
 		if isSet[key] && !slices.Contains(drillKind.allowedSettings, key) {
-			v.Add(path+"."+key, "%s cannot be used in a drill of kind %s", key, s.Kind)
+			v.Add(path+"."+key, "the setting `%s` cannot be used in a drill of kind %s", key, s.Kind)
 		}
 	}
 	addUndefined := func(kind, name string) {
@@ -156,7 +156,8 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		plan := cfg.RecoveryConfig().Plan(s.Plan)
 		if plan != nil && slices.ContainsFunc(plan.Steps, failsOverInDrill) {
 			s.addUnmetRequirement(v, path,
-				"a plan that does not power off a primary. Add `when: [failover]` to the plan's failover steps")
+				"a plan that does not power off a primary. "+
+					"Add `when: [failover]` to the plan's failover steps, so that drills skip them")
 		}
 	case KindFenceTest:
 		clusterSpec := cfg.Cluster(s.Cluster)
@@ -177,8 +178,8 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		}
 	case KindRestore:
 		if s.Host == "" {
-			s.addUnmetRequirement(v, path, "the setting `host`. "+
-				"The agent on that host restores the backup to its scratch directory")
+			s.addUnmetRequirement(v, path, "the setting `host`. Set it to the host whose agent should restore the "+
+				"backup into a scratch directory")
 		}
 	case KindPartition, KindDelay:
 		s.validateNetworkDrill(v, path, cfg)

@@ -45,7 +45,8 @@ func (a api) scanResponse(ctx context.Context, command string, limit int64, visi
 	conn, err := drain.Connect(ctx, a.dial, a.address)
 	if err != nil {
 		return fmt.Errorf("cannot connect to the runtime API. "+
-			"HAProxy needs `stats socket ipv4@%s level admin`, and the witnesses must reach that address. Cause: %w",
+			"HAProxy needs `stats socket ipv4@%s level admin`, "+
+			"and the witnesses must be able to reach that address. Cause: %w",
 			a.address, err)
 	}
 	defer conn.Close()

@@ -156,8 +156,9 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 }
 
 const oldSessionsWarning = "some clients could stay connected to the former primary. " +
-	"Through this stats socket, Quorate cannot close sessions that were opened before an HAProxy reload. " +
-	"The poolers behind HAProxy would keep those sessions open. " +
+	"This endpoint uses HAProxy's stats socket, " +
+	"which cannot close sessions that were opened before an HAProxy reload. " +
+	"The connection poolers behind HAProxy would not close those sessions either. " +
 	"Configure a pgbouncer endpoint for the poolers, or set this endpoint's `address` to HAProxy's master CLI. " +
 	"See docs/guides/connection-draining.md"
 
@@ -207,9 +208,9 @@ func (j *job) checkServer(s server) error {
 	switch {
 	case member == "" || s.hasAgentCheck || s.followsResolver:
 	case !s.hasHealthCheck && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
-		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s, "+
-			"because HAProxy resolves %s only at startup. "+
-			"Add `resolvers` to that server line in haproxy.cfg. See docs/guides/client-routing.md", s, member, s.fqdn))
+		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s after a change of primary, "+
+			"because HAProxy resolves %s only at startup. Add `resolvers` to that server line in haproxy.cfg. "+
+			"See docs/guides/client-routing.md", s, member, s.fqdn))
 	case !s.hasHealthCheck:
 		return drain.PermanentError(fmt.Sprintf("HAProxy cannot tell whether server %s is the primary. "+
 			"Add a health check that passes only on the primary. See docs/guides/client-routing.md", s))
@@ -238,7 +239,7 @@ func (j *job) checkBackend(backend string, servers []server) error {
 				"A drain requires one backend with a server for each member (see "+
 				"docs/guides/connection-draining.md). "+
 				"If HAProxy uses a different address for this member, "+
-				"add that address to host %s in the Quorate configuration",
+				"add that address to the definition of host %s in the Quorate configuration",
 				backend, m.Address, m.Member, m.Host))
 		}
 	}

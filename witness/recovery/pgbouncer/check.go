@@ -142,9 +142,10 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	if j.isBehindFloatingAddress(ctx, p, db) {
 		return drain.PermanentError(fmt.Sprintf(
 			"Quorate might pause one pooler, but then resume a different pooler. "+
-				"Database %s connects to PostgreSQL on the pooler's own host. "+
-				"Quorate reaches the pooler at %s, which is not the address of a member. "+
-				"That address may be a virtual IP that moves to another pooler during the switchover. "+
+				"Each pooler seems to serve one member, "+
+				"because database %s connects to PostgreSQL on the pooler's own host. "+
+				"However, Quorate reaches the pooler at %s, which is not the address of a member. "+
+				"If this is a virtual IP, it can move to another pooler during the switchover. "+
 				"Set the endpoint's `address` to the members' own addresses", name, p.remoteHost,
 		))
 	}
@@ -159,8 +160,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 				name, member))
 		case member != "" && !j.reload:
 			return drain.PermanentError(fmt.Sprintf("database %s connects directly to %s, "+
-				"and would not follow a switchover. In pgbouncer.ini, set its host to the primary's "+
-				"DNS name or to a load balancer. Alternatively, rewrite pgbouncer.ini in a hook step, "+
+				"and would not follow a switchover to another member. "+
+				"In pgbouncer.ini, set its host to the primary's DNS name or to a load balancer. "+
+				"Alternatively, rewrite pgbouncer.ini in a hook step, "+
 				"and enable the endpoint's `reload` setting", name, member))
 		}
 	}

@@ -188,5 +188,6 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 }
 
 const errUnlisted = drain.PermanentError("cannot tell the PgBouncer processes apart, so they cannot all be paused. " +
-	"To identify a process, Quorate looks for its own connection in SHOW CLIENTS, but the connection is not listed. " +
+	"Quorate identifies each process by finding Quorate's console connection in SHOW CLIENTS, " +
+	"but that connection is not listed. " +
 	"Upgrade to PgBouncer 1.18 or later, or remove the NAT between the witnesses and the pooler")

@@ -241,7 +241,7 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
 			text = fmt.Sprintf("has resumed its clients, and appears to send them to the primary %s. "+
-				"Verify this manually. Cause: %v",
+				"Verify the route manually. Cause: %v",
 				j.step.Primary.Member, err)
 			continue
 		}

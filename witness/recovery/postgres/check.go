@@ -93,7 +93,7 @@ func (j *job) runCheck(ctx context.Context) {
 	j.targetLag = &lag // Through this pointer, the outcome also gets the update below.
 	if lag.IneligibleReason != "" {
 		j.addSummaryFinding(ruleEligible, health.No,
-			"cannot promote %s, because %s. Fix this member, or choose another member",
+			"cannot promote %s, because %s. Fix this member, or choose another member to promote",
 			target.Member, lag.IneligibleReason)
 		return
 	}
@@ -129,7 +129,7 @@ func (j *job) checkStandbySettings(ctx context.Context, primary, standby *server
 		unreplayed := standby.Position - min(standby.Replayed, standby.Position)
 		j.addFinding(ruleDelayed, failVerdict,
 			"%s %s. A promotion would first replay the remaining %d bytes of WAL, including any unwanted changes. "+
-				"To stop at an earlier point, "+
+				"To stop the replay before such changes, "+
 				"start the replica with `recovery_target_time` and `recovery_target_action = promote`",
 			standby.Member, cause, unreplayed)
 	}
@@ -190,7 +190,7 @@ func (j *job) checkReceivingWAL(ctx context.Context, earlier *survey, standby *s
 	default:
 		position := formatLSN(standby.Position)
 		j.addFinding(ruleReceiving, failVerdict, "%s has been stuck at WAL position %s for %s. "+
-			"The replica may be frozen or disconnected, although the primary %s reports it as %s",
+			"The primary %s still reports the replica as %s, but the replica may be frozen or disconnected",
 			standby.Member, position, textutil.FormatAge(timeout), earlier.primary.Member, connection.State)
 	}
 	return later
@@ -264,8 +264,9 @@ func (j *job) checkArchiveDelay(ctx context.Context, member, failVerdict string)
 	}
 	j.addFinding(ruleArchive, failVerdict,
 		"the restore_command of %s takes %s%s per call. "+
-			"A promotion calls it about %d times, which would delay the promotion by about %s. "+
-			"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
+			"PostgreSQL runs this command about %d times during a promotion, "+
+			"which would delay the promotion by about %s. The WAL archive may be unreachable. "+
+			"Fix the archive, or remove restore_command",
 		member, qualifier, synthetic.FormatSeconds(took), archiveRequestsPerPromotion,
 		textutil.FormatAge(archiveRequestsPerPromotion*took))
 }

@@ -75,7 +75,7 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 		}
 	}
 	for _, name := range textutil.SortedKeys(pending) {
-		advice := "Check the member's Patroni log. Start the member only if it is stopped"
+		advice := "Check the member's Patroni log. If the member is stopped, start it"
 		if divergences[name] != nil {
 			advice = fmt.Sprintf("Save any data that exists only on this member, "+
 				"then run `patronictl -c /etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name)

@@ -102,7 +102,7 @@ func (j *job) verifyTables(ctx context.Context, v *survey, checksums bool) {
 			verified++
 		case i >= 0 && wasDrained:
 			j.addFinding(ruleTables, health.No, "table %s changed from %s to %s although clients were drained. "+
-				"Data was lost, or a client bypassed the drain",
+				"Either data was lost, or a client bypassed the drain and wrote to the table",
 				current.Name, formatTableStats(before[i]), formatTableStats(current))
 		default:
 			j.compareWithStandby(ctx, current, same)
@@ -139,10 +139,9 @@ func (j *job) compareWithStandby(
 	})
 	if standby == nil {
 		j.addFinding(ruleTables, health.Wait,
-			"table %s was not verified. It has %s. "+
-				"Quorate cannot compare the table with its earlier contents, because clients may have changed it. "+
-				"Quorate cannot compare it with a replica either, "+
-				"because no replica has caught up", first.Name, formatTableStats(
+			"table %s was not verified, because there is nothing to compare it with. "+
+				"Clients may have written to the table since the change of primary, and no replica has caught up. "+
+				"The table now has %s", first.Name, formatTableStats(
 				first,
 			))
 		return
@@ -150,7 +149,8 @@ func (j *job) compareWithStandby(
 	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
 	if err == nil && same(first, onStandby) {
 		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. "+
-			"The table was not compared with its earlier contents, because clients may have changed it",
+			"The table was not compared with its contents before the change of primary, "+
+			"because clients may have changed it since then",
 			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return
 	}
@@ -160,7 +160,8 @@ func (j *job) compareWithStandby(
 		if err != nil || rereadErr != nil {
 			cause = "a further read failed"
 		}
-		j.addFinding(ruleTables, health.Wait, "table %s was not verified. The first read found %s, but %s. "+
+		j.addFinding(ruleTables, health.Wait, "table %s was not verified. "+
+			"Quorate first read %s on the primary, but then %s. "+
 			"Run the verify step while clients are drained", first.Name, formatTableStats(first), cause)
 		return
 	}

@@ -119,7 +119,7 @@ func (r *Runner) endDrainIfUnwanted(ctx context.Context, input recovery.StepInpu
 	isWanted := isUpToDate && isDrainWanted(r.Node.State(), input.Step.Endpoint)
 	if !isWanted && ctx.Err() == nil {
 		r.endDrain(ctx, input, "ending a connection drain to unblock clients. "+
-			"This witness may have started the drain after the plan no longer needed it")
+			"This witness has just started the drain, but cannot confirm that the plan still needs it")
 	}
 }
 

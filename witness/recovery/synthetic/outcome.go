@@ -47,8 +47,8 @@ func (o *Outage) Describe() string {
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". When it committed %d of the lost transactions, the server warned that no replica had "+
-			"received them", o.LostUnreplicated)
+		text += fmt.Sprintf(". For %d of the lost transactions, "+
+			"the server warned at commit time that no replica had received them", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)",
@@ -117,7 +117,7 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
 		explanation = fmt.Sprintf("Of the lost transactions, %d had been acknowledged by a synchronous standby, "+
-			"so the wrong replica was promoted", o.LostSynchronous)
+			"but the new primary lacks them, so the wrong replica was promoted", o.LostSynchronous)
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
 		explanation = "A switchover must not lose data"

@@ -183,7 +183,7 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			outage.Witness = c.Node.Name()
 			outage.Method = fmt.Sprintf("A synthetic client on %s %s through %s every %s while the primary changes. "+
 				"The recovery time starts at the client's last successful attempt before the outage. "+
-				"It ends at the first of %d consecutive successful attempts",
+				"It ends when attempts succeed again, at the first of %d consecutive successful attempts",
 				outage.Witness, c.Description, c.DescribeTarget(), FastInterval, steadyWrites)
 			latest := LastPrimaryChange(c.Node.State(), recovery.StepInput{Execution: change.Execution.ID}, c.Cluster)
 			if latest.Transition != nil {

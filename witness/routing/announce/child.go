@@ -137,7 +137,7 @@ func (c *child) exchangeMessages(path string, input io.WriteCloser, output io.Re
 		if err := readMessage(reader, report); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil || c.openRequests.Add(-1) < 0 {
-			return newChildError("sent an invalid report and was killed. Report this as a bug")
+			return newChildError("sent an invalid status message and was killed. Report this as a bug")
 		}
 		c.report.Store(report)
 		signalOnce(c.wake)

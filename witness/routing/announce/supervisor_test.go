@@ -213,7 +213,7 @@ func TestFloodingChildIsKilled(t *testing.T) {
 			f.installProgram(t, fmt.Sprintf(`echo '{"protocol": %d}'; %s`, bgpproto.Version, command))
 			f.configureRouter(t, true)
 			memlog.Go(t, f.Run)
-			f.waitError(t, "sent an invalid report")
+			f.waitError(t, "sent an invalid status message")
 		})
 	}
 }

@@ -76,7 +76,8 @@ func (h *Host) syncAddresses(desired []netip.Addr) (problems []string) {
 			continue // The operator manages this address.
 		}
 		if err := netlink.AddrReplace(loopback, newLoopbackAddress(address)); err != nil {
-			problems = append(problems, fmt.Sprintf("This witness cannot add the anycast address %s to lo. "+
+			problems = append(problems, fmt.Sprintf("This witness cannot add the anycast address %s to the "+
+				"interface lo. "+
 				"Run `%s` at every boot, or give witnessd the capability CAP_NET_ADMIN. "+
 				"On an appliance, add the address to the setting `anycast`.\n%v",
 				address, formatAddCommand(address), err))

@@ -294,8 +294,8 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 		add("A router may lack an import policy that accepts %s. Add the address to its prefix list or filter.",
 			a.Address)
 		if failure != api.FailureNoResponse {
-			add("A router may prefer another route to %s. Remove any static route, and any policy that changes "+
-				"the MED.", a.Address)
+			add("A router may prefer another route to %s. On the routers, remove any static route to this address, "+
+				"and any policy that changes the MED of the witnesses' routes.", a.Address)
 		}
 	}
 	return steps

@@ -116,5 +116,6 @@ func explainNotification(isSent bool, code, subcode uint8) string {
 	case code == bgp.BGP_ERROR_FSM_ERROR:
 		return "The router rejected the session. " + checkNeighbor + "."
 	}
-	return "The witness rejected a BGP message from the router. Check the router's neighbor entry." + raw
+	return "The witness rejected a BGP message from the router. " +
+		"On the router, check the neighbor entry for this witness." + raw
 }

@@ -106,8 +106,8 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 		return membership.NodeKey{Node: k.node.Name(), PublicKey: k.keyPair.encodedPublicKey()}, nil
 	case published != k.keyPair.encodedPublicKey():
 		return nil, fmt.Errorf("witness %s cannot decrypt secrets. "+
-			"The file secret.key in its data directory does not match the key that it registered with the other "+
-			"witnesses. Restore the file. "+
+			"The file secret.key in its data directory does not match the key that this witness registered with the "+
+			"other witnesses. Restore the file. "+
 			"If you cannot, empty the data directory and add the witness again under a new name",
 			k.node.Name())
 	}

@@ -132,7 +132,7 @@ func openValue(dataKey *key, device, setting, text string) (string, error) {
 	// A secret without a device, such as the CA key, does not come from the configuration.
 	advice := ""
 	if device != "" {
-		advice = ". Apply the configuration with this secret again"
+		advice = ". To store the secret again, reapply the configuration that contains it"
 	}
 	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, entry.SealedPrefix), ":")
 	raw, err := base64.StdEncoding.DecodeString(encoded)

@@ -145,7 +145,7 @@ func (a *analyzer) assessDrift(c *usedCluster) {
 		}
 		f.text = "The members of {clusters} are configured differently, so a failover may break {services}."
 		f.detail = textutil.TruncateDetail("the members differ in " + joinNames(items))
-		f.remedy = "Give all members the same configuration, or declare the differences as expected."
+		f.remedy = "Give all members the same configuration. If the differences are intended, mark them as expected."
 		f.command = "witnessctl cluster drift " + c.Name
 		a.addRisk(f)
 	default:

@@ -166,7 +166,7 @@ func describeStop(c *usedCluster, f *failure) finding {
 		out.needsFullAccess = true
 		out.detail = f.Reason // Most clusters have the same reason.
 		effect = "breaks the witness quorum and stops {services}"
-		out.remedy = "Move a witness, so that a majority of the witnesses would survive the loss " +
+		out.remedy = "Relocate a witness so that a majority of the witnesses would survive the loss " +
 			"of " + f.lost.Describe() + "."
 		if f.lost.Kind() == service.KindWitness {
 			out.remedy = "Keep at least three healthy witnesses running, each at a different site."
@@ -177,7 +177,7 @@ func describeStop(c *usedCluster, f *failure) finding {
 		out.remedy = "Add a fence device that still works after this failure, " +
 			"or set up a watchdog or synchronous replication."
 		if f.lost.Kind() == service.KindHypervisor {
-			out.remedy = "Set up synchronous replication, or choose another option in docs/guides/virtual-machines.md."
+			out.remedy = "Set up synchronous replication. For alternatives, see docs/guides/virtual-machines.md."
 		}
 	case f.Cause == forecast.CauseNoStandby:
 		out.kind = KindNoStandby

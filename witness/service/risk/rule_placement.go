@@ -55,7 +55,7 @@ func (a *analyzer) assessSharedLocations(c *usedCluster, stops []failure) {
 		}
 		f.component = service.KindHypervisor.Named(shared.Hypervisor)
 		f.text = "Losing " + f.component.Describe() + " stops several VMs that protect {clusters}."
-		f.remedy = "Move one of the VMs to another hypervisor, and add an anti-affinity rule."
+		f.remedy = "Move one of the VMs to another hypervisor, and keep the VMs apart with an anti-affinity rule."
 		f.needsFullAccess = len(shared.Witnesses) > 0
 		f.isImplied = slices.ContainsFunc(stops, func(stop failure) bool {
 			return stop.lost == f.component && stop.Cause != forecast.CauseNoFencing
@@ -165,8 +165,7 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
 			f.text = fmt.Sprintf(
-				"Each commit on {clusters} waits %s for a round trip from %s to %s. "+
-					"This delay is too long for {services}.",
+				"Each commit on {clusters} waits %s for a round trip from %s to %s, too long for {services}.",
 				a.roundTrips[link].Round(time.Millisecond), link[0], link[1])
 			f.detail = fmt.Sprintf("%s: the synchronous standby is on %s, and `max_commit_delay` is %s",
 				c.Name, standby, limit)

@@ -91,7 +91,7 @@ func (a *analyzer) assessSiteRouting(c *usedCluster, routers []api.RouterStatus,
 		a.undecidedIDs[f.id()] = true
 		f.subject = "sessions-unknown"
 		f.text = "It is unknown whether the routes to {clusters} have redundant BGP sessions."
-		f.remedy = "Apply the configuration of the routers, and make sure that all witnesses are running."
+		f.remedy = "Apply the Quorate configuration that lists the routers, and check that all witnesses are running."
 		a.addUnknown(f)
 		return
 	}

@@ -88,7 +88,7 @@ func (a *analyzer) assessServiceRTO(name string, rto time.Duration) {
 		component: component,
 		text: fmt.Sprintf("Service %s may take %s to recover, which exceeds the RTO of {services}.",
 			name, formatObjective(rto)),
-		remedy:   "Make " + name + " recover faster and then lower its `rto`, or stop depending on that service.",
+		remedy:   "Speed up the recovery of " + name + " and lower its `rto`, or remove the dependency on it.",
 		command:  "witnessctl service show " + name,
 		services: a.servicesWithRTOBelow(stopped, rto),
 	})

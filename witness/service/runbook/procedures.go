@@ -72,14 +72,15 @@ func (b *builder) addDiagnosis() {
 		return
 	}
 	b.addStep("Check the witnesses. Without a quorum, no failover is possible and the procedures below fail. "+
-		"In that case, restore the witnesses first. Until then, do not restart Patroni or witness-agent. "+
+		"In that case, restore the witnesses first. "+
+		"Until the quorum is restored, do not restart Patroni or witness-agent. "+
 		"Do not promote a replica manually, because the old primary may still accept writes.",
 		Command{Line: witnessctl("status", nil)})
 	var commands []Command
 	for _, name := range b.clusters {
 		commands = append(commands, newCommand("cluster explain", name).onlyWhen("For cluster "+name))
 	}
-	b.addStep("Find out why a cluster is not failing over. If the failover is in progress, wait for it. "+
+	b.addStep("Find out why a cluster has not failed over. If a failover is in progress, wait for it to finish. "+
 		"Otherwise, go to the procedure below that matches the cluster and the reported cause.", commands...)
 	b.addStep("If every member of a cluster has lost its data, restore the database with your backup tool. " +
 		"Quorate has no command for that.")

@@ -62,8 +62,9 @@ func (p *clusterProcedures) addBlockedFailover() {
 	p.addSubsection("Cluster %s: the failover is blocked", p.spec.Name)
 	p.addText("Use this procedure if a host has failed, and the witnesses cannot confirm that the host is off.")
 	if tests := p.commandsForFenceDevices("fence test"); len(tests) > 0 {
-		p.addStep("Test the fence devices of the failed host. If you can repair a device quickly, "+
-			"the failover continues automatically, and you can skip to the last step.", tests...)
+		p.addStep("Test the fence devices of the failed host, and repair one if you can do so quickly. "+
+			"As soon as a device works, the failover continues automatically. "+
+			"In that case, skip to the last step.", tests...)
 	}
 	if p.spec.AcceptsEvidence(host.EvidenceOperator) {
 		p.addConfirmOffSteps()
@@ -118,9 +119,9 @@ func (p *clusterProcedures) addLossyPromotion() {
 	}
 	const precondition = "Continue only if you have verified that the host of the old primary is off " +
 		"and cannot start again. " +
-		"A host that does not respond may still accept writes, which causes split-brain. " +
-		"The owner of the service must have accepted the permanent loss of all writes that the replica has not " +
-		"received."
+		"A host that does not respond may still accept writes, so promoting a replica could cause split-brain. " +
+		"All writes that the replica has not received are lost permanently. " +
+		"Get the service owner's consent to this loss first."
 	p.addDangerousStep(text, precondition, commands...)
 	p.addVerification()
 }
@@ -189,7 +190,7 @@ func (p *clusterProcedures) addMaintenance() {
 	}
 	p.addSubsection("Cluster %s: start or end maintenance mode", p.spec.Name)
 	p.addText("Maintenance mode disables automatic failover. " +
-		"If maintenance mode is blocking a failover that you need, run only the last step.")
+		"If maintenance mode is already on and is blocking a failover that you need, skip to the last step to end it.")
 	p.addStep("Start maintenance mode before you stop or restart the database."+note, pause)
 	p.addDangerousStep("End maintenance mode.",
 		"Continue only if the maintenance is finished, and no replica was promoted manually. "+
@@ -203,9 +204,11 @@ func (p *clusterProcedures) addRollback() {
 	p.addSubsection("Cluster %s: return to the former primary", p.spec.Name)
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
-		p.addText("If the witnesses have fenced the host automatically, they may also power it on automatically. " +
+		p.addText("If the witnesses powered off the old primary's host automatically, " +
+			"they may also power it on again automatically. " +
 			"When the old primary rejoins, it can discard the writes that never reached the new primary. " +
-			"To keep the host off and preserve those writes, fence the host manually before you repair it. " +
+			"To preserve those writes, fence the host manually before you repair it. " +
+			"The witnesses do not automatically power on a host that was fenced manually. " +
 			"For the command, see the section \"fence off\" in docs/reference/cli.md.")
 	}
 	const precondition = "Continue only if the fault is repaired. " +
@@ -238,7 +241,7 @@ func (p *clusterProcedures) addRollback() {
 
 // patronictlNote continues the text of a step that uses patronictl.
 const patronictlNote = " Run the command on a running host of the cluster. " +
-	"Replace the path of Patroni's configuration file if yours differs."
+	"If your Patroni configuration file is in another location, change the path in the command."
 
 // approvalNote continues the text of a step whose request may need approval.
 func (p *clusterProcedures) approvalNote() string {
@@ -253,7 +256,7 @@ func (p *clusterProcedures) showCommand() Command { return newCommand("cluster s
 func (p *clusterProcedures) addVerification() {
 	text := "Repeat this command until another member is the primary."
 	if !p.traits.SinglePrimary {
-		text = "Repeat this command until the remaining nodes have the witnesses' quorum vote. " +
+		text = "Repeat this command until it shows that the witnesses give their quorum vote to the remaining nodes. " +
 			"Wait for Pacemaker to start the resources."
 	}
 	p.addStep(text+" Then check that the application works.", p.showCommand())

@@ -28,7 +28,7 @@ func (b *builder) addPlan(plan *recovery.PlanSpec) {
 	}
 	if len(plan.Steps) == 0 {
 		b.addText("The plan first checks all of its clusters, and then moves their primaries. " +
-			"If a cluster depends on another cluster, that other cluster is moved first.")
+			"If cluster A depends on cluster B, the primary of B is moved first.")
 	} else {
 		table := b.addTable("Plan step", "Action", "Modes")
 		for _, spec := range plan.Steps {
@@ -110,7 +110,7 @@ func (b *builder) cannotBeFenced(name string) bool {
 
 func (b *builder) addPlanRollback() {
 	b.addSubsection("Roll back a recovery plan")
-	b.addText("A failback moves the primaries back after the plan has ended. " +
+	b.addText("After a plan has ended, you can run a failback to return the primaries to their original members. " +
 		"If the plan required approvals, the failback requires the same approvals before it starts.")
 	b.addDangerousStep("Move the primaries back to where they were before the plan."+executionNote,
 		"Continue only if the former primaries are usable. "+

@@ -26,7 +26,7 @@ func (b *builder) addSummary() {
 	b.addText("During an outage, inform the contacts below, and then go to the \"Manual steps\" section.")
 	if !b.CanRead("", "") {
 		b.addText("This copy of the runbook is incomplete, because your role has limited access. " +
-			"It omits the witnesses, and may omit some recovery plans and drills.")
+			"It omits the list of witnesses, and may omit some recovery plans and drills.")
 	}
 }
 
@@ -174,7 +174,7 @@ func (b *builder) addLastDrills() {
 	interval := formatLimit(b.view.Drill.Interval)
 	switch b.view.Drill.Status {
 	case status.DrillOverdue:
-		b.addWarning("A drill is overdue. These clusters have not completed the required drill within %s: %s.",
+		b.addWarning("A drill is overdue. These clusters have not completed the required drill in the last %s: %s.",
 			interval, strings.Join(b.view.Drill.Overdue, ", "))
 	case status.DrillCurrent:
 		b.addText("The service's tier requires a drill every %s. The next drill is due by %s.",

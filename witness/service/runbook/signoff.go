@@ -175,7 +175,8 @@ func (b *builder) addSignOff() {
 	case OmittedRestricted:
 		b.addWarning("Some changes are not listed, because your role does not allow you to view them.")
 	case OmittedNotStored:
-		b.addWarning("The changes cannot be listed, because the signed content was too large to store. " +
+		b.addWarning("The changes cannot be listed, because the signed content was too large to store " +
+			"for comparison. " +
 			"Compare this document with your copy of the signed revision.")
 	}
 	b.addStep("Review this document. Then sign it off, which requires the approver or admin role.", Command{

@@ -41,7 +41,7 @@ func (s Status) Rank() int { return slices.Index(statusesBestFirst, s) }
 
 // Assessment is the worst status among a component and everything that the component needs now.
 type Assessment struct {
-	Status Status            `json:"status" enum:"up,protected,partial,unfenced,unknown,unprotected,switchover,suspect,failover,down" doc:"the current health status. A service has the worst status of any of its dependencies. A healthy cluster is 'protected'. An external provider is 'up' if its health check passes, and 'unknown' if it has no check result"`
+	Status Status            `json:"status" enum:"up,protected,partial,unfenced,unknown,unprotected,switchover,suspect,failover,down" doc:"the current health status. The status of a service is the worst status among its dependencies. A healthy cluster has the status 'protected'. A third party (external provider) is 'up' if its health check passes, and 'unknown' if it has no check result"`
 	Cause  service.Component `json:"cause" doc:"the cluster or third party that causes this status, as KIND:NAME"`
 	Reason string            `json:"reason" doc:"a short explanation of the status"`
 }
@@ -141,5 +141,5 @@ func (e *Evaluator) assessThirdParty(c service.Component) Assessment {
 	case "failing":
 		return assess(Status(health.Down), "the health check fails on most witnesses")
 	}
-	return assess(Unknown, "too few witnesses have a recent result for the health check")
+	return assess(Unknown, "the status is unknown, because too few witnesses have a recent result for the health check")
 }

@@ -59,7 +59,8 @@ func (s *Scenario) ClusterEffect(c *cluster.Cluster) forecast.Effect {
 		effect.Reason += ". The failover would rely on an untested fence device"
 	}
 	if effect.Assumption {
-		effect.Reason += ". The old primary would only be assumed to have stopped, which risks split-brain"
+		effect.Reason += ". The witnesses would assume, without confirmation, that the old primary has stopped, " +
+			"which risks split-brain"
 	}
 	return effect
 }

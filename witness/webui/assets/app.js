@@ -107,7 +107,7 @@ function ErrorBoundary({ children }) {
   return !error
     ? children
     : html`<${Title} text="This page cannot be displayed" />
-    <p role="alert">Reload the page, because the witness may have been upgraded. If that does not help, use <code>witnessctl</code> and report a Quorate bug with this error: ${String(error)}</p>`
+    <p role="alert">The witness may have been upgraded since you opened this page. Reload the page. If that does not help, use <code>witnessctl</code> instead of the web UI, and report a Quorate bug with this error: ${String(error)}</p>`
 }
 
 const focusHeading = () => document.querySelector('h1')?.focus()

@@ -68,7 +68,7 @@ function renderDifferences({ change, changes, summary }) {
   }
   const omitted = change.differences - summary.length
   return html`<pre>${summary.join('\n')}</pre>
-    ${omitted > 0 && html`<p>This list omits ${count(omitted, 'difference')}, because the change is too large to store.</p>`}`
+    ${omitted > 0 && html`<p>This list omits ${count(omitted, 'difference')}, because the full list was too large to store.</p>`}`
 }
 
 // renderDecisions returns the buttons for an open change. The author may only reject the change. The

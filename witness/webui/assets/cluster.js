@@ -206,7 +206,7 @@ export function Drawing({ params }) {
     }) =>
       html`<p class="phone"><small>Scroll right to see the whole diagram.</small></p><div class="drawing" tabindex="0" role="group" aria-label=${text}>${renderShape(drawing)}</div>`}<//>
     <${Section} title="Failure scenarios" of=${topology}>${({ forecasts }) => html`
-      <${Table} rows=${forecasts.flatMap(f => f.scenarios.map(s => ({ ...s, cluster: f.cluster })))} empty="There is no forecast, because no cluster shown here is running."
+      <${Table} rows=${forecasts.flatMap(f => f.scenarios.map(s => ({ ...s, cluster: f.cluster })))} empty="Failure scenarios cannot be predicted, because none of the clusters shown here is running."
         columns=${{ Cluster: s => clusterLink(s.cluster), ...scenarioColumns }} />`}<//>
     <${Section} title="Single points of failure" of=${topology}>${({
       single_points,

@@ -25,7 +25,7 @@ export function ClusterData({ name, kind }) {
 const unknownNote = text => html`<p>${mark('unknown')} ${text}</p>`
 
 function renderDrift({ status, sources, differences, expected, unknown }) {
-  if (status == 'disabled') return unknownNote('The members are not compared. To turn the comparison on, see docs/guides/drift.md.')
+  if (status == 'disabled') return unknownNote('The members are not checked for configuration drift. To turn the check on, see docs/guides/drift.md.')
   const summaries = {
     drifted: `The members have ${count(differences.length, 'unexpected difference')}.`,
     'in-sync': 'The members have no unexpected differences.',

@@ -157,7 +157,7 @@ export function Access() {
         html`<p>${mark('warning')} Access control is not enforced for the clients of ${a.unenforced_clusters.slice(0, 20).join(', ')}${
           a.unenforced_clusters.length > 20 && ' and others'
         }.
-        Any client that can reach a witness can act as a member of these clusters and power their hosts off. Give their clients tokens, and then run:</p><code class="command">${shell(
+        Any client that can reach a witness can act as a member of these clusters and power their hosts off. Give a token to each client of these clusters, and then run:</p><code class="command">${shell(
           'access',
           'enforce',
           a.unenforced_clusters[0],

@@ -116,7 +116,7 @@ export function WhatIf({ params }) {
   return html`
     <${Title} text="What-if analysis" />
     <${Section} title="Lost components" of=${components}>${() => html`
-      <p>Add each component that should fail. The witness only simulates the failure, and changes nothing.</p>
+      <p>Add each component whose failure you want to simulate. The simulation changes nothing.</p>
       <form class="row" onSubmit=${add}>
         <label>Component<select name="component" required><option value="">Select a component</option>${options}</select></label>
         <button>Add</button>

@@ -129,7 +129,7 @@ const signOffTexts = {
 }
 const omittedChangesTexts = {
   restricted: 'Some changes are not listed, because your role does not allow you to view them.',
-  'not-stored': 'The changes cannot be listed, because the signed content was too large to store.',
+  'not-stored': 'The changes cannot be listed, because the signed content was too large to store for comparison.',
 }
 
 // Runbook offers the runbook of a service, and shows its changes since the last sign-off. The witness

@@ -9,7 +9,7 @@ const describeSignInFailure = rule =>
   rule == 'access.provider-down'
     ? 'This witness cannot reach the identity provider. Try another witness or another sign-in method.'
     : rule == 'access.provider-state'
-      ? 'The sign-in timed out or was started in another browser or on another witness. Try again.'
+      ? 'The sign-in timed out, or you started it in another browser or on another witness. Sign in again from this page.'
       : 'Sign-in failed. The identity provider did not authenticate you, or you have no role in Quorate. An admin can find the reason in the audit log.'
 
 export function SignIn({ params }) {

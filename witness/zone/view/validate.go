@@ -104,7 +104,8 @@ func findClusterConflicts(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfa
 				out = append(out, fmt.Sprintf("%s: all DNS names under %s are reserved for cluster %s. "+
 					"Use a different name for the record", rs.Name, origin, c.Name))
 			case rs.Delegates(origin):
-				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would hide the DNS names of cluster %s. "+
+				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would redirect queries "+
+					"for the DNS names of cluster %s, so the witnesses would no longer answer them. "+
 					"Use a different name for the record", rs.Name, c.Name))
 			}
 		}

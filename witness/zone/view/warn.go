@@ -28,7 +28,8 @@ func Warnings(cfg *witness.Config) []host.ValidationError {
 				out = append(out, host.ValidationError{
 					Path: fmt.Sprintf("zones[%d].records", i), Line: ref.Line,
 					Msg: fmt.Sprintf("%s %s points to %s, which does not exist. Check the spelling. "+
-						"If the name belongs to a cluster or a pool, check that it is configured",
+						"If the target is the DNS name of a cluster or pool, "+
+						"check that this cluster or pool is configured",
 						ref.Name, ref.Type, ref.Target),
 				})
 			}

@@ -141,8 +141,8 @@ func (s *server) startUnlessDiverged(
 	// both agree on whether tables existed before the first GTID.
 	sameOrigin := formatLastGTIDs(holder.Base) == "" && holder.Base[unloggedHistory] == saved.Inherited[unloggedHistory]
 	if formatLastGTIDs(localPosition) == "" && !sameOrigin {
-		return "", s.recordFollowError("This member has no GTID position, and may be missing data. " +
-			"Replication cannot copy the older data that " + holder.Member + " stored before it began to record GTIDs" +
+		return "", s.recordFollowError("This member has no GTID position, and may be missing data. Replication " +
+			"cannot copy the data that the primary " + holder.Member + " stored before it began to record GTIDs" +
 			rebuildAdvice)
 	}
 	mine, theirs := mergePositions(localPosition, saved.Inherited), mergePositions(primary.appliedPosition(),
@@ -277,7 +277,7 @@ func (s *server) recordDivergence(
 		readCommand += "--start-position=" + from + " "
 	}
 	readCommand += st.vars["log_bin_basename"] + ".*[0-9]"
-	problem := fmt.Sprintf("This member has %s that %s lacks. Save those transactions with `%s`%s",
+	problem := fmt.Sprintf("This member has %s that the primary %s lacks. Save those transactions with `%s`%s",
 		lost, holder.Member, readCommand, rebuildAdvice)
 	return truncateForReport(fmt.Sprintf("%s (`%s`)", lost, readCommand)), s.recordFollowError(problem)
 }

@@ -174,8 +174,8 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 		reason = saved.BinlogGapReason
 	}
 	if reason == "" && err != nil {
-		return statusError("The replicas may lack writes, so failover is blocked. " +
-			"The agent cannot check whether the primary's binary log was reset. Cause: " + err.Error())
+		return statusError("The replicas may lack writes, so failover is blocked. A reset of the primary's binary " +
+			"log can keep writes from the replicas, and the agent's check for a reset failed: " + err.Error())
 	}
 	if reason == "" {
 		return nil
@@ -353,9 +353,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. The primary's binary log "+
-				"has a gap, so every replica must be rebuilt from a new backup. Querying the replica failed: "+
-				"%w", peer.Member, err)
+			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. Every replica must be "+
+				"rebuilt from a new backup, because some writes are missing from the primary's binary log. Querying "+
+				"the replica failed: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

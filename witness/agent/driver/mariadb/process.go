@@ -120,10 +120,10 @@ func (s *server) checkSocketUnused(ctx context.Context) error {
 		return checkSupported(row{"version": version})
 	}
 	if listens {
-		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. "+
-			"The data directory %s is probably wrong, because no process has locked aria_log_control there. "+
-			"Set `datadir` in agent.yaml to the server's data directory. "+
-			"In MariaDB's own configuration, leave `aria_log_dir_path` at its default",
+		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. MariaDB normally locks the "+
+			"file aria_log_control in its data directory, but no process has locked that file in %s. Check that "+
+			"`datadir` in agent.yaml is the server's data directory. In MariaDB's own configuration, leave "+
+			"`aria_log_dir_path` at its default",
 			s.Socket, s.DataDir)
 	}
 	return nil

@@ -78,9 +78,8 @@ func (s *server) readSavedState() (saved savedState, err error) {
 		err = json.Unmarshal(raw, &saved)
 	}
 	if err != nil {
-		return saved, fmt.Errorf("cannot read the agent's state file %s. "+
-			"You can remove the file. The agent then checks again whether this member can safely replicate from "+
-			"the primary. Cause: %w", path, err)
+		return saved, fmt.Errorf("cannot read the agent's state file %s. To recover, remove the file. The agent then "+
+			"checks again whether this member can safely replicate from the primary. Cause: %w", path, err)
 	}
 	return saved, nil
 }

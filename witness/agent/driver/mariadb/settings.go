@@ -103,8 +103,9 @@ func unsafeStartOptions(file row) (problems []string) {
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
 		problems = append(problems,
-			"Scheduled events would run on a replica. Remove event_scheduler from the option file, and set "+
-				"`event_scheduler: true` in agent.yaml. The agent then runs the events only on the primary")
+			"Scheduled events would run even while this server is a replica. Remove event_scheduler from the option "+
+				"file, and set `event_scheduler: true` in agent.yaml. The agent then runs the events only on the "+
+				"primary")
 	}
 	return problems
 }
@@ -159,8 +160,8 @@ func (c Config) settingWarnings(st serverState, file row) (warnings []string) {
 			"Set innodb_flush_log_at_trx_commit=3")
 	}
 	if st.vars["event_scheduler"] == "ON" && !c.EventScheduler {
-		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. "+
-			"Set `event_scheduler: true` in agent.yaml")
+		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. Set "+
+			"`event_scheduler: true` in agent.yaml, so that the agent turns the scheduler on for each new primary")
 	}
 	if st.vars["event_scheduler"] == "DISABLED" && c.EventScheduler {
 		warnings = append(warnings,

@@ -139,8 +139,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 		out.Unreachable = s.reachability.Unreachable()
 		out.WritesBlocked = errorText(s.checkGlobalLock(st))
 		if filter := st.replicationFilter(); filter != "" {
-			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. "+
-				"It is configured to filter or skip replicated changes. Remove the setting "+filter)
+			out.Warnings = append(out.Warnings, "If this server becomes a replica, it will not apply all changes "+
+				"from the primary. To prevent this, remove the setting "+filter)
 		}
 	} else {
 		describeReplication(st, saved, &out)
@@ -171,8 +171,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 // Several messages end with one of these pieces of advice.
 const (
 	rebuildAdvice = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
-	catchUpAdvice = ". Wait until the replica has caught up with the primary, " +
-		"or accept the data loss by running STOP SLAVE; RESET SLAVE ALL"
+	catchUpAdvice = ". Wait until the replica has caught up with the primary. If you can accept losing those " +
+		"changes, you can instead run STOP SLAVE; RESET SLAVE ALL"
 )
 
 // statusError is a problem that a check has found. Its text consists of full sentences, and is
@@ -228,8 +228,8 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 		return nil
 	}
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		return statusError("As the primary, this server would not replicate all writes. " +
-			"It filters its binary log. Remove " + filter + " and restart the server")
+		return statusError("This server cannot be the primary, because it filters its binary log, so replicas would " +
+			"miss writes. Remove " + filter + " and restart the server")
 	}
 	if st.slaveStatus == nil {
 		return nil

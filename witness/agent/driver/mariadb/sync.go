@@ -169,7 +169,8 @@ func (f replicaSurvey) buildWarnings(clients int) []string {
 		return f.unknown
 	}
 	return append(f.unknown, "Replication is not synchronous because a replica outside the cluster acknowledges "+
-		"commits. Set rpl_semi_sync_slave_enabled=OFF and restart replication on "+strings.Join(f.nonMembers, ", "))
+		"commits. As a result, the primary may not wait for a cluster member. Set rpl_semi_sync_slave_enabled=OFF "+
+		"and restart replication on "+strings.Join(f.nonMembers, ", "))
 }
 
 // surveyReplicas finds out which connected replicas are members, acknowledge commits and have
@@ -208,7 +209,7 @@ func (s *server) surveyReplicas(
 		case member >= 0: // This member replicates asynchronously, so it does not count.
 		case host >= 0 && errs[host] != nil:
 			survey.unknown = append(survey.unknown, fmt.Sprintf("Synchronous replication cannot be verified because "+
-				"%s cannot be queried as the user %s: %s",
+				"the agent cannot query the member %s with the account %s: %s",
 				peers[host].Member, s.Replication.User, stableErrorText(errs[host])))
 		default:
 			survey.nonMembers = append(survey.nonMembers,

@@ -158,17 +158,18 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
 			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. This node needs the "+
-				"lease before it can fence a failed node with %s. However, Pacemaker waits for that fencing before "+
-				"it starts the resource that acquires the lease. Set `pacemaker.ticket` in agent.yaml on every "+
-				"node, so that the agent acquires the lease without waiting for Pacemaker",
+				"lease before it can fence a failed node with the STONITH resource %s. However, Pacemaker waits for "+
+				"that fencing before it starts the resource that acquires the lease. Set `pacemaker.ticket` in "+
+				"agent.yaml on every node, so that the agent acquires the lease without waiting for Pacemaker",
 				resource.ID)
 		}
 	}
 	for _, constraint := range c.Constraints {
 		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
 		if constraint.Ticket == ticket && !isOnLeaseResource {
-			return fmt.Errorf("a resource could keep running after the lease expires. The cause is Pacemaker's "+
-				"rsc_ticket constraint %s. Replace that constraint with order and colocation constraints on %s",
+			return fmt.Errorf("a resource could keep running after the lease expires. Pacemaker's rsc_ticket "+
+				"constraint %s ties that resource to the ticket instead of the lease resource. Replace that "+
+				"constraint with order and colocation constraints on %s",
 				constraint.ID, leaseGroup.ID)
 		}
 	}

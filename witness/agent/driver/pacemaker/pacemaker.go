@@ -136,9 +136,9 @@ func (p *pacemaker) Promote(ctx context.Context, _ driver.Holder) error {
 	}
 	if !pollUntil(ctx, func() bool { return p.hasMarker(markerActive) }) {
 		//nolint:staticcheck // The message starts with a proper name.
-		return fmt.Errorf("Pacemaker did not start the ocf:quorate:lease resource on this node. "+
-			"The agent has already granted the Pacemaker ticket %s, which allows the resource to start. "+
-			"To find the cause, run `crm_mon -1 --include=all`", p.Ticket)
+		return fmt.Errorf("Pacemaker did not start the ocf:quorate:lease resource on this node. The resource should "+
+			"have started when the agent granted the Pacemaker ticket %s. To find the cause, run `crm_mon -1 "+
+			"--include=all`", p.Ticket)
 	}
 	return nil
 }

@@ -88,8 +88,8 @@ func (r Resource) checkMayRun(markers markerFiles) error {
 	}
 	if !markers.hasMarker(markerHeld) {
 		return errors.New("the lease resource is not allowed to run on this node, because witness-agent has not " +
-			"enabled it. This is normal while the node is stepping down. If the node is not stepping down, check " +
-			"that the lease " + r.Lease + " uses the pacemaker driver in agent.yaml")
+			"enabled it. This is normal while the node is giving up the lease. Otherwise, check that the " +
+			"lease " + r.Lease + " uses the pacemaker driver in agent.yaml")
 	}
 	return nil
 }

@@ -146,8 +146,8 @@ func (st serverState) cannotAppend() bool {
 func (s *server) checkSettings(st serverState, findings *report) {
 	if st.settings["replica-read-only"] == "no" {
 		findings.addWarning("replica-read-only is set to `no`, so the server can accept writes while it is a " +
-			"replica. Set replica-read-only yes, both at run time and in the configuration file. The agent turns the " +
-			"setting on while the server is a replica, but does not change the file")
+			"replica. Set replica-read-only yes, both at run time and in the configuration file. The agent corrects " +
+			"only the run-time value, and only while the server is a replica")
 	}
 	if st.settings["requirepass"] != "" && st.settings["masterauth"] == "" {
 		findings.addWarning("requirepass is set but masterauth is not, so the server probably cannot replicate. " +
@@ -159,9 +159,9 @@ func (s *server) checkSettings(st serverState, findings *report) {
 			"setting")
 	}
 	if s.Synchronous && st.settings.number("min-replicas-max-lag") > maxReplicaSilence {
-		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. "+
-			"The primary keeps accepting writes for too long after its replica becomes unreachable. "+
-			"Set min-replicas-max-lag to %d", maxReplicaSilence, defaultMaxLag)
+		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. With such a high "+
+			"value, the primary keeps accepting writes for too long after its replica becomes unreachable. Set "+
+			"min-replicas-max-lag to %d", maxReplicaSilence, defaultMaxLag)
 	}
 	if st.isAtMaxClients() {
 		findings.addWarning("the server rejects new connections, because it has reached maxclients (%d). "+
@@ -176,8 +176,8 @@ func (s *server) checkSettings(st serverState, findings *report) {
 			"keeps. Set it to `yes`")
 	}
 	if st.info["maxmemory_policy"] == "noeviction" && st.info.number("used_memory") > limit {
-		findings.addWarning("the replica uses more memory than maxmemory, and would reject writes as the primary. " +
-			"Raise maxmemory")
+		findings.addWarning("the replica uses more memory than maxmemory, so it would reject writes if it were " +
+			"promoted. Raise maxmemory")
 	}
 }
 

@@ -29,8 +29,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 			return "", err
 		}
 		return "", errors.New(
-			"replication has not started yet, because the server had to be demoted first. " +
-				"No action is needed. The agent will retry",
+			"replication has not started yet, because the agent first had to demote this server. No action is " +
+				"needed. The agent will retry",
 		)
 	}
 	endpoint := s.endpointOf(holder)
@@ -112,11 +112,10 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. "+
-				"This server may have writes that the primary %s does not have. "+
-				"Replication would erase them, so the agent must save a snapshot first. "+
-				"Fix the snapshot error. To discard those writes instead, set `discard_diverged_data: true` in "+
-				"agent.yaml",
+			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. This server "+
+				"may have writes that the primary %s does not have. Replication would erase them, so the agent must "+
+				"save a snapshot first. Either fix the snapshot error, or allow the agent to discard those writes by "+
+				"setting `discard_diverged_data: true` in agent.yaml",
 				err, holder.Member)
 		}
 		lost += ". The member's previous data is saved in " + file

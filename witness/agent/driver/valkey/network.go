@@ -204,15 +204,15 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 		case timedOut && check.timeouts < maxAddressTimeouts:
 		case hasCode(err, "DENIED"):
 			closed = append(closed,
-				fmt.Sprintf("clients cannot use the server at %s, because it is in protected mode. "+
-					"Set a password, or set protected-mode no. The server replied with DENIED", to))
+				fmt.Sprintf("clients cannot use the server at %s, because it is in protected mode and replies with "+
+					"DENIED. Set a password (requirepass), or set protected-mode no", to))
 		case errors.Is(err, driver.ErrRefused), errors.Is(err, errTLS):
 			check.warnings = append(check.warnings,
 				fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
 		case timedOut && !isLocal(host): // Many NAT gateways do not forward connections from the inside.
-			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients reach %s. "+
-				"A connection from this host timed out. That can be normal if the address is behind NAT. "+
-				"Test the address from a client", to))
+			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients can reach the "+
+				"server at %s. A connection from this host timed out. That can be normal if the address is behind "+
+				"NAT. Test the address from a client", to))
 		default:
 			if timedOut {
 				err = errors.New("the connection timed out")

@@ -118,8 +118,8 @@ func (s *server) waitForRepeatedLoad(ctx context.Context, st serverState) error 
 	if failure == "" {
 		return nil
 	}
-	return fmt.Errorf("the server cannot load its data. Repair the data file, or remove it if another member is "+
-		"the primary. The server logged: %s", failure)
+	return fmt.Errorf("the server cannot load its data. Repair the data file. If another member is the primary, you "+
+		"can instead remove the file, so that this server resyncs from that member. The server logged: %s", failure)
 }
 
 // waitForStart returns the first state of a started server, or the reason why it rejects the agent.

@@ -40,7 +40,8 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st serverState, findi
 	}
 	if err != nil {
 		findings.addWarning("the server may fail to restart, because a full disk may have corrupted its append-only "+
-			"file. Run BGREWRITEAOF to repair the file. The agent tried to repair it, but failed: %v", err)
+			"file. The agent could not repair the file, so run BGREWRITEAOF yourself. The agent's attempt failed "+
+			"with: %v", err)
 		return
 	}
 	s.mu.Lock()

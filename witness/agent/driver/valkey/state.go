@@ -159,8 +159,8 @@ func (s *server) queryLocal(ctx context.Context, commands ...command) ([]any, er
 	defer timer.Stop()
 	replies, err := s.control.query(ctx, anyRunID, commands...)
 	if errors.Is(err, context.DeadlineExceeded) && s.control.sampleActivity().progressedSince(before.Load()) {
-		return nil, fmt.Errorf("%w. Its process is running but does not respond, "+
-			"which happens during a slow command or CLIENT PAUSE. Check SLOWLOG GET afterward", driver.ErrBusy)
+		return nil, fmt.Errorf("%w. Its process is running but does not respond, which happens during a slow command "+
+			"or CLIENT PAUSE. When the server responds again, run SLOWLOG GET to find slow commands", driver.ErrBusy)
 	}
 	return replies, err
 }
@@ -307,8 +307,8 @@ func checkSupported(info fields) error {
 	case strings.Contains(filepath.Base(info["executable"]), "keydb"):
 		return errors.New("this server is KeyDB, which is not supported. " + supported)
 	case mode == "sentinel":
-		return errors.New("the socket belongs to a Sentinel. " +
-			"Set `socket` in agent.yaml to the `unixsocket` path of the Redis or Valkey server that stores the data")
+		return errors.New("the configured socket belongs to a Sentinel, not to a data server. Set `socket` in " +
+			"agent.yaml to the `unixsocket` path of the Redis or Valkey server that stores the data")
 	case mode == "cluster":
 		return errors.New("cluster mode (cluster-enabled yes) is not supported, because it has its own failover")
 	case r.major < 7:

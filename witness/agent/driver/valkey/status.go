@@ -145,8 +145,8 @@ func (s *server) checkPrimary(ctx context.Context, st *serverState, r *report) e
 func (s *server) checkReplica(ctx context.Context, st serverState, r *report) error {
 	if st.isWritable() { // Safety requires this repair, so it is also made in maintenance mode.
 		if err := s.control.execAll(ctx, anyRunID, setReadOnly); err != nil {
-			r.markIneligible("the replica accepts writes. Set replica-read-only yes. "+
-				"The agent tried to set it, but failed: %v", err)
+			r.markIneligible("the replica accepts writes, and the agent could not make it read-only. Set "+
+				"replica-read-only yes yourself. The agent's attempt failed with: %v", err)
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {

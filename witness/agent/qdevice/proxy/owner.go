@@ -76,7 +76,7 @@ func findSocketOwner(table io.Reader, local, remote netip.AddrPort) (int, error)
 	if err := lines.Err(); err != nil {
 		return 0, err
 	}
-	return 0, fmt.Errorf("the kernel does not list the connection from %v to %v. It may already be closed",
+	return 0, fmt.Errorf("the kernel does not list the connection from %v to %v. The connection may already be closed",
 		local, remote)
 }
 

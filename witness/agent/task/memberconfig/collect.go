@@ -114,9 +114,9 @@ func readKey(path string) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("cannot read the key file: %w", err)
 	case info.Mode().Perm()&0o077 != 0:
-		return nil, fmt.Errorf("other users have access to the key file. Run `chmod 600 %s`", path)
+		return nil, fmt.Errorf("other users have access to the key file for drift detection. Run `chmod 600 %s`", path)
 	case len(key) < minKeyBytes:
-		return nil, fmt.Errorf("the key in %s is too short. Create one with `openssl rand -hex 32`", path)
+		return nil, fmt.Errorf("the key in %s is too short. Generate a longer key with `openssl rand -hex 32`", path)
 	}
 	return key, nil
 }

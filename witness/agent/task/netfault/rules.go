@@ -162,11 +162,12 @@ func sendToQueue() []expr.Any {
 func checkRulesPresent() error {
 	tables, err := new(nftables.Conn).ListTablesOfFamily(nftables.TableFamilyINet)
 	if err != nil {
-		return fmt.Errorf("cannot confirm that the fault lasted for the whole drill. Cause: %w", err)
+		return fmt.Errorf("cannot confirm that the simulated network fault lasted for the whole drill. The agent "+
+			"could not list the nftables tables to check that the rules were still in place. Cause: %w", err)
 	}
 	if !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == tableName }) {
-		return errors.New("the fault may have ended early, because another program deleted its nftables table. " +
-			"Do not reload the firewall during a drill")
+		return errors.New("the simulated fault may have ended early, because another program deleted the drill's " +
+			"nftables table. Do not reload the firewall during a drill")
 	}
 	return nil
 }

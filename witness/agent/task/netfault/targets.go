@@ -43,7 +43,8 @@ func resolveTargets(ctx context.Context, witnesses []string, peers []api.TaskPee
 	add := func(name, host string, port uint16) error {
 		addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		if err != nil {
-			return fmt.Errorf("the fault was not applied, because the address of %s is unknown. Cause: %w", name, err)
+			return fmt.Errorf("the network fault was not applied, because the host name of %s cannot be resolved. "+
+				"Cause: %w", name, err)
 		}
 		for _, address := range addresses {
 			targets = append(targets, target{name, netip.AddrPortFrom(address.Unmap(), port)})
@@ -75,7 +76,8 @@ func resolveTargets(ctx context.Context, witnesses []string, peers []api.TaskPee
 func checkAllRemote(targets []target) error {
 	local, err := net.InterfaceAddrs()
 	if err != nil {
-		return fmt.Errorf("the fault was not applied, because the addresses of this host are unknown. Cause: %w", err)
+		return fmt.Errorf("the network fault was not applied, because the agent cannot list this host's IP "+
+			"addresses. Cause: %w", err)
 	}
 	for _, t := range targets {
 		isTarget := func(a net.Addr) bool {
@@ -83,8 +85,8 @@ func checkAllRemote(targets []target) error {
 			return ok && network.IP.Equal(t.address.Addr().AsSlice())
 		}
 		if t.address.Addr().IsLoopback() || slices.ContainsFunc(local, isTarget) {
-			return fmt.Errorf("the fault was not applied, because %s runs on this host. For a network drill, this "+
-				"host must not also run a witness or another member", t)
+			return fmt.Errorf("the network fault was not applied, because %s runs on this host. A network drill can "+
+				"target only a host that runs no witness and no second member of the cluster", t)
 		}
 	}
 	return nil

@@ -140,8 +140,8 @@ func (c *Config) ClearConstraints(ctx context.Context) error {
 	}
 	// Exit code 105 (CRM_EX_NOSUCH) means that no such constraint exists.
 	if err != nil && hook.ExitCode(err) != 105 {
-		return fmt.Errorf("cannot remove the temporary Pacemaker constraints %s*. "+
-			"They expire automatically when the timeout of the recovery plan step has passed. Cause: %w",
+		return fmt.Errorf("cannot remove the temporary Pacemaker constraints whose IDs start with %s. They expire "+
+			"automatically when the timeout of the recovery plan step has passed. Cause: %w",
 			constraintIDPrefix, err)
 	}
 	return nil

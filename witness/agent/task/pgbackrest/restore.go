@@ -101,7 +101,7 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	if fresh := slices.DeleteFunc(after.histories, existedBefore); len(fresh) > 0 {
 		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. "+
 			"Production standbys could switch to that timeline. If production failed over or switched over during "+
-			"the test, keep the file. Otherwise, remove the file from %s before a standby "+
+			"the test, the file is expected, so keep it. Otherwise, remove the file from %s before a standby "+
 			"restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{
 			Rule:    "restore.archive",
@@ -296,7 +296,7 @@ func (c *Config) startCopy(ctx context.Context, b *backup) error {
 			err = errors.New(textutil.TruncateDetail(line))
 		}
 	}
-	return fmt.Errorf("the restored copy of %s failed to start: %w", b.Label, err)
+	return fmt.Errorf("the restored copy of backup %s failed to start: %w", b.Label, err)
 }
 
 // verifyCopy reads every table of the restored copy, which verifies the checksum of each page. It

@@ -80,9 +80,8 @@ func (c *Config) checkAllWALReplayed(ctx context.Context, b *backup, lastSegment
 	// segment that it replayed.
 	end := b.lastParentSegment(history)
 	if end[:8] < lastSegment[:8] || end[8:] < lastSegment[8:] {
-		return fmt.Errorf("the recovery of %s stopped early. "+
-			"It ended in WAL segment %s, but the archive continues to %s. "+
-			"Run `pgbackrest verify`, and take a new full backup", b.Label, end, lastSegment)
+		return fmt.Errorf("WAL replay for the restored backup %s stopped early. It ended in WAL segment %s, but the "+
+			"archive continues to %s. Run `pgbackrest verify`, and take a new full backup", b.Label, end, lastSegment)
 	}
 	return nil
 }

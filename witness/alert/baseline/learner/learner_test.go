@@ -55,7 +55,8 @@ func TestAnomalyOfAnotherWitnessSurvivesRestart(t *testing.T) {
 		trip.Store(int64(40 * time.Millisecond))
 		time.Sleep(18 * time.Minute)
 		must.Contain(t, fmt.Sprint(leader.Conditions(log.View())), "baseline-anomaly/round-trip/w3",
-			"the round-trip time to witness w3 is 41 ms, measured from w2. The usual value at this hour is 7.9 ms")
+			"the round-trip time to witness w3 is 41 ms, as measured by witness w2. "+
+				"The usual value at this hour is 7.9 ms")
 		stop()
 		startLearner(t, log.Witness("w2"), dir, &trip)
 		time.Sleep(time.Second)

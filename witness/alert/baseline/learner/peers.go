@@ -66,7 +66,7 @@ func (l *Learner) findAnomalies(now time.Time) (out []anomaly) {
 		summary := l.series[f.Metric][f.Name].Summarize(m, now)
 		latest := baseline.FormatValue(m.Unit, summary.Latest)
 		usual := baseline.FormatValue(m.Unit, summary.Median)
-		out[i].Text = fmt.Sprintf("%s %s is %s, measured from %s. The usual value at this hour is %s",
+		out[i].Text = fmt.Sprintf("%s %s is %s, as measured by witness %s. The usual value at this hour is %s",
 			m.Description, f.Name, latest, l.Node.Name(), usual)
 	}
 	return out

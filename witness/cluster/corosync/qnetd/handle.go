@@ -53,7 +53,8 @@ func (c *session) handleFrame(frame wire.Frame) *connEnd {
 	}
 	// The queue to the Raft log is shared, so one client must not be able to fill it.
 	if c.pendingOps.Load() > maxPendingOps {
-		return droppedEnd("the client sends messages too fast, and more than %d are waiting for a reply", maxPendingOps)
+		return droppedEnd("the client sends messages too fast. More than %d messages are waiting for a reply",
+			maxPendingOps)
 	}
 	// An echo request needs no log entry, and delaying it could cost the client its vote.
 	if frame.Type != wire.TypeEchoRequest {

@@ -151,7 +151,7 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 		bestWasSelected := slices.Contains(b.Selected, b.Clients[best].ID)
 		if wasSelected != bestWasSelected {
 			return wasSelected, "vote.keep-active", fmt.Sprintf(
-				"%s is tied with the other half, so the vote stays with nodes %s",
+				"%s is tied with the other half of the cluster, so the vote stays with nodes %s",
 				part, formatNodeIDs(b.Selected),
 			)
 		}
@@ -160,7 +160,8 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	// connected nodes.
 	preferred := b.TieBreaker.preferredNode(client.ConfigNodes)
 	ok := slices.Contains(client.Members, preferred)
-	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half, and the tie breaker is node %d",
+	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half of the cluster, "+
+		"so the half that contains the tie breaker node %d wins",
 		part, preferred)
 }
 

@@ -218,7 +218,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 		}
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
 			return fmt.Errorf("it has less WAL than %s, so Patroni would not promote it. "+
-				"Although %[1]s has diverged, Patroni still includes that member in its comparison of WAL positions",
+				"Patroni prefers the member with the most WAL, even though %[1]s has diverged from the primary",
 				other.Name)
 		}
 	}

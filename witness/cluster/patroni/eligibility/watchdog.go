@@ -37,7 +37,7 @@ func (t Tags) WatchdogMargin() (int64, error) {
 	longEnough := margin == -1 || margin >= minSafetyMargin
 	if !ok || !longEnough || margin > 3600 {
 		return 0, fmt.Errorf("its safety margin in patroni.yml is too small or invalid. "+
-			"watchdog.safety_margin must be -1, or between %d and 3600", minSafetyMargin)
+			"`watchdog.safety_margin` must be between %d and 3600 seconds, or -1 for half of the TTL", minSafetyMargin)
 	}
 	return margin, nil
 }
