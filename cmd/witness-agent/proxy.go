@@ -36,19 +36,19 @@ func proxyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "qdevice-proxy", Short: "Keep corosync-qdevice connected when a witness fails or restarts",
 		Long: `Runs as a proxy between corosync-qdevice on this node and the witnesses. If a witness fails, the proxy
-connects to another witness and keeps the connection of corosync-qdevice open for up to --grace-period. A node that
-depends on the vote of the quorum device therefore keeps its quorum.
+switches to another witness. During the switch, it keeps corosync-qdevice connected for up to --grace-period. A
+node that depends on the vote of the quorum device therefore keeps its quorum.
 
 In corosync.conf, point the quorum device at the proxy and turn TLS off. The proxy uses TLS to the witnesses:
 
   quorum { device { net { host: 127.0.0.1  tls: off } } }
 
 The proxy forwards the votes of the witnesses and never decides on a vote itself. If the proxy cannot reconnect
-to a witness within --grace-period, it closes the connection of corosync-qdevice. It refuses connections from
-users other than root.
+to a witness within --grace-period, it closes the connection of corosync-qdevice. The proxy accepts connections
+only from processes that run as root.
 
 The common name of the certificate (--cert) must match cluster_name in corosync.conf. Export the certificate
-from the NSS database of corosync-qdevice. The proxy reads the file again for every connection.
+from the NSS database of corosync-qdevice. The proxy reads the certificate file again for every connection.
 
 ` + exitHelp,
 		Example: "  witness-agent qdevice-proxy --witness 10.0.1.11:5403,10.0.2.11:5403,10.0.3.11:5403 --ca ca.crt " +

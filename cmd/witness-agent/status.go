@@ -34,7 +34,7 @@ func statusCommand() *cobra.Command {
 track_script, a systemd ExecStartPre= line, or a cron job that must run only on the lease holder.
 
 The output also shows whether this host has each virtual IP, and any problem that the agent has reported for it.
-Virtual IPs affect the exit code only if the agent has no leases.
+Virtual IPs affect the exit code only if no leases are configured for the agent.
 
 Exit codes:
   0  this host holds the lease. Without --lease, all of the agent's leases are checked.

@@ -12,6 +12,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
+	"sync"
 	"syscall"
 )
 
@@ -77,10 +79,19 @@ func reservePort(port int) (io.Closer, error) {
 	return reservation, nil
 }
 
+// probeProcessSupport makes the os package run its one-time check for pidfd support. That check
+// creates a child process without taking the fork lock, so it must not overlap with tryBind.
+var probeProcessSupport = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release()
+	}
+})
+
 // tryBind binds a socket of the given type to the port, and closes it again. It prevents forks
 // meanwhile, because a child process would inherit the socket and keep the port bound until it
 // calls exec.
 func tryBind(kind, port int) error {
+	probeProcessSupport()
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	fd, err := syscall.Socket(syscall.AF_INET, kind, 0)

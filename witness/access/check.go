@@ -160,7 +160,10 @@ func (tx Tx) setBreakGlassCodes(c SetBreakGlassCodes) *entry.Error {
 		}
 		seen[g.ID] = true
 	}
-	if len(c.Codes) > maxBreakGlassCodes || len(c.By) > maxTextBytes {
+	if len(c.By) > maxTextBytes {
+		return entry.Errorf(entry.CodeInvalid, "the user name must be at most %d bytes long", maxTextBytes)
+	}
+	if len(c.Codes) > maxBreakGlassCodes {
 		return entry.Errorf(entry.CodeInvalid, "at most %d break-glass codes are allowed", maxBreakGlassCodes)
 	}
 	if !tx.State.HasPrincipals() {

@@ -8,11 +8,11 @@ document:
     description: |
       The HTTP API of Quorate, a quorum witness and fencing service. Use it to read the status of clusters, to request switchovers and fencing, and to manage the configuration. Every witness serves this API.
 
-      - Every response, including an error, has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id. It also has Traceparent if the request had that header.
+      - Every response, including an error, has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id. A response also has the header Traceparent if the request had one.
         An operation that accepts If-None-Match returns an ETag. Errors use the format of RFC 9457.
       - Under /v1, a request with an unknown or duplicate query parameter or body field is refused.
       - From release 1.0 on, the values of an `enum` do not change within /v1. An `x-extensible-enum` lists the current values, and later releases may add more. Responses may gain new fields.
-      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. The configuration also uses whole days, such as 90d. For a numeric duration, `x-unit` gives the unit.
+      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. In the configuration, a duration can also be a whole number of days, such as 90d. If a duration is a plain number, `x-unit` gives its unit.
       - `x-permission` is the permission that an operation requires, and `x-roles` lists the roles that have it. A role can be limited to a cluster, a site or a tier. The admin role has all permissions.
       - This document is at /openapi.json and /openapi.yaml, and as OpenAPI 3.0 at /openapi-3.0.json and /openapi-3.0.yaml.
     license: {name: Apache-2.0, url: "https://www.apache.org/licenses/LICENSE-2.0"}
@@ -103,7 +103,7 @@ document:
       Traceparent: {schema: *string, description: "The trace context from the request, if it was valid."}
       ETag: {schema: *string, description: "The version of the response. Send it in If-None-Match, or in If-Match where an update accepts that header."}
       Location: {schema: *string, description: The URL at which to read the status of the request.}
-      Idempotent-Replayed: {schema: {type: boolean}, description: "The idempotency key was used before. The response shows the current status of the original request, and no new request was created."}
+      Idempotent-Replayed: {schema: {type: boolean}, description: "True if an earlier request had the same idempotency key. In that case, the response shows the current status of the original request, and no new request was created."}
       Retry-After: {schema: {type: integer, x-unit: seconds}, description: Seconds to wait before retrying.}
       WWW-Authenticate: {schema: *string, description: "Bearer"}
     schemas:
@@ -119,10 +119,10 @@ document:
           kind: {description: "a stable identifier for the type of event; later releases may add more"}
       Health:
         properties:
-          cause: {description: "a stable ID for the cause of the health status. To look it up, run `witnessctl explain ID`. In a load balancer health check, this field is empty unless the caller has read permission for the cluster"}
+          cause: {description: "a stable ID for the cause of the health status. To look it up, run `witnessctl explain ID`. In the response to a load balancer's health check, this field is empty unless the caller has read permission for the cluster"}
       Request:
         properties:
-          status: {description: "`approval` means that the request is waiting for a second user's approval. `done`, `refused` and `failed` are final"}
+          status: {description: "the status of the request. The value `approval` means that the request is waiting for a second user's approval. The values `done`, `refused` and `failed` are final"}
           rule: {description: the ID of the rule that refused the request}
           "off": {description: "for a reboot: the ID of the action that powered the host off"}
           action: {description: the ID of the action that carries out the request; several requests can share an action}
@@ -138,7 +138,7 @@ errors:
   "413": {name: TooLarge, description: "The request body is too large."}
   "415": {name: WrongType, description: "The content type of the request body is not supported."}
   "422": {name: Refused, description: "A safety rule refused the request. The `rule` field has the ID of the rule.", headers: *ended}
-  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. Look the request up by its idempotency key.", headers: *ended}
+  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. To find out whether it was, query GET /v1/requests?key=KEY, where KEY is the `key` field of this response.", headers: *ended}
   "429": {name: Exhausted, description: "A rate limit or quota was reached.", headers: [Retry-After]}
   "500": {name: Internal, description: "The witness had an internal error. Its log has the details."}
   "503": {name: NoQuorum, description: "The witness cannot reach a quorum.", headers: [Retry-After]}
@@ -152,7 +152,7 @@ operations:
         description: The request has completed, or it was a dry run.
         content: &request {application/json: {schema: {$ref: "#/components/schemas/RequestStatusBody"}}}
         headers: &taken {Location: {$ref: "#/components/headers/Location"}, Idempotent-Replayed: {$ref: "#/components/headers/Idempotent-Replayed"}}
-      "202": {description: "The request is in progress or is waiting for approval. This is not an error. The `effect` field shows what may still happen.", content: *request, headers: *taken}
+      "202": {description: "The request is in progress or is waiting for approval. This is not an error. The `effect` field shows whether the request has started or can still be canceled.", content: *request, headers: *taken}
       "424": {$ref: "#/components/responses/NotKnown"}
   switchover: *order
   confirm-off: *order
@@ -168,14 +168,14 @@ operations:
     description: Requires the same permissions as starting the recovery plan.
   abort-execution:
     responses:
-      "202": {description: "There is no Raft leader. This witness will apply the abort after a leader is elected.", content: *execution}
+      "202": {description: "The abort is queued, because the witnesses have no Raft leader. This witness will abort the execution after a leader is elected.", content: *execution}
   cancel:
-    description: Requires the same permission as the original request. A service account can cancel only its own requests.
+    description: Requires the same permission as the request that you want to cancel. A service account can cancel only its own requests.
     x-permission: null
     x-roles: [admin, fencer, operator]
   cluster-role: &role
     responses:
-      "200": {description: "The role check passed."}
+      "200": {description: "The member has the requested role. If the request names no member, at least one member has the role."}
       "503":
         $ref: null
         description: "The role check failed, and the `text` field gives the reason. If this witness cannot determine the role, the body is an error object (Problem) instead."
@@ -224,7 +224,7 @@ operations:
         content: {application/json: null, text/html: {schema: {type: string}}, text/markdown: {schema: {type: string}}}
         headers: {Content-Type: null}
   sign-off-runbook:
-    description: Requires the approve permission for all clusters of the service. It also requires the read permission for every cluster that the runbook's recovery plans include. The request fails with the code `conflict` unless it names the current revision of the runbook.
+    description: Requires the approve permission for all clusters of the service. It also requires the read permission for every cluster that the runbook's recovery plans include. The request must name the current revision of the runbook, or it fails with the code `conflict`.
   get-report: &report
     responses:
       "200":
@@ -232,13 +232,13 @@ operations:
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}}
   get-year-report: *report
   get-service-report:
-    description: The report covers all services, so it requires a role that is not limited to a cluster, site or tier. The report of the current month is marked as partial.
+    description: The report covers all services, so the caller needs a role that is not limited to a cluster, site or tier. The report of the current month is marked as partial.
     responses:
       "200":
         description: The signed report. Store it unmodified, or its signatures cannot be verified. The JSON report contains the hashes of the HTML and CSV files.
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}, text/csv: {schema: {type: string}}, application/zip: {schema: {type: string}}}
   run-drill:
-    description: Requires the switchover permission. A `witness-loss` drill requires the `witnesses` permission instead. A `fence-test`, `partition` or `delay` drill can lead to a power-off, so it also requires the fence permission.
+    description: Requires the `switchover` permission, except for a `witness-loss` drill, which requires the `witnesses` permission. A `fence-test`, `partition` or `delay` drill can cause a host to be powered off, so these drills require both the `switchover` and the `fence` permission.
     responses:
       "424": {$ref: "#/components/responses/NotKnown"}
   add-note:
@@ -256,7 +256,7 @@ operations:
       "200": {description: "One JSON object per line, or one CEF record per line with format=cef.", content: {application/jsonl: *bytes, <<: *text}}
   put-config: &config
     requestBody:
-      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. To keep the stored secrets of a fence device, leave them masked. This works only if you change none of that device's settings."
+      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. The API masks secrets when it returns the configuration. To keep the stored secrets of a fence device, send the masked values back unchanged. If you change any setting of that device, you must send its real secrets."
       content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
   patch-config: *config
   validate-config: *config
@@ -335,10 +335,11 @@ descriptions:
     the replication mode that the most recent primary reported (only for lease clusters). Absent if replication is
     asynchronous
   adminapi.ClusterView.PreparedChange: >-
-    the announced switchover. Present only while the TTL of the cluster's DNS names is lowered in preparation for it
+    details of an upcoming switchover that an operator or a recovery plan has announced. Present only while the TTL of
+    the cluster's DNS names is lowered to prepare for that switchover
   adminapi.ConfigCheckResponse.Warnings: >-
-    warnings about a valid configuration. They cover single points of failure for fencing, and DNS records whose target
-    does not exist
+    problems that do not make the configuration invalid: single points of failure for fencing, and DNS records whose
+    target does not exist
   adminapi.HostView.Evidence: >-
     the evidence that the host is off, which allows Pacemaker to treat the host as fenced. Absent if the host is not
     known to be off, or if it may have rejoined its cluster
@@ -346,8 +347,8 @@ descriptions:
     true if a fence device or an operator has confirmed that the host is off, and the host has not been seen running
     since then
   adminapi.HostView.Trust: >-
-    whether each fence device has reported the host's power state correctly. A device is listed only after the
-    witnesses have compared its report with the host's real state
+    for each fence device, whether the power state that it reported matched the host's real state. A device is listed
+    only after the witnesses have made this comparison
   adminapi.HostView.Warnings: >-
     single points of failure for fencing this host, and warnings from this witness's latest device check
   adminapi.Overview.RoundTrips: >-
@@ -359,26 +360,26 @@ descriptions:
     the most recent drill. If that drill passed without measuring anything, an earlier drill with measurements is shown
     instead
   adminapi.SessionBody.CSRF: >-
-    the value of the Quorate-CSRF header, which a browser must send with every method except GET
+    the CSRF token. A browser must send it in the Quorate-CSRF header of every request whose method is not GET
   adminapi.SessionBody.Permissions: >-
     for each permission that the user has, the clusters to which it applies, or * for all
   adminapi.StatusBody.Conditions: >-
     the current problems, as in GET /v1/conditions. The list has at most 100 problems about clusters, hosts and DNS
     names, and at most 100 other problems
   adminapi.StatusBody.Forecasts: >-
-    the predicted results of three failures: the primary's host, that host together with its BMC, and the host's site.
-    Of the running clusters, only the ten with the weakest protection are included. For all clusters, use
-    GET /v1/clusters
+    for each cluster, the predicted results of three scenarios: the primary's host fails, that host and its BMC fail
+    together, or the host's whole site fails. The list includes only the ten running clusters with the weakest
+    protection. For all clusters, use GET /v1/clusters
   adminapi.WitnessesBody.PendingWitnesses: >-
     witnesses that are allowed to join but have not joined yet; requires unrestricted read permission
   api.AbortRequest.Rollback: >-
-    also move the primaries back, and power on the hosts that the plan powered off. Requires the same permissions as
-    starting the plan
+    if true, the abort also moves the primaries back to where they were, and powers on the hosts that the plan powered
+    off. This rollback requires the same permissions as starting the plan
   api.AccessBody.AccessControlDisabled: >-
     true if no user or service account exists. Any client on an unencrypted port then has all permissions
   api.AccessBody.UnenforcedClusters: >-
-    clusters whose clients need no credentials on unencrypted ports, because they were running before access control was
-    enabled
+    the clusters that were already running when access control was enabled and are still exempt from it. Their clients
+    need no credentials on unencrypted ports
   api.Alert.Notification: >-
     the sequence number of the alert's latest notification; it increases whenever receivers are notified of a change
   api.Alert.NotificationType: >-
@@ -387,7 +388,8 @@ descriptions:
     the user who approves or denies the request. This user must not be the author of the request. If the caller is
     authenticated, the caller's own name is recorded instead of this value
   api.CertRequest.Kind: >-
-    set this field to `qdevice` to issue a certificate for the nodes of a corosync cluster instead of an account
+    the kind of certificate to issue. The default, `principal`, is for a user or service account. The value `qdevice` is
+    for the nodes of a corosync cluster
   api.CertRequest.TTL: >-
     seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster
   api.CheckStatus.Verdict: >-
@@ -397,8 +399,9 @@ descriptions:
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    other problems that could have caused this problem, with the most direct cause last. If any of them is active, this
-    problem gets no alert of its own. It is included in the alert for the first active cause in the list
+    other problems that could have caused this problem, with the most direct cause last. If any of these causes is
+    active, this problem gets no alert of its own, and is instead reported in the alert for the first active cause in
+    the list
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
@@ -409,8 +412,8 @@ descriptions:
     for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent
     waiting for operators
   api.ExecutionBody.Queued: >-
-    true if the abort is waiting for a Raft leader to be elected. Only the abort waits: this witness already resumes
-    any client traffic that the plan has paused
+    true if the abort is queued until the witnesses have elected a Raft leader. If the plan has paused client traffic,
+    this witness resumes that traffic without waiting for the election
   api.FailsafeReport.Active: >-
     true if the primary's lease renewal is overdue, but the primary keeps running because the standbys have promised not
     to take over. Only the primary sends this field
@@ -418,33 +421,34 @@ descriptions:
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
     the seconds until the primary is certain to have stopped. In failsafe mode, the primary runs only while its standbys
-    promise not to take over. The value is the time left on this standby's last promise, plus the time that the primary
-    needs to stop. A standby sends this field after it has stopped making promises
+    keep renewing a time-limited promise not to take over. A standby sends this field after it has stopped renewing its
+    promise. The value is the time until that promise expires, plus the time that the primary needs to stop
   api.FailsafeReport.Stopped: >-
-    the `generation` of the response that told this standby to stop renewing its failsafe promise (the promise not to
-    take over from the primary). By sending this value, the standby confirms that it has stopped
+    a standby's confirmation that it has stopped renewing its failsafe promise (the promise not to take over from the
+    primary). Set this field to the `generation` value from the response that told the standby to stop
   api.FailsafeResponse.Key: >-
-    the secret with which a standby authenticates the primary's failsafe requests. If this field is absent, the standby
-    must not grant these requests, which ask it to promise not to take over
+    the secret that a standby uses to verify failsafe requests from the primary. In these requests, the primary asks the
+    standby to promise not to take over. If this field is absent, the standby must not make that promise
   api.FailsafeResponse.Peers: >-
     the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
     while all of these standbys promise not to take over. Only the primary receives this field
   api.FailsafeResponse.Stop: >-
-    true if the primary's lease has expired. The standby that receives this field must stop renewing its failsafe
-    promise (the promise not to take over). The standby must then confirm this in the field `stopped` of its report
+    true if the primary's lease has expired. A standby that receives the value true must stop renewing its failsafe
+    promise (the promise not to take over from the primary). The standby must then confirm that it has stopped, by
+    setting the field `stopped` in its report
   api.FencePathView.Status: >-
-    the status of the host's fence device. The value `passive` means a manual procedure or a watchdog, which the
-    witnesses cannot operate. The value `wrong` means that the device reported the host as off while the host was
-    running. The value `none` means that the host has no fence device
+    the status of the host's fence device. The value `passive` means that the device is a manual procedure or a
+    watchdog, so the witnesses cannot operate it. The value `wrong` means that the device reported the host as off while
+    the host was running. The value `none` means that the host has no fence device
   api.FenceRequest.By: >-
-    the author of the request. An authenticated caller is recorded under its own name. A service account can name the
-    user for whom it acts
+    the name of the person who makes the request. If the caller is authenticated, the caller's own name is recorded. A
+    service account can use this field to name the user on whose behalf it acts
   api.FenceRequest.Failover: >-
-    for a power-off that should trigger a failover: the primary to replace. The request is refused if the host does not
-    run this primary, if the host also runs another primary, or if no replica can be promoted
+    the primary to replace. Set this field if the power-off is meant to trigger a failover. The request is then refused
+    if the host does not run this primary, if the host also runs another primary, or if no replica can be promoted
   api.FenceRequest.IdempotencyKey: >-
-    an idempotency key. Unlike keys in the Idempotency-Key header, keys in this field are shared by all clients of the
-    cluster, and are stored only for the latest 500 requests
+    an idempotency key, which makes the request safe to retry. Unlike with the Idempotency-Key header, the key must be
+    unique among all clients of the cluster, and only the keys of the latest 500 requests are stored
   api.FenceRequest.Requester: >-
     the cluster node on whose behalf a service account sends the request, given as a host name, an address or a member
     name. The request is refused if that node is on the losing side of a network partition
@@ -454,8 +458,8 @@ descriptions:
     the result of the drill. The value `passed` means that the RTO and RPO were measured, and that they met the
     objectives in effect at the time of the drill
   api.LeaseRequest.BootID: >-
-    identifies the current boot of the caller's machine. After a reboot, the caller cannot continue its earlier session.
-    The caller must wait until that session has expired, and can then only release it
+    identifies the current boot of the caller's machine. After a reboot, the caller cannot continue the session that it
+    started before the reboot. The caller can only release that session, and only after the session has expired
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
@@ -469,38 +473,37 @@ descriptions:
     then release the lease. If it is `follow`, replicate from the lease holder. If it is `acquire`, try to acquire the
     lease, which is free. If it is `wait`, change nothing
   api.LeaseResponse.Base: >-
-    the replication position at which the current primary was promoted. A former primary's writes beyond this position
-    are lost
+    the replication position at which the current primary was promoted. Any writes that a former primary made after this
+    position are lost
   api.LeaseResponse.NextCallIn: >-
     how many seconds the client should wait before its next call, counted from when it sent this call. The interval is
     at most a third of `ttl`. It is shorter if the caller is a standby or if the primary may be about to change
   api.MemberReport.ApplyLag: >-
-    how long received changes have been waiting to be applied on this member, in seconds. Any value in this field
-    prevents a switchover to this member, so omit the field for short delays. Round longer delays down, for example to a
-    power of two
+    how long the changes that this member has received have been waiting to be applied, in seconds. Omit this field if
+    the delay is short, because any reported delay prevents a switchover to this member. Round a longer delay down, for
+    example to a power of two
   api.MemberReport.CurrentHistory: >-
-    the key in the field `position` that identifies the current replication history, such as the newest Redis
-    replication ID. This history must continue the histories of all other keys. Omit this field if the histories are
-    independent of each other, as GTID domains are
+    which key of the field `position` is the current one, such as the newest Redis replication ID. Set this field only
+    if the replication history with that key is a continuation of the histories with all other keys. Omit this field if
+    the histories are independent of each other, as GTID domains are
   api.MemberReport.Failure: >-
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
     release was planned
   api.MemberReport.HasAllWrites: >-
-    true if this member is a restarted primary that still has every write that it sent to its replicas. Its reported
-    position may understate the data that it has. The member can be promoted again if no replica is ahead of that
-    position
+    true if this member is a restarted primary that still has every write that it sent to its replicas. After a restart,
+    the member may have more data than its field `position` shows. The member can be promoted again if no replica is
+    ahead of the reported position
   api.MemberReport.LostWrites: >-
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member does not hold the lease, but its service might be accepting writes. If the cluster has not had a
-    lease holder yet, no other member can acquire the lease while this field is true
+    true if the member does not hold the lease, but its service might be accepting writes. In a cluster that has never
+    had a lease holder, the value true prevents all other members from acquiring the lease
   api.MemberReport.Mode: >-
     the primary's replication mode. Omit this field if replication is asynchronous. The value `sync` means that every
     acknowledged write is also on another member. The value `alone` means that the primary commits without waiting for
-    replicas, so the witnesses must not promote a replica. To switch to that mode, the primary must first report
-    `alone`, and keep replicating synchronously until the witnesses confirm the switch by returning `alone` in the field
-    `mode`
+    replicas, so the witnesses must not promote a replica. Before the primary stops waiting for replicas, it must report
+    the value `alone` and receive a response whose field `mode` also has that value
   api.MemberReport.Position: >-
     the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
     that the member has received but not yet applied. Omit this field for a service without data
@@ -518,8 +521,8 @@ descriptions:
   api.MemberReport.Unchecked: >-
     the reason why the health of the running primary cannot be checked. Setting this field never causes a failover
   api.MemberReport.Unreachable: >-
-    the members whose service the primary cannot connect to. A switchover to one of these members is refused, but a
-    failover to it is allowed
+    the members whose service (such as the database) is unreachable from the primary. A switchover to one of these
+    members is refused, but a failover to one of them is allowed
   api.MemberReport.Unreplicated: >-
     the reason why the primary may have writes that its replicas lack, even if the replicas appear up to date. While
     this field is set, no replica is promoted
@@ -542,53 +545,54 @@ descriptions:
   api.RequestOutcome.Effect: >-
     what the request has changed so far. The value `none` means that nothing was changed and nothing will be changed.
     The value `pending` means that no command has been sent to a device yet, so the request can still be canceled. The
-    value `started` means that the result is not known yet. The value `done` means that the request succeeded. The value
-    `unknown` means that something may have changed, or may still change until the deadline. The field is absent if the
-    request was not evaluated
+    value `started` means that the request has started and its result is not known yet. The value `done` means that the
+    request succeeded. The value `unknown` means that the request may have changed something, or may still start before
+    the time in the field `deadline`. The field `effect` is absent if the request was not evaluated
   api.RequestView.Effect: >-
     what the request has changed so far. For the values, see the field `effect` in the response to POST /v1/fences
   api.RoundTrip.RTT: >-
     the shortest round-trip time, in seconds, that either of the two witnesses measured in the last 30 seconds. The
-    value is rounded to two significant digits, with a resolution of at best 0.1 ms
+    value is rounded to two significant digits, but is never more precise than 0.1 ms
   api.SBDStatus.WatchdogTimeout: >-
     the timeout that the kernel reports for the watchdog device that sbd uses
   api.SettingsRequest.ConfirmTimeout: >-
-    seconds within which the change must be confirmed; the default is 180
+    seconds within which you must confirm the new settings, or they are reverted. The default is 180
   api.SettingsRequest.Settings: >-
     the settings to change; omitted settings keep their values, and an empty string restores the default
   api.StartExecutionRequest.Hash: >-
-    the hash that a dry run returned. The execution is refused if the plan, the primaries or the targets have changed
-    since that dry run
+    the hash that a dry run returned. If you send it, the execution is refused if the plan, the current primaries or the
+    targets have changed since that dry run
   api.StartExecutionRequest.Mode: >-
     how the plan moves the primaries. If the value is `failover`, the plan powers off each primary that is not already
-    at the plan's target (the field `to`). Writes that have not reached a replica are then lost
+    at the target (the site or member in the field `to`). Writes that have not reached a replica are then lost
   api.StepApprovalRequest.By: >-
     the user who approves or denies the step. This user must not be the one who started the plan. If the caller is
     authenticated, the caller's own name is recorded instead of this value
   api.SwitchoverRequest.IdempotencyKey: >-
-    an idempotency key, which makes the request safe to retry. This field differs from the Idempotency-Key header in two
-    ways. All clients of the cluster share one namespace for its keys, and only the keys of the latest 500 requests are
-    stored
+    an idempotency key, which makes the request safe to retry. Unlike with the Idempotency-Key header, the key must be
+    unique among all clients of the cluster, and only the keys of the latest 500 requests are stored
   api.SwitchoverRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.ZoneKey.Signs: >-
     what the key signs. The value `keys` means that it is a key signing key (KSK). The value `records` means a zone
     signing key (ZSK), and `everything` means a combined signing key
   api.ZoneKey.Stage: >-
-    the stage of the key in its life cycle. The value `ending` means that DNSSEC will be disabled when the parent zone
-    deletes the DS record. The value `idle` means that the zone is no longer configured
+    the stage of the key in its life cycle. The value `ending` means that DNSSEC is being disabled for the zone, and
+    that the parent zone must still delete its DS record. The value `idle` means that the key belongs to a zone that is
+    no longer configured
   api.ZoneKeyRequest.DSPublished: >-
-    confirms that the parent zone has the DS record of the newest key. If the request sets neither `ds_published` nor
-    `disable`, the witnesses generate a new key
+    set this field to true to confirm that the parent zone has published the DS record of the newest key. A request that
+    sets neither `ds_published` nor `disable` generates a new key
   api.ZoneKeyRequest.Disable: >-
-    controls the removal of DNSSEC from the zone. The value `start` starts the removal. The value `ds-withdrawn`
-    confirms that the parent zone has no DS record. The value `cancel` cancels the removal and keeps the zone signed
+    the step to take in disabling DNSSEC for the zone. The value `start` begins the procedure. The value `ds-withdrawn`
+    confirms that the parent zone no longer has a DS record for the zone. The value `cancel` cancels the procedure and
+    keeps the zone signed
   baseline.Report.UnreachableWitnesses: >-
-    the witnesses that did not respond. Each witness records lease renewal delays while it is the Raft leader, so the
-    TTL analysis lacks the delays that these witnesses recorded
+    the witnesses that did not respond. The TTL analysis may be incomplete without them, because each witness stores the
+    lease renewal delays that it measured while it was the Raft leader
   forecast.Forecast.FailedMember: >-
-    the member whose failure the forecast assumes. For a corosync cluster, this is the node whose failure has the
-    greatest impact
+    the member that is assumed to fail in this forecast. For a corosync cluster, this is the node whose failure would
+    have the greatest impact
   forecast.Forecast.MeasuredFailovers: >-
     the number of past failovers on which the estimate is based. Absent if the estimate is calculated from the settings
     instead
@@ -620,12 +624,12 @@ descriptions:
     the events of the cluster and its hosts during the failover or switchover, oldest first. To find the phase that an
     event belongs to, compare the event's `index` field with the `index` fields of the phases
   timeline.TransitionDetail.Rules: >-
-    the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last
-    10 failovers and switchovers of a cluster
+    the rules that the witnesses evaluated for their last decision in this failover or switchover. Empty if the
+    witnesses made no decision. The rules are kept only for the last 10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
     up to 20 clusters that are affected if this component fails. If the field `stops` has the value `service`, the list
-    includes dependent clusters. If `stops` has the value `decisions` (the witnesses lose quorum), all clusters are
-    affected and the list is empty
+    also includes the clusters that depend on a stopped cluster. If `stops` has the value `decisions` (the witnesses
+    lose quorum), the list is empty, because all clusters are affected
   topology.SinglePoint.Stops: >-
     the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
     means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

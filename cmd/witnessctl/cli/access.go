@@ -46,9 +46,9 @@ as Patroni. Give each node its own account, and pass the node's name with --memb
 example, an account with --member pg1 can connect to the witnesses as pg1, but not as pg2.
 A compromised node then cannot impersonate the other nodes.
 
-If you omit --member and the account has the same name as a node, the account can connect
-only as that node, unless you pass --shared. If you omit --member and the account has any
-other name, it can connect as any node of the cluster.
+Without --member, the account's name decides. An account that has the same name as a node
+can connect only as that node. An account with any other name can connect as any node of
+the cluster. To let all nodes use an account that is named after one node, pass --shared.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -99,10 +99,10 @@ access control and prints the admin's token. From then on, requests must be auth
 activity, rounded down to the hour. The review points out unused accounts, unused tokens,
 tokens that expire soon or never expire, and unrestricted admin roles.
 
-If you give no NAME, the review also lists the other credentials that grant access: witness
-invitations, break-glass codes, backup keys, and certificates that belong to no account.
-It also lists the clusters that accept unauthenticated clients. Finally, it lists the DNS
-keys, networks and SSO groups that are allowed in each witness's witnessd.yaml.
+If you give no NAME, the review also lists the other credentials that grant access:
+witness invitations, break-glass codes, backup keys, and certificates that belong to no
+account. It also lists the clusters that accept unauthenticated clients. Finally, it lists
+the DNS keys, networks and SSO groups to which each witness's witnessd.yaml grants access.
 
 With --certify, the audit log records that you have reviewed and approved the access
 of the listed users and service accounts.`,
@@ -118,7 +118,7 @@ of the listed users and service accounts.`,
 				long: `If a cluster existed before access control was enabled, its clients (such as Patroni and
 fence agents) can still use the witnesses without credentials. This command makes the
 witnesses require credentials from them. Give the clients credentials first, because a
-Patroni primary without credentials loses its leader key.`,
+Patroni primary without credentials can no longer renew its leader key and loses it.`,
 				example: "  witnessctl access enforce demo --reason 'Patroni now has a token'",
 			},
 			a.tokenCommand(),

@@ -15,12 +15,15 @@ import (
 const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode (recommended). This option
                 has the fastest failover and loses no acknowledged commit.
                 Every commit waits for one round trip to the standby.
+
   watchdog      Use a hardware watchdog on every host, which resets a primary that
                 is cut off. The failover takes about as long as Patroni's ttl
                 setting. Commits that the standby has not received are lost.
+
   lease-expiry  Assume that the primary has stepped down when its lease expires,
                 as etcd does. If Patroni hangs during a network partition, there
                 are two primaries (split-brain).
+
   manual        Do not fail over until an operator confirms that the old
                 primary is off.`
 

@@ -24,15 +24,15 @@ import (
 )
 
 const adoptPairHelp = `With --mariadb, --redis or --valkey, the command adopts a running primary and its replica
-without interrupting writes. Install witness-agent on both hosts first. The command logs in
-to the hosts with ssh and checks both servers. If the checks find problems, adopt lists
-them, changes nothing and exits with 2.
+without interrupting writes. Install witness-agent on both hosts first. The command logs
+in to the hosts with ssh and checks both servers. If the checks find problems, the command
+lists them, changes nothing and exits with 2.
 
-If both servers pass the checks, adopt lists the planned changes and asks for confirmation. It then
-configures the servers, removes the pair from every Sentinel, and starts the agents.
-Finally, adopt checks that the primary is unchanged and that the replica is
-replicating. If this check fails, adopt rolls its changes back.
-See docs/guides/mariadb.md and docs/guides/redis.md.
+If both servers pass the checks, the command lists the planned changes and asks for
+confirmation. It then configures the servers, removes the pair from every Sentinel, and
+starts the agents. Finally, it checks that the same server is still the primary and that
+the replica is replicating. If this check fails, the command undoes its changes. See
+docs/guides/mariadb.md and docs/guides/redis.md.
 
 `
 

@@ -22,11 +22,12 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-const adoptVMHelp = `If the hosts are virtual machines (VMs) or cloud instances, use --vm-platform instead of --bmc.
-The flag takes a YAML file that lists the driver, address and credentials of each platform
-under the key "devices". A witness finds each host's VM by the host's IP address. If the
-platform does not know that address, the witness searches by name. If no VM or more than one
-VM matches a host, adopt changes nothing. See docs/guides/adopt-vms.md.
+const adoptVMHelp = `If the hosts are virtual machines (VMs) or cloud instances, use --vm-platform instead of
+--bmc. The flag takes a YAML file that lists the driver, address and credentials of each
+platform under the key "devices". A witness finds each host's VM by the host's IP address.
+If the platform does not know that address, the witness searches for the VM by name. If no
+VM or more than one VM matches a host, the command changes nothing. See
+docs/guides/adopt-vms.md.
 
 `
 

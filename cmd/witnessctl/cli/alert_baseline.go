@@ -37,8 +37,8 @@ logarithmic scale). A dot means that there is no data yet.
 The output also helps you choose a cluster's lease TTL (its failover timeout). If the
 primary does not renew its lease with the witnesses within that time, the cluster fails
 over. If the TTL is too short, a brief delay causes an unnecessary failover. The output
-lists several possible TTLs. For each TTL, it shows how many unnecessary failovers would
-have occurred, based on the delays measured so far.`,
+lists several possible TTLs. For each TTL, it shows how many of the delays measured so far
+would have caused an unnecessary failover.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
 			params := buildQuery("name", strings.Join(args, ""))

@@ -57,9 +57,8 @@ of applying it. A change that was applied with --emergency must be reviewed afte
 				run:      a.decideChange("approve"),
 				short:    "Approve another user's change, and apply it",
 				long: `Apply exactly the change that "witnessctl change show ID" prints. You cannot approve your
-own change. You also cannot approve a change if you issued its author's credential, or if
-its author issued your credential. A change freeze blocks the approval until the freeze
-ends.`,
+own change. You also cannot approve another user's change if one of you issued the other's
+credential. A change freeze blocks the approval until the freeze ends.`,
 				example: "  witnessctl change approve 4711 --reason 'matches the ticket'",
 			},
 			{
@@ -78,8 +77,9 @@ ends.`,
 				changes:  reasonRequired,
 				run:      a.decideChange("review"),
 				short:    "Record your review of another user's emergency change",
-				long: `Record that you have reviewed an emergency change, which resolves its alert. The review does
-not modify the configuration. To undo the change, apply another change.`,
+				long: `Record that you have reviewed a change that was applied with --emergency. Your review
+resolves the alert about that change, but does not modify the configuration. To undo the
+change, apply another change.`,
 				example: "  witnessctl change review 4711 --ticket INC-88 --reason 'the change was necessary'",
 			},
 		},

@@ -72,9 +72,9 @@ rules. With -o json, the predictions are in the field forecast.scenarios.`,
 				complete: a.clusterNames,
 				run:      showPath(a, "/v1/clusters/%s/explain", writeExplanation),
 				short:    "Explain why a cluster is or is not failing over",
-				long: `Print the current decision of the witnesses about a cluster, followed by every rule that
-was evaluated, with its ID, result and inputs. You can also run the command for a healthy
-cluster.`,
+				long: `Print what the witnesses have currently decided to do about a cluster. The output then
+lists each rule that they evaluated, with the rule's ID, result and inputs. You can also
+run the command for a healthy cluster.`,
 				example: "  witnessctl cluster explain demo",
 			},
 			{
@@ -83,9 +83,10 @@ cluster.`,
 				complete: a.clusterNames,
 				flags:    a.showHistory,
 				short:    "List past failovers and switchovers, or show the timeline of one of them",
-				long: `List the failovers, switchovers and interruptions of a cluster, or the latest ones of
-all clusters. The Outage column shows how long clients could not write, as observed by
-the witnesses. A dash means that the outage was not measured.
+				long: `List the failovers, switchovers and interruptions of a cluster. If you name no cluster,
+the command lists the latest ones of all clusters. An interruption is an outage after
+which the same member is still the primary. The Outage column shows how long clients could
+not write, as observed by the witnesses. A dash means that the outage was not measured.
 
 With --id, show the phases of one failover or switchover, the rules that decided it,
 and the related events.`,
@@ -99,10 +100,10 @@ and the related events.`,
 				changes:  reasonCheckedLater,
 				flags:    a.prepareDNS,
 				short:    "Lower the DNS TTL of a cluster's names before a planned switchover",
-				long: `Lower the TTL of the cluster's primary and replica DNS names, so that resolvers follow a
-planned switchover quickly. Before you switch over, wait until responses cached with the old
-TTL have expired. The normal TTL is restored after the time given with --for, or when you
-use --clear.
+				long: `Lower the TTL of the DNS names for the cluster's primary and replicas, so that resolvers
+return the new addresses soon after a planned switchover. Before you switch over, wait
+until responses cached with the old TTL have expired. The normal TTL is restored after the
+time given with --for, or when you use --clear.
 
 ` + exitHelp,
 				example: "  witnessctl cluster prepare demo --for 30m --reason 'switchover tonight'\n" +
@@ -114,30 +115,31 @@ use --clear.
 				long: `Adopting a cluster adds it to Quorate, so that the witnesses protect it.
 
 For Patroni, pass the configuration file or directory of each member, or the URL of any
-member's REST API. Use the REST API if Patroni gets names or
-addresses from PATRONI_* environment variables instead of its files.
-The command asks for the site and the BMC of each host. It adds the
-cluster to Quorate, and checks that the witnesses can log in to the BMCs. It also turns on
-Quorate's fast_failover setting, which lets a failover start before Patroni's leader key
-expires. Without a terminal, adopt reads the BMC passwords from standard input, one per line.
+member's REST API. Use the REST API if Patroni gets names or addresses from PATRONI_*
+environment variables instead of its files.
 
-The command also writes a script that you run on each database host. The script points Patroni and
-vip-manager at the witnesses and verifies the change. If a step fails, the script
-rolls back. The script also verifies and arms the hardware watchdog if there is one.
+The command asks for the site and the BMC of each host. It adds the cluster to Quorate,
+and checks that the witnesses can log in to the BMCs. It also turns on Quorate's
+fast_failover setting, which lets a failover start before Patroni's leader key expires.
+Without a terminal, the command reads the BMC passwords from standard input, one per line.
 
-When the primary's site fails, its BMCs become unreachable too. The witnesses then cannot
-power off the old primary, so they need another way to prevent split-brain.
-If the cluster has neither
-synchronous_mode nor a watchdog, adopt asks you to choose one of the following.
-Without a terminal, give your choice with --site-failover:
+The command also writes a script that you run on each database host. The script points
+Patroni and vip-manager at the witnesses and verifies the change. If a step fails, the
+script undoes its changes. The script also verifies and arms the hardware watchdog if
+there is one.
+
+When the primary's site fails, the BMCs at that site become unreachable too. The witnesses
+then cannot power off the old primary, so they need another way to prevent split-brain. If
+the cluster has neither synchronous_mode nor a watchdog, the command asks you to choose
+one of the following options. Without a terminal, give your choice with --site-failover:
 
 ` + siteFailoverChoices + `
 
 To adopt a corosync cluster, pass its corosync.conf with --corosync. If Pacemaker already
 has a fence agent for a node, you can omit that node's BMC. The command signs the
 cluster's certificate and writes a script to run once on each node. The script configures
-the witnesses as the quorum device, and removes settings that conflict with a quorum device,
-such as two_node.
+the witnesses as the quorum device, and removes settings that conflict with a quorum
+device, such as two_node.
 
 ` + adoptPairHelp + adoptVMHelp + exitHelp,
 				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n" +

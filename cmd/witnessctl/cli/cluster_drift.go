@@ -27,10 +27,12 @@ func (a *app) clusterDriftCommand() command {
 		long: `Show how the members of a cluster differ in their database settings and versions, corosync
 configuration, firewall rules and selected files. If you do not name a cluster, the command
 lists the status of all clusters. The status is one of:
-  in-sync   everything was compared, and the configuration lists every difference as expected
-  drifted   the configuration does not list one or more of the differences as expected
+  in-sync   everything was compared, and no unexpected difference was found
+  drifted   at least one unexpected difference was found
   unknown   no unexpected difference was found, but the comparison is incomplete
   disabled  the comparison is not turned on (the cluster's setting drift.enabled)
+
+A difference is unexpected unless the Quorate configuration marks it as expected.
 
 If a value may contain a secret, the output shows its hash instead, with the prefix "hmac:".
 See docs/guides/drift.md for the setup.`,
@@ -47,7 +49,7 @@ func (a *app) clusterSlotsCommand() command {
 		run:      showPath(a, "/v1/clusters/%s/slots", writeLogicalSlots),
 		short:    "Show whether PostgreSQL's logical replication slots would survive a failover",
 		long: `List the logical replication slots of the primary. A slot survives a failover if every
-replica that can be promoted has a usable copy of the slot. witness-agent reports the slots
+replica that can be promoted has a usable copy of the slot. The agent reports the slots
 only if its configuration has the setting drift.postgresql. See docs/guides/drift.md.`,
 		example: "  witnessctl cluster slots demo",
 	}

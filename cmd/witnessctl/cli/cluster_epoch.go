@@ -82,10 +82,11 @@ func (a *app) epochCommand() command {
 				args:  cobra.ExactArgs(1),
 				flags: a.getEpoch,
 				short: "Fetch a signed token as proof that this member is the primary",
-				long: `Request a signed token that names this member as the current primary, verify the token,
-and write it to a file. A primary whose lease has expired, or whose host is being
-fenced, gets no token. The token is valid only on this machine. It expires after a few
-seconds, or when the machine reboots.`,
+				long: `Asks a witness for a signed token, which states that the cluster member on this machine
+(--member) is the current primary. The command verifies the token and writes it to a file.
+A primary whose lease has expired, or whose host is being fenced, gets no token. The token
+is valid only on this machine. It expires after a few seconds, or when the machine
+reboots.`,
 				example: "  witnessctl epoch get demo --member pg1\n" +
 					"  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
 			},

@@ -43,13 +43,14 @@ the host also runs another cluster's primary.
 
 The command overrides one safety rule, fence.primary, which forbids powering off a running
 primary. The audit log records the override. The command treats the host as off only when
-a fence device confirms the power-off. To confirm the power-off yourself, use
-"witnessctl fence confirm-off".
+a fence device confirms the power-off. If no device can confirm it, check the host
+yourself and then run "witnessctl fence confirm-off".
 
-If the fence device is untested, the witnesses might not trust the device when it reports
-that the host is off. In that case, the command also waits until the primary's lease (its
-time-limited right to be the primary) expires. The command fails if the primary keeps
-renewing its lease, or if the failover is blocked.
+A fence device is untested until a real power-off has shown that it controls the right
+host. The witnesses might not trust an untested device when it reports that the host is
+off. In that case, the command also waits until the primary's lease (its time-limited
+right to be the primary) expires. The command fails if the primary keeps renewing its
+lease, or if the failover is blocked.
 
 To choose the new primary, or to fail over a corosync cluster, use
 "witnessctl plan run CLUSTER --failover --to TARGET".

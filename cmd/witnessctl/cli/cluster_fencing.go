@@ -27,9 +27,10 @@ func (a *app) testFencingCommand() command {
 		complete: a.clusterNames,
 		changes:  reasonOptional,
 		flags:    a.testFencing,
-		long: `Verify that each fence device powers off the right host. The command cuts the power of
-one replica at a time, powers the replica on, and waits until it has rejoined. The command
-then switches over to a replica, tests the former primary's host, and switches back.
+		long: `Verify that each fence device powers off the right host. For one replica at a time, the
+command powers the host off and on again, and waits until the replica has rejoined the
+cluster. The command then switches over to a replica, tests the former primary's host, and
+switches back.
 
 Run the test in a maintenance window. Each switchover interrupts writes, and commits wait
 while a synchronous standby is off. If a fence device is misconfigured, the test can power

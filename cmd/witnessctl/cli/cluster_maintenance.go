@@ -23,7 +23,7 @@ func (a *app) pauseCommand() command {
 			"witness-agent)",
 		long: `Stop automatic failover of a cluster that runs under witness-agent. This works like
 "patronictl pause". You can then stop, restart and reconfigure the servers. During the
-pause, witness-agent does not start servers or repair replication, and no host is fenced
+pause, the agent does not start servers or repair replication, and no host is fenced
 automatically. A switchover is still possible.
 
 Do not stop witness-agent on the primary's host. Even during the pause, the agent must
@@ -31,7 +31,7 @@ renew the lease (the primary's time-limited right to accept writes). If you
 restart the database server on the primary, the agent checks the server's data and then
 makes it writable again.
 
-The command returns when every running agent has confirmed maintenance mode.
+The command returns when every running agent has confirmed the pause (maintenance mode).
 
 ` + exitHelp,
 		example: "  witnessctl cluster pause shop --reason 'upgrade MariaDB'",

@@ -84,13 +84,15 @@ func (ch *changeOptions) formatApplyCommand(plan *adminapi.ConfigApplyResponse) 
 
 const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it does any of these:
 
-- The change removes a cluster that is in use, or a member that is connected.
+- The change removes a cluster that is in use, or a member that is connected to the
+  witnesses.
 - The change turns off fencing for a cluster that is in use, or leaves one of the cluster's hosts
   with fewer ways to be fenced (fencing levels).
-- The change would cut a running Patroni cluster off from its etcd keys, because the cluster's
-  name in Quorate would differ from Patroni's "scope" setting.
+- The change makes the name of a running Patroni cluster in Quorate differ from Patroni's
+  "scope" setting. Patroni would then lose access to its etcd keys.
 - The change removes or changes the DNS name of a cluster or pool that is in use.
-- The change removes static DNS records, or a zone that has records or is signed with DNSSEC.
+- The change removes static DNS records.
+- The change removes a DNS zone that has records or is signed with DNSSEC.
 - The change removes an external record (a record at a DNS provider) that points to an address.
 
 To confirm, type the name of each affected cluster, zone, pool or external record when
@@ -332,8 +334,10 @@ func (a *app) configCommand() command {
 				flags:   a.removeConfig,
 				short:   "Remove hosts, clusters or other objects from the configuration by name",
 				long: `Remove objects from the configuration. Name each object as KIND/NAME, where KIND is one of:
-` + strings.Join(manifest.ObjectKinds(), ", ") + `.
-To remove an object that other objects refer to, remove those objects in the same command.
+` + strings.Join(wrapText(strings.Join(manifest.ObjectKinds(), ", "), 90), "\n") + `.
+
+When you remove an object, you must also remove every object that refers to it, in the same
+command.
 
 ` + confirmHelp + "\n" + exitHelp,
 				example: "  witnessctl config remove host/db4 device/bmc4\n" +

@@ -112,18 +112,19 @@ select another witness with --server.`,
 				args:  cobra.ExactArgs(1),
 				flags: a.testResolvers,
 				short: "Test whether DNS resolvers or this machine see a new address after a failover",
-				long: `Queries each resolver repeatedly for twice the TTL of the name. A resolver that raises
-the TTL, or serves a record after its TTL has expired, keeps clients on the old address
-after a failover. If the name points to a cluster's primary, the test also reports resolvers
-that still return an outdated address when the test ends.
+				long: `Queries each resolver repeatedly, for a period of twice the name's TTL. The test finds
+resolvers that raise the TTL or serve a record after its TTL has expired. Such resolvers
+keep clients on the old address after a failover. If the name points to a cluster's
+primary, the test also reports resolvers that still return an outdated address when the
+test ends.
 
 With --local, the command resolves the name as applications do (with getent), so nscd and
-/etc/hosts affect the result. It also lists the connections that lead to a cluster member
-other than the primary and stay open for the whole test. If you run the test on a former
-primary, the listed connections come from clients that have not moved to the new primary. On
-a client or a proxy, a listed connection is not always a problem, because an application may
-read from a replica on purpose. Run the command as root to see which process owns each
-connection.
+/etc/hosts affect the result. The command also looks for connections to cluster members
+other than the primary, and lists those that stay open for the whole test. If you run the
+test on a former primary, the listed connections come from clients that have not moved to
+the new primary. On a client or a proxy, a listed connection is not always a problem,
+because an application may read from a replica on purpose. Run the command as root to see
+which process owns each connection.
 
 The command exits with 1 unless all tests pass.`,
 				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n" +
@@ -137,9 +138,9 @@ The command exits with 1 unless all tests pass.`,
 				long: "Lists the resolvers that queried a DNS name within ten minutes after its records changed.\n" +
 					"The data comes from each witness in --server.\n\n" +
 					"A resolver is marked as late if it took longer than the TTL to fetch the new records.\n" +
-					"A late resolver may be caching records for too long. It can also be late just because\n" +
-					"no client asked it for the name. To test a resolver, run `witnessctl dns test`. The\n" +
-					"output also shows the number of late resolvers in each network.",
+					"The output also shows the number of late resolvers in each network. A late resolver may\n" +
+					"be caching records for too long, or it may simply have had no client query for the name.\n" +
+					"To test a resolver, run `witnessctl dns test`.",
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
 			},
 			{

@@ -33,18 +33,18 @@ func (a *app) dnsKeyCommand() command {
 				changes: reasonOptional,
 				flags:   a.addZoneKey,
 				short:   "Enable DNSSEC for a zone, or start a key rollover",
-				long: "Generates a key and stores it encrypted in the Raft log. The private key is never\n" +
-					"shown. The first key signs the zone immediately. Adding a second key starts a\n" +
-					"rollover, during which both keys sign.\n\n" +
-					"Wait until `witnessctl dns key list` shows the key as ready. In a rollover, the new\n" +
-					"key is ready after two hours. A zone's first key is ready when the earlier, unsigned\n" +
-					"responses have expired from all caches. Once the key is ready, add its DS record to the\n" +
-					"parent zone, or let the parent read the CDS record. The witnesses detect the new DS\n" +
-					"record automatically. In a rollover, they remove the old key after the old DS record\n" +
-					"has expired from caches.\n\n" +
+				long: "Generates a key and stores it encrypted in the Raft log. The private key is never shown.\n" +
+					"If the zone has no key yet, the witnesses immediately sign the zone with the new key.\n" +
+					"Otherwise, the command starts a rollover, during which both keys sign the zone.\n\n" +
+					"Wait until `witnessctl dns key list` shows the key as ready. In a rollover, the new key is\n" +
+					"ready after two hours. A zone's first key is ready when resolvers no longer have unsigned\n" +
+					"responses for the zone in their caches. Once the key is ready, add its DS record to the\n" +
+					"parent zone, unless the parent does that automatically from your zone's CDS record. The\n" +
+					"witnesses detect the new DS record automatically. In a rollover, they remove the old key\n" +
+					"after the old DS record has expired from caches.\n\n" +
 					"With --zsk, the command generates a zone signing key (ZSK). The ZSK then signs the\n" +
-					"records, and the existing key signs only the DNSKEY set. Repeat the command to replace\n" +
-					"the ZSK. Replacing the ZSK needs no change in the parent zone.",
+					"records, and the existing key signs only the DNSKEY set. Repeat the command to replace the\n" +
+					"ZSK. Replacing the ZSK needs no change in the parent zone.",
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
@@ -56,8 +56,8 @@ func (a *app) dnsKeyCommand() command {
 						"zone, whichever is longer"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
-every five minutes. Use this command if they cannot query the parent zone. The witnesses remove
-the previous DNSSEC key after its DS record has expired from caches.`,
+every five minutes. Use this command if they cannot query the parent zone. The witnesses
+remove the old DNSSEC key after the old key's DS record has expired from resolver caches.`,
 				example: "  witnessctl dns key ds-published db.example.org --ds-ttl 24h",
 			},
 			{
@@ -67,12 +67,13 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				run:     a.sendZoneKeyRequest(api.ZoneKeyRequest{Disable: "start"}),
 				short:   "Disable DNSSEC for a zone without causing validation failures",
 				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
-					"records. If the parent ignores CDS and CDNSKEY, delete the DS records yourself.\n" +
-					"The witnesses query the parent's name servers to detect the deletion. They sign the zone\n" +
-					"until the DS records have expired from caches, and for at least one day. While the zone is\n" +
-					"still signed, you can undo the removal with `witnessctl dns key cancel-removal`.\n\n" +
-					"If the zone has already been removed from the configuration, the command deletes its\n" +
-					"keys immediately.",
+					"records. If the parent ignores CDS and CDNSKEY, delete the DS records yourself. The\n" +
+					"witnesses query the parent's name servers to detect the deletion. They keep signing the\n" +
+					"zone until the deleted DS records have expired from resolver caches, but for at least one\n" +
+					"day. While the zone is still signed, you can undo the removal with\n" +
+					"`witnessctl dns key cancel-removal`.\n\n" +
+					"If the zone has already been removed from the Quorate configuration, the command deletes\n" +
+					"the zone's keys immediately.",
 				example: "  witnessctl dns key remove db.example.org",
 			},
 			{
@@ -92,7 +93,8 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 						"Use the TTL that the record had in the parent zone"),
 				short: "Confirm that the parent zone has deleted the DS record, to finish DNSSEC removal",
 				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
-					"parent zone. The witnesses stop signing the zone after its DS records\nhave expired from caches.",
+					"parent zone. The witnesses stop signing the zone after the deleted DS records have expired\n" +
+					"from resolver caches.",
 				example: "  witnessctl dns key ds-withdrawn db.example.org --ds-ttl 24h",
 			},
 			{

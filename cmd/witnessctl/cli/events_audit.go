@@ -48,14 +48,15 @@ date, a time or a duration. With --format cef, the output is suitable for a SIEM
 				long: `Verify a file from ` + "`audit export`" + `. The command reports the first event that was
 changed, removed, reordered or forged, and lists the witnesses that signed the events.
 
-Pass the witnesses' public keys with --keys. Without --keys, the command checks the signatures
-with the keys in the exported file itself. A forger could have replaced those keys too, so the
-command exits with 5 (not fully verified) instead of 0.
+Pass the witnesses' public keys with --keys. Without --keys, the command checks the
+signatures with the keys in the exported file itself, which a forger could have replaced.
+In that case, the command exits with 5 (not fully verified) even if all signatures match.
 
-The command also verifies the HTML or JSON report of an execution (one run of a recovery plan
-or drill). A report is valid if two witnesses have signed it and its visible text matches
-the signed data in the file. You can verify a service level report in the same way. To
-verify the CSV file of that report too, pass the file with --csv.
+The command also verifies the HTML or JSON report of an execution (one run of a recovery
+plan or drill). A report is valid if two witnesses have signed it and the text that it
+displays matches the signed data that is embedded in the same file. You can verify a
+service level report in the same way. To also verify the CSV version of a service level
+report, pass the CSV file with --csv.
 
 Exit codes of this command:
   0  the whole file is verified
@@ -70,8 +71,9 @@ Exit codes of this command:
 				run:   showPath(a, "/v1/audit/keys", writeAuditKeys),
 				short: "List the current and former public keys that verify the witnesses' signatures",
 				long: `List the public keys with which the witnesses sign the audit log. Store the JSON output in
-a safe place, and update it after you add or replace a witness. With that copy, you can
-verify earlier signatures even if all witnesses are later compromised.`,
+a safe place, and update it after you add or replace a witness. If the witnesses are ever
+compromised, you can still use your stored copy of the keys to verify the signatures that
+they made earlier.`,
 				example: "  witnessctl audit keys\n  witnessctl audit keys -o json > keys.json",
 			},
 		},

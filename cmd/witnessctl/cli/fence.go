@@ -138,12 +138,13 @@ not started. The exit code is 0 only if the request was canceled before it chang
 				short:    "List past power actions with their requester, reason and result",
 				long: `List past power actions with their requester, reason and result.
 
-The outcome "unconfirmed" means that the host may be on or off. The words "not carried out"
-mean that no fence device has executed the command, for example because the devices were
-unreachable or the request was canceled.
+The outcome "unconfirmed" means that the host may be on or off. The words "not carried
+out" mean that no fence device has executed the power command, for example because the
+devices were unreachable or the request was canceled.
 
-JSON and YAML output uses different values. An action that was not carried out has the
-outcome "refused". Any other unconfirmed action has the outcome "unknown".`,
+In JSON and YAML output, these outcomes have different names. An action that was not
+carried out has the outcome "refused". Any other unconfirmed action has the outcome
+"unknown".`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{

@@ -32,8 +32,9 @@ func (a *app) hardwareCommand() command {
 				complete: hostNames,
 				run:      a.showHardwareHealth,
 				short:    "Show the health and redundancy of power supplies and storage",
-				long: `Show the latest data that the witnesses have read from the BMC of each host. With a host name,
-also list the power supplies, volumes and drives of that host. The command does not contact any BMC.`,
+				long: `Show the latest data that the witnesses have read from the BMC of each host. If you give a
+host name, the command also lists the power supplies, volumes and drives of that host. The
+command shows stored data and does not contact any BMC.`,
 				example: "  witnessctl hardware health\n  witnessctl hardware health db1",
 			},
 			{

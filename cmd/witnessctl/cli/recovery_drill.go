@@ -41,9 +41,9 @@ func (a *app) drillCommand() command {
 				flags:    a.runDrill,
 				short:    "Run a drill now and follow its progress",
 				long: `Starts the drill now instead of at its scheduled time, and does not change the schedule.
-The drill does not start during the periods in its blackout_windows setting, during a
-change freeze, or while a witness or a cluster is unhealthy. The exit code is 0 only if
-the drill passes.
+The drill does not start during a change freeze, while a witness or a cluster is
+unhealthy, or at a time that the drill's blackout_windows setting excludes. The exit code
+is 0 only if the drill passes.
 
 ` + exitHelp,
 				example: "  witnessctl drill run shop-move --reason 'after the upgrade' --ticket CHG-4711",

@@ -68,9 +68,9 @@ func (a *app) executionCommand() command {
 				short:   "Pause a running recovery plan or drill for up to one hour",
 				long: executionHelp + `
 
-Running steps finish, but no new steps start. However, if the execution has already started
-a switchover or paused client connections at a proxy, it pauses only after clients can reach
-the primary again.
+Running steps finish, but no new steps start. There is one exception. If the execution has
+already started a switchover, or has made a proxy hold client connections, its steps
+continue until clients can reach the primary again. The pause then takes effect.
 
 The execution is aborted if it has been paused for a total of one hour. It is also aborted
 if one of its clusters fails over during the pause.`,
@@ -93,10 +93,10 @@ if one of its clusters fails over during the pause.`,
 				short:   "Abort a running recovery plan or drill, even if the witnesses have no quorum",
 				long: executionHelp + `
 
-If a switchover or failover has already started, the abort lets it finish. The abort then
-resumes any client connections that are paused at a proxy, and restores any lowered DNS TTLs.
-The connections are resumed even if the witnesses have no quorum. In that case, the abort is
-recorded once the quorum is back.`,
+A switchover or failover that has already started is allowed to finish. If the execution
+has paused client connections at a proxy or lowered DNS TTLs, Quorate then resumes the
+connections and restores the TTLs. The connections are resumed even if the witnesses have
+no quorum. In that case, the abort is recorded once the quorum is back.`,
 				example: "  witnessctl execution abort 412 --rollback --reason 'errors in Dublin'",
 			},
 			{

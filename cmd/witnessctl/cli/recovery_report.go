@@ -38,13 +38,14 @@ At least two witnesses sign each report. To check the signatures offline, run
 				changes: reasonOptional,
 				flags:   a.addNote,
 				short:   "Add a note to a report",
-				long: `Adds a note to a report, with its author and time. KIND is "scenario", "assumption",
-"third-party", "observation", "action" or "done". A note of kind "action" is a follow-up
-task, to which you assign an owner (--owner) and a due date (--due). A note of kind "done"
-records the outcome of such a task.
+				long: `Adds a note to the report of a drill or recovery plan run, and records the note's author
+and time. KIND is "scenario", "assumption", "third-party", "observation", "action" or
+"done". A note of kind "action" is a follow-up task, to which you assign an owner
+(--owner) and a due date (--due). A note of kind "done" records the outcome of such a
+task.
 
-To have a report compare its results with an RTO or RPO objective, configure the objective
-before you run the drill or plan. You cannot add an objective afterward with a note.`,
+You cannot use a note to add an RTO or RPO objective to a report. A report compares the
+results only with the objectives that were configured before the drill or plan ran.`,
 				example: "  witnessctl report note 812 action 'raise the timeout of the pooler' --owner bob --due " +
 					"2027-03-31",
 			},

@@ -36,10 +36,10 @@ func (a *app) routingCommand() command {
 				run:      a.showRouting,
 				short:    "Show the service addresses, their routes and the BGP sessions of all witnesses",
 				long: `A service address is an IP address that always leads to a cluster's current primary. For
-each service address, the command shows the primary, the route that each witness announces,
-and the result of the latest connection check. If you omit CLUSTER, the output also shows
-the BGP sessions and the DNS anycast addresses. The state of a witness that does not respond
-is "unknown". The command also works without a quorum.`,
+each service address, the command shows the primary, the route that each witness
+announces, and the result of the latest connection check. If you omit CLUSTER, the output
+also shows the BGP sessions and the DNS anycast addresses. If a witness does not respond,
+its state is shown as "unknown". The command works even if the witnesses have no quorum.`,
 				example: "  witnessctl routing status\n  witnessctl routing status demo -o json",
 			},
 			{
@@ -48,8 +48,9 @@ is "unknown". The command also works without a quorum.`,
 				complete: a.clusterNames,
 				run:      a.checkRouting,
 				short:    "Check that each service address currently leads to the cluster's primary",
-				long: `Make every witness connect to the service addresses now, and check that the server at each
-address is the primary. The check writes nothing to the database.
+				long: `A service address is an IP address that should always lead to a cluster's current primary.
+This command makes every witness connect to each service address now and check that the
+server that responds is the primary. The check writes nothing to the database.
 
 Exit codes:
   0   the primary was identified at every address

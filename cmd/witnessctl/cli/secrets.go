@@ -30,8 +30,8 @@ current voting witnesses receive the key. All secrets are re-encrypted with it w
 Rotate the key after you remove a witness, so that the removed witness cannot decrypt
 secrets that you store later.
 
-A removed witness still has the old secrets. If its disk may be compromised, also change
-the passwords of the fence devices.`,
+Rotation does not protect the secrets that a removed witness already has on its disk. If
+that disk may be compromised, also change the passwords of the fence devices.`,
 				example: "  witnessctl secrets rotate --by anna --reason 'w3 was stolen'",
 			},
 		},

@@ -18,9 +18,9 @@ func (a *app) serviceReportCommand() command {
 		args:  cobra.NoArgs,
 		flags: a.writeServiceReport,
 		short: "Print the signed service level report of a month",
-		long: `Writes the report to standard output. It shows the availability, incidents, RTO and RPO of
-every business service, and the drills and risks of the month. The report of the current
-month is marked as partial.
+		long: `Writes the report to standard output. The report shows the availability, incidents, RTO
+and RPO of every business service. It also lists the month's drills and risks. The report
+of the current month is marked as partial.
 
 With --format zip, the output is a ZIP archive that contains the report as HTML, JSON and
 CSV. To check the signatures offline, run ` + "`witnessctl audit verify FILE`" + `.`,

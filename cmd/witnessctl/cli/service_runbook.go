@@ -18,10 +18,11 @@ func (a *app) serviceRunbookCommand() command {
 		complete: a.serviceNames,
 		flags:    a.writeServiceRunbook,
 		short:    "Print the runbook of a service as Markdown or HTML",
-		long: `Generates the runbook of a service from the current configuration. The runbook contains the
-contacts, the objectives, a diagram and the last drill. It describes what Quorate does
-automatically, the manual steps with their commands, and how to roll back. It also lists
-what has changed since the runbook was last signed off.
+		long: `Generates the runbook of a service from the current configuration. The runbook contains
+the service's contacts, its objectives (such as RTO and RPO), a diagram and the result of
+the last drill. It describes what Quorate does automatically, the manual steps with their
+commands, and how to roll back. It also lists what has changed since the runbook was last
+signed off.
 
 The diagram is omitted if you print Markdown to a terminal. With -o json or -o yaml, the
 command prints the runbook as structured data. See docs/guides/service-runbooks.md.`,
@@ -63,9 +64,10 @@ func (a *app) serviceSignOffCommand() command {
 		changes:  reasonRequired,
 		run:      a.signOffRunbook,
 		short:    "Sign off the runbook of a service after you have reviewed it",
-		long: `Records that you have reviewed the runbook of a service. REVISION is shown at the top of the
-runbook. The sign-off is refused if the runbook has changed since you generated it. You need
-the approver or admin role for all clusters of the service.`,
+		long: `Records that you have reviewed the runbook of a service. REVISION identifies the version
+that you reviewed, and is shown at the top of the runbook. The sign-off is refused if the
+runbook has changed since you generated it. You need the approver or admin role for all
+clusters of the service.`,
 		example: "  witnessctl service sign-off checkout 3f9a1c0b7d2e4a65 --reason 'yearly review'",
 	}
 }

@@ -30,7 +30,7 @@ The witnesses simulate the failure with their real failover rules. Nothing is ch
 
 Write each component as KIND:NAME. KIND is site, host, feed, uplink, hypervisor, witness,
 cluster, service or third-party. A feed is a power feed, and an uplink is a network link.
-The simulation assumes that a host keeps running when it loses its uplinks.`,
+In the simulation, a host that loses all its uplinks is disconnected but keeps running.`,
 		example: "  witnessctl whatif --lose site:dublin\n  witnessctl whatif --lose feed:dublin-a --lose witness:w3",
 	}
 }

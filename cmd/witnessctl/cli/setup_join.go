@@ -41,15 +41,15 @@ func (a *app) joinCommand() command {
 		flags: a.runJoin,
 		short: "Set up this machine as an additional witness and start it",
 		long: `Gets a certificate from the witness cluster, and writes the configuration of the new
-witness. TOKEN is the invitation token that "witnessctl witness invite" prints.
-The private key is generated on this machine and never
-leaves it. No secret is sent until the server has proven that it belongs to the witness
-cluster that issued the token.
+witness. TOKEN is the invitation token that "witnessctl witness invite" prints. The new
+witness's private key is generated on this machine and never leaves it. The command sends
+no secret until the server has proven that it is a witness of the cluster that issued the
+token.
 
-With systemd, the command enables and starts the witness, and waits until it is a voter.
-You must start witnessd yourself if the machine has no systemd, or if you pass --no-start or
-a non-default --dir. Once it is running, the new witness joins automatically. It becomes
-a voter after it has copied the Raft log.
+With systemd, the command enables and starts the witness, and waits until it is a voting
+member of the witness cluster. You must start witnessd yourself if the machine has no
+systemd, or if you pass --no-start or a non-default --dir. Once it is running, the new
+witness joins automatically. It can vote after it has copied the Raft log.
 
 After the join, witnessctl on this machine authenticates with the new witness's
 certificate. This certificate gives you read access and lets you remove this witness from

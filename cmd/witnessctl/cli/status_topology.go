@@ -18,8 +18,8 @@ func (a *app) topologyCommand() command {
 		short: "Show single points of failure, and draw the sites and dependencies",
 		long: `List the single points of failure. These are the components whose failure would stop the
 witnesses, stop a cluster, or make it impossible to fence a host. The result is based only
-on what is in the configuration. With --svg, also write a diagram of the sites, witnesses,
-hosts, power, networks and dependencies.`,
+on what is in the configuration. With --svg, the command also writes a diagram of the
+sites, witnesses, hosts, power, networks and dependencies.`,
 		example: "  witnessctl topology\n  witnessctl topology --cluster shop --svg shop.svg",
 	}
 }

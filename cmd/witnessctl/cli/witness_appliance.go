@@ -47,16 +47,17 @@ unhealthy_timeout (see docs/guides/appliance.md). Settings that you omit are unc
 An empty value, as in ntp=, restores the default. If a setting has several values,
 separate them with commas.
 
-The appliance tries the new settings, and keeps them only if three checks pass. First,
-the configured servers, such as DNS and NTP servers, must respond. Second, the appliance's
-witness must be in the quorum. Third, witnessctl must be able to reconnect to the appliance. If the
-checks do not pass, or if you interrupt this command, the appliance restores its old
-settings when the time limit expires (--timeout, 3 minutes by default).
+The appliance tries the new settings, and keeps them only if three checks pass. First, the
+configured servers, such as DNS and NTP servers, must respond. Second, the witness that
+runs on the appliance must be part of the quorum. Third, witnessctl must be able to
+reconnect to the appliance. If the checks do not pass, or if you interrupt this command,
+the appliance restores its old settings when the time limit expires (--timeout, 3 minutes
+by default).
 
-Changing address, interface, bond or vlan makes the witness unreachable for a few
-seconds. If the address changes, Quorate updates it in the list of witnesses, in the witness's
-certificate and in the name server records. Quorate does not update clients such as
-Patroni, so change the address there yourself.
+Changing address, interface, bond or vlan makes the witness unreachable for a few seconds.
+If the address changes, Quorate updates it in the list of witnesses, in the witness's
+certificate and in the name server records. You must change the address yourself in the
+configuration of clients such as Patroni.
 ` + "`witnessctl doctor`" + ` reminds you to do so.
 
 The exit code is 2 if the change was refused, and 1 if it was rolled back.`,

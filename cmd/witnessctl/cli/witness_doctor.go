@@ -19,9 +19,9 @@ import (
 func (a *app) doctorCommand() command {
 	return command{
 		use: "doctor", flags: a.runDoctor, short: "Diagnose problems and show how to fix them",
-		long: `Checks the witnesses in --server, and lists the problems with their fixes, the most
-severe first. If this machine has a witness configuration, the command also checks this
-machine, even when witnessd is not running. It changes nothing.
+		long: `Checks the witnesses in --server, and lists the problems with their fixes, the most severe
+first. If a witness is configured on this machine, the command also checks this machine,
+even when the witness is not running. The command changes nothing.
 
 The exit code is 1 if there is a problem, and 0 if there is only advice.
 See docs/troubleshooting/runbooks.md.`,

@@ -35,21 +35,22 @@ func (a *app) witnessCommand() command {
 				changes: reasonOptional,
 				flags:   a.inviteWitnesses,
 				short:   "Create a single-use token with which a new witness can join",
-				long: `Prints a token that lets one new witness join. The token expires after one hour, unless you
-set another lifetime with --ttl. The token identifies the witness cluster's CA, so the new
-witness can authenticate the existing witnesses. Treat the token like a password, because
-it lets any machine join as a witness.
+				long: `Prints a token that lets one new witness join. The token expires after one hour, unless
+you set another lifetime with --ttl. The token also tells the new witness which
+certificate authority (CA) to trust, so that it can authenticate the existing witnesses.
+Treat the token like a password, because it lets any machine join as a witness.
 
-Each NAME gets its own token. With -o json, each token is printed as a separate object.`,
+If you name several new witnesses, each gets its own token. With -o json, each token is
+printed as a separate object.`,
 				example: "  witnessctl witness invite w2 w3\n" +
 					"  witnessctl witness invite w2 --address 10.0.2.11 --ttl 10m",
 			},
 			{
 				use: "check", run: a.checkPlacement, short: "Check whether a single failure could break the quorum",
-				long: `Looks for single points of failure that several witnesses share. The check uses the measured
-round-trip times and these settings of each witness: site, uplink, hypervisor, power_feed
-and depends_on. Risks that would break the quorum are marked with "!!", and cause the
-command to exit with 2.`,
+				long: `Looks for components, such as a site or a power feed, whose failure would affect several
+witnesses at once. The check uses the measured round-trip times and these settings of each
+witness: site, uplink, hypervisor, power_feed and depends_on. Risks that would break the
+quorum are marked with "!!", and cause the command to exit with 2.`,
 			},
 			{
 				use:     "add NAME PEER-ADDRESS",
@@ -61,11 +62,12 @@ command to exit with 2.`,
 once it has copied the Raft log. You can safely repeat the command while the log is being
 copied.
 
-While another witness is down, the new witness may be added as a non-voter instead. This
-happens if making it a voter would make the quorum depend on the new, untested witness.
+If another witness is down, the new witness may remain a non-voter. An extra voter can
+raise the number of votes that a quorum needs, and Quorate avoids making the quorum depend
+on the vote of a new, untested witness.
 
-A witness that has lost its disk must join under a new name, so that it cannot vote
-twice in the same election.`,
+A witness that has lost its disk must join under a new name. It no longer knows how it has
+voted, so under its old name it could vote twice in the same Raft election.`,
 				example: "  witnessctl witness add w4 10.0.3.11:7400\n" +
 					"  witnessctl witness add w4 10.0.3.11:7400 --dry-run",
 			},
@@ -81,8 +83,8 @@ the old witness. The new witness needs a name that has never been used.
 
 The steps run in a different order in two cases. If the old witness is down, it is removed
 before the new witness becomes a voter. This keeps the quorum from depending on the new
-witness. If both witnesses have the same address, the old witness is removed before the new
-one is added.
+witness. If the new witness has the same address as the old one, the old witness is
+removed before the new one is added.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
@@ -108,9 +110,9 @@ witnessd.yaml, the other witnesses learn it automatically.`,
 				long: `Removes a witness from the witness cluster. If that witness is the Raft leader, it first
 hands over the leadership. The name of a removed witness can never be used again.
 
-The removal is refused if it would break the quorum. It is also refused if one more witness
-failure after the removal would break the quorum. To accept that risk, add --override
-witness.spare.`,
+The removal is refused if it would break the quorum. It is also refused if the witness
+cluster would lose its ability to survive the failure of one witness. To remove the
+witness in this second case anyway, add --override witness.spare.`,
 				example: "  witnessctl witness remove w3 --reason 'moved to another site'",
 			},
 			{

@@ -37,8 +37,8 @@ server (RFC 5424) until the command is stopped. An appliance runs this command w
 syslog setting is configured.
 
 While the server is unreachable, unsent log lines stay in the kernel's buffer. If the
-buffer fills up, the oldest lines are lost, and the command tells the server how many were
-lost.`,
+buffer fills up, the oldest lines are lost, and the command reports the number of lost
+lines to the syslog server.`,
 		example: "  witnessctl appliance forward-log 'udp 10.0.1.5'\n" +
 			"  witnessctl appliance forward-log 'tcp siem.example.org:1514'",
 	}

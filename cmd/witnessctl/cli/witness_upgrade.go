@@ -56,9 +56,9 @@ func (a *app) upgradeCommand() command {
 		changes: reasonOptional,
 		flags:   a.upgradeAll,
 		short:   "Perform a rolling upgrade of witness appliances",
-		long: `Sends a signed update to one witness at a time, and to the Raft leader last. After each
-witness, the command waits until that witness runs the new version and is back in the
-quorum. It also waits until the witness cluster can tolerate a failure again.
+		long: `Installs a signed update on one witness at a time, and on the Raft leader last. After it
+has updated a witness, the command waits until that witness runs the new version and is
+back in the quorum. It also waits until the witness cluster can tolerate a failure again.
 
 Each appliance verifies the signature and refuses older versions. An appliance that does
 not become healthy with the new version rolls back automatically, and the upgrade stops.

@@ -92,8 +92,9 @@ func newSkipEntryCommand() *cobra.Command {
 		Long: `Run skip-entry on every witness, with the Raft index and term from the crash message. Then
 start the witness, unless a service manager such as systemd restarts it.
 
-On a witness that has not crashed, add --force. That witness then exits. It does not vote or
-serve clients until the entry is skipped or you run skip-entry --cancel.
+To run the command on a witness that has not crashed, add --force. That witness then
+exits, and does not vote or serve clients again until the Raft log entry is skipped or you
+run skip-entry --cancel.
 
 The entry is skipped only after you have run the command on all witnesses, and only if no
 witness has ever applied the entry. This keeps the data on all witnesses identical, and

@@ -30,9 +30,9 @@ clients and cause split-brain.
 After the restore, the witnesses treat each database cluster as having no primary until that
 cluster's primary reconnects. Pending requests are discarded.
 
-Make sure that this machine's clock is correct. The restore uses the current time to set the
-counters that must never decrease. These counters are epochs (promotion numbers), etcd
-revisions and DNS serials.`,
+Make sure that this machine's clock is correct. Epochs (promotion numbers), etcd revisions
+and DNS serials must never decrease, and the restore calculates their new values from the
+current time.`,
 		Example: "  witnessd restore --config /etc/quorate/witnessd.yaml --backup quorate-20261217T050000Z.backup " +
 			"--key backup.key",
 		Args: cobra.NoArgs,
@@ -79,7 +79,8 @@ func newRecoverCommand() *cobra.Command {
 		Long: `Turn this witness into a single-witness cluster. Stop the witness first.
 
 You must list all other witnesses with --i-have-lost, and you must never start them again.
-If they returned, they could form a quorum of the old witness cluster and cause split-brain.
+If they were started, they could form a quorum of the old witness cluster and cause
+split-brain.
 
 All changes stored on this witness take effect, including changes that the other witnesses
 never confirmed. After the recovery, the witness treats each database cluster as having no

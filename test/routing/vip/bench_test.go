@@ -71,7 +71,8 @@ func (f *keyFollowers) move(t *testing.T, i int) float64 {
 // follows it on the witnesses, and vip-manager follows it on etcd. Neither side runs Patroni, which
 // would only add its own delay before the write.
 func TestBenchAgainstVIPManager(t *testing.T) {
-	runs := max(countRuns(t), 21)
+	// The moves of each side vary by more than the difference between the sides.
+	runs := max(countRuns(t), 101)
 	l := lab.Open(t)
 	w, etcd := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig}), l.StartEtcd(t, "e", 30)
 	sides := []*keyFollowers{newKeyFollowers(t, w, ipv4, "db", 20), newKeyFollowers(t, etcd, "10.77.0.101", "peer", 40)}
