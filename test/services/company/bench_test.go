@@ -31,8 +31,8 @@ const (
 	maxRenewalRatio = 1.1
 
 	loopWait     = 10 * time.Second
-	phasePairs   = 14
-	periodicRuns = 4
+	phasePairs   = 42
+	periodicRuns = 6
 	// phaseLength is not a divisor of loopWait, so that both kinds of phase cover all members.
 	phaseLength = 3700 * time.Millisecond
 )
@@ -147,6 +147,14 @@ func benchRequestedAnalysis(t *testing.T, leader string, observed *renewals) {
 func checkRenewalRatio(t *testing.T, name string, withAnalysis, without []float64) {
 	renewal := lab.MedianResult(name, "ms", "the peer is the same load without the analysis", withAnalysis, without)
 	renewal.Publish(t)
+	// Two halves of the phases without an analysis show how much of the ratio can be chance.
+	var halves [2][]float64
+	for i, p99 := range without {
+		halves[i%2] = append(halves[i%2], p99)
+	}
+	control := lab.MedianResult(name, "ms", "", halves[0], halves[1])
+	t.Logf("without an analysis, the phases have a p99 of %.0f to %.0f ms, and their halves have a ratio of %.2f",
+		slices.Min(without), slices.Max(without), control.Ours/control.Peer)
 	if ratio := renewal.Ours / renewal.Peer; ratio > maxRenewalRatio {
 		t.Errorf("the p99 of renewals rises by a factor of %.2f, and the limit is %v", ratio, maxRenewalRatio)
 	}

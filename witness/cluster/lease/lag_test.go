@@ -183,7 +183,7 @@ func TestTheOverrideNamesTheNewestData(t *testing.T) {
 		env.releaseAfterCrash()
 		snapshot := replicaReport(restored, 0, 1)
 		snapshot.Seq = 10
-		env.expectAcquire("db/a", snapshot, "from an earlier h:1000")
+		env.expectAcquire("db/a", snapshot, "it was h:1000 before")
 		env.expectAcquire("db/b", replicaReport(10, 0, 1), "without a replica")
 		env.advanceTime(3 * ttl)
 		env.expectPrimary("db", "", want)

@@ -159,7 +159,7 @@ func TestOnlyTheMostAdvancedReplicaIsPromoted(t *testing.T) {
 	env.expectRenewal("db/c", replicaReport(12, 0, 1), api.LeaseActionAcquire)
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "Its replication position is h:11, but c had reached h:12")
 	env.expireSessions("db/c") // The server of c restarts, and forgets what it had not applied.
-	env.expectAcquire("db/c", replicaReport(11, 0, 1), "from an earlier h:12")
+	env.expectAcquire("db/c", replicaReport(11, 0, 1), "it was h:12 before")
 	env.advanceTime(time.Hour)
 	env.expectPrimary("db", "", "--override lease.behind")
 	if r := env.submitRequest(cluster.Request{
