@@ -140,7 +140,7 @@ func TestAddressChangeOfInitialWitness(t *testing.T) {
 	r.waitUntilServingAt(other, ips[other])
 	out, err := r.hosts[other].TryRun(t.Context(), r.daemonPath, "doctor", "--config",
 		filepath.Join(r.configDir(other), "witnessd.yaml"))
-	if output := fmt.Sprint(out, err); strings.Count(output, "cannot be used at its new address") != 1 {
+	if output := fmt.Sprint(out, err); strings.Count(output, "is unreachable at") != 1 {
 		t.Errorf("want doctor to report exactly one unreachable witness, got: %s", output)
 	}
 	r.rewriteConfig("x", dataDir(other), dataDir("x"), ips[other], "10.0.9.66")

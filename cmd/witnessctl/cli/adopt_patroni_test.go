@@ -109,7 +109,7 @@ func TestAdoptPatroniWithoutBMCs(t *testing.T) {
 	w := newAdoptFixture(t)
 	writeShop(t, "", "")
 	for flags, want := range map[string]string{
-		"--site-failover sync":                           "--fencing self if the hosts have no BMC",
+		"--site-failover sync":                           "If the hosts have no BMC, use --fencing self",
 		"--site-failover manual --fencing self":          "no failover would be automatic",
 		"--site-failover sync --fencing self" + shopBMCs: "Remove --bmc or --fencing",
 		"--site-failover always":                         "Use sync, watchdog",

@@ -159,7 +159,7 @@ device, such as two_node.
 				complete: a.clusterNames,
 				changes:  reasonOptional,
 				flags:    a.removeCluster,
-				short:    "Remove a cluster, and its hosts and fence devices unless they are still used elsewhere",
+				short:    "Remove a cluster, and the hosts and fence devices that only this cluster uses",
 				long: `Remove a cluster from the configuration. Its hosts and their fence devices are removed too,
 unless another cluster uses them. The failover history is kept, so "witnessctl cluster history"
 still works. If you configure the cluster again, its epoch (the number that increases

@@ -109,7 +109,7 @@ func (j *joinReport) writeNextSteps(out io.Writer) {
 			j.Name, j.Dir, j.cluster, filepath.Join(j.Dir, daemonFile))
 	}
 	if j.Client != "" {
-		fmt.Fprintf(out, "On this machine, witnessctl now uses the witness's own identity (configured in %s). This "+
+		fmt.Fprintf(out, "On this machine, the CLI now uses the witness's own identity (configured in %s). This "+
 			"identity has read access, and can remove this witness from the witness cluster.\nFor other changes, use "+
 			"your own certificate or token.\n", j.Client)
 	}
