@@ -47,7 +47,7 @@ func hypervisorClockOffset(floor time.Time) (time.Duration, error) {
 	host := time.Unix(now.Unix())
 	if host.Before(floor) {
 		return 0, errors.New("the clock of the hypervisor is wrong. " +
-			"It is earlier than the latest timestamp that this machine recorded. Correct the hypervisor's clock")
+			"It shows a time before this machine's last known time. Correct the hypervisor's clock")
 	}
 	return time.Until(host), nil
 }

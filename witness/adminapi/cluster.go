@@ -32,7 +32,7 @@ type ClusterOverview struct {
 	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the cluster's hosts, ordered by fencing level; includes only hosts that the caller may view"`
 	DNSNames   []api.DNSNameView   `json:"names" doc:"the cluster's DNS names, such as the name of the primary, with the answer that this witness currently gives for each"`
 
-	ServiceAddresses []api.ServiceAddressSummary `json:"service_addresses,omitempty" doc:"the service IP addresses, which always lead to the current primary, with the results of their checks"`
+	ServiceAddresses []api.ServiceAddressSummary `json:"service_addresses,omitempty" doc:"the service IP addresses, which follow the primary, with the results of their checks"`
 }
 
 // RequestStatusBody describes a request for a power action or a switchover, and its progress.

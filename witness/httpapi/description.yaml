@@ -138,7 +138,7 @@ errors:
   "413": {name: TooLarge, description: "The request body is too large."}
   "415": {name: WrongType, description: "The content type of the request body is not supported."}
   "422": {name: Refused, description: "A safety rule refused the request. The `rule` field has the ID of the rule.", headers: *ended}
-  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. To find out whether it was, query GET /v1/requests?key=KEY, where KEY is the `key` field of this response.", headers: *ended}
+  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. To find out whether it was, query GET /v1/requests?consistent=1&key=KEY, where KEY is the `key` field of this response.", headers: *ended}
   "429": {name: Exhausted, description: "A rate limit or quota was reached.", headers: [Retry-After]}
   "500": {name: Internal, description: "The witness had an internal error. Its log has the details."}
   "503": {name: NoQuorum, description: "The witness cannot reach a quorum.", headers: [Retry-After]}

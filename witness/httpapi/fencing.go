@@ -36,7 +36,7 @@ type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
 	IdempotencyInput
 	Body struct {
-		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the caller's own name is recorded instead"`
+		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the caller's own name is recorded"`
 		Reason string `json:"reason" doc:"how the operator verified that the host is off"`
 		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key, as in a fencing request"`
 	}

@@ -76,7 +76,7 @@ from ~/.config/quorate/client.yaml, or from the file in QUORATE_CONFIG.
 		"URLs of the witnesses, tried in order (environment: QUORATE_SERVER)")
 	flags.StringVarP(&a.format, "output", "o", formatTable, "output format: table, json or yaml")
 	flags.BoolVar(&a.consistent, "consistent", false, "guarantee that the returned data is up to date, "+
-		"which requires a quorum of witnesses")
+		"which requires a quorum of witnesses (without this flag, the data may be outdated)")
 	a.identity.addFlags(flags)
 	root.SetFlagErrorFunc(addFlagHelpHint)
 	for _, group := range commandGroups(a) {

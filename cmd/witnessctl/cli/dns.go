@@ -61,7 +61,7 @@ numbers, and imports nothing.
 				use:     "pool [POOL]",
 				args:    cobra.MaximumNArgs(1),
 				run:     a.showPools,
-				short:   "Show the servers in each DNS pool (a DNS name that points to health-checked servers)",
+				short:   "Show the servers behind each health-checked DNS name (pool)",
 				example: "  witnessctl dns pool\n  witnessctl dns pool web",
 			},
 			{

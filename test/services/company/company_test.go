@@ -39,7 +39,7 @@ var plantedRisks = []plantedRisk{
 	{"single-point/feed:ams-a", 3, "power feed ams-a stops inventory", true},
 	{"data-loss/cluster:payments", 2, "payments replicates asynchronously", false},
 	{"old-backup/cluster:catalog", 2, "catalog is 3 days old", false},
-	{"slow-link/amsterdam+toronto", 1, "Commits on ledger are too slow", true},
+	{"slow-link/amsterdam+toronto", 1, "Commits on ledger wait", true},
 	{"overdue-drill/cluster:accounts", 1, "switchover drill required for statements", false},
 	{"single-point/uplink:utr-sw7", 3, "stops shipping", true},
 	{"single-point/site:utrecht", 2, "stops billing", true},

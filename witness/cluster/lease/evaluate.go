@@ -104,7 +104,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
 				" may still be running. " +
 				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), " +
-				"but this primary was running without self-fencing"})
+				"but this primary was running without the required kind of self-fencing"})
 		recordBlockingRule(eval)
 	}
 }

@@ -262,7 +262,7 @@ func (p *page) addTopology(m *topology.Map) {
 		return s.Stops == topology.StopsFencing
 	}) {
 		p.addParagraph(
-			"The table lists components whose failure would prevent fencing. " +
+			"The table includes components whose failure would prevent fencing. " +
 				"Such a failure does not always block a failover, " +
 				"because a cluster with synchronous replication or a watchdog can fail over without fencing.",
 		)

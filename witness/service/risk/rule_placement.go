@@ -165,7 +165,7 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
 			f.text = fmt.Sprintf(
-				"Commits on {clusters} are too slow for {services}, because they take %s between %s and %s.",
+				"Commits on {clusters} wait %s for a round trip from %s to %s, which is too slow for {services}.",
 				a.roundTrips[link].Round(time.Millisecond), link[0], link[1])
 			f.detail = fmt.Sprintf("%s: the synchronous standby is on %s, and `max_commit_delay` is %s",
 				c.Name, standby, limit)

@@ -219,8 +219,8 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 			}
 			listenPort := cmp.Or(st.plainPort(), st.tlsPort())
 			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s: %v. Check the firewall and "+
-				"the server's settings `bind` (currently %s) and `port` (currently "+
-				"%d)", to, err, st.settings["bind"], listenPort))
+				"the server's `bind` setting (currently %s) and listening port (currently %d)",
+				to, err, st.settings["bind"], listenPort))
 		}
 	}
 	if len(closed) == len(self.Addresses) {
