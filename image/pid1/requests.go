@@ -97,8 +97,8 @@ func runRepairRequest(ctx context.Context, file string, raw []byte) error {
 func grantMachineIDAccess() {
 	for _, file := range hw.IdentityFiles {
 		if err := os.Chown(file, uid, gid); err != nil && !errors.Is(err, os.ErrNotExist) {
-			logf("if this disk is copied to another machine, the witness may not detect the copy. Detection uses the "+
-				"machine's UUID or serial number, which cannot be made readable for the witness: %v", err)
+			logf("cannot give the witness read access to this machine's UUID or serial number. The witness may "+
+				"therefore not notice if its disk is cloned. Do not start a clone of this disk. Cause: %v", err)
 		}
 	}
 }

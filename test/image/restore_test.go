@@ -153,7 +153,8 @@ func (rt *restoreTest) checkRestored(m *vm, incarnation int) {
 	if len(now.Witnesses) != 1 || now.ClusterID == rt.previousStatus.ClusterID || now.Index <= rt.previousStatus.Index {
 		rt.t.Fatalf("now: %+v\nbefore: %+v", now, rt.previousStatus)
 	}
-	rt.waitForCtlOutput(rt.clientDir, m, fmt.Sprintf("new ID is %s (incarnation %d)", now.ClusterID, incarnation),
+	rt.waitForCtlOutput(rt.clientDir, m, fmt.Sprintf(
+		"new ID is %s, and its restore counter (incarnation) is now %d.", now.ClusterID, incarnation),
 		"events")
 	rt.previousStatus = now
 }

@@ -230,7 +230,7 @@ func (h *leaseHandler) handleCallResult(now time.Duration, call *core.Call, resp
 	if err != nil {
 		h.core.HandleCallError(now, leaseclient.RefusalRule(err))
 	} else {
-		h.updateCluster(response)
+		h.updateCluster(call.Body.Report, response)
 		h.core.HandleResponse(now, response)
 		h.logIfChanged("answer", slog.LevelInfo, response.Reason)
 	}
@@ -239,15 +239,17 @@ func (h *leaseHandler) handleCallResult(now time.Duration, call *core.Call, resp
 	}
 }
 
-// updateCluster passes the members of the cluster to a driver that needs them.
-func (h *leaseHandler) updateCluster(response api.LeaseResponse) {
+// updateCluster passes the members of the cluster to a driver that needs them. report is the report
+// to which the witnesses have responded.
+func (h *leaseHandler) updateCluster(report api.MemberReport, response api.LeaseResponse) {
 	clusterAware, ok := h.Driver.(driver.ClusterAware)
 	if !ok || len(response.Members) == 0 {
 		return
 	}
-	// A response has only the remaining time of the session, so the largest value is kept.
-	ttl := max(h.cluster.TTL, time.Duration(response.TTL)*time.Second)
-	next := driver.Cluster{Maintenance: response.Maintenance, TTL: ttl}
+	next := driver.Cluster{Maintenance: response.Maintenance, ReportedHistory: h.cluster.ReportedHistory}
+	if report.Primary && response.HoldsLease {
+		next.ReportedHistory = report.CurrentHistory
+	}
 	for _, endpoint := range response.Members {
 		if endpoint.Member == h.Member {
 			next.Self = endpoint

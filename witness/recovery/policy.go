@@ -126,7 +126,7 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		}
 		for _, finding := range config.FreezeFindings(c.Name, v.Wall) {
 			finding.Text += fmt.Sprintf(". To override the freeze, "+
-				"run the switchover as a plan with `witnessctl switchover %s --override %s`", name, finding.Rule)
+				"run `witnessctl switchover %s --override %s`", name, finding.Rule)
 			out = append(out, finding)
 		}
 		for _, rule := range config.Rules {
@@ -134,7 +134,7 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 				out = append(out, newRefusal("rule."+rule.Name,
 					"a direct switchover of %s is refused, because the cluster has the rule %s. "+
 						"Quorate can check that rule only while it runs a recovery plan. "+
-						"Run the switchover as a plan with `witnessctl switchover %s`", c.Name, rule.Name, name))
+						"Use `witnessctl switchover %s`, which runs a recovery plan", c.Name, rule.Name, name))
 			}
 		}
 	}

@@ -108,14 +108,14 @@ func TestAllErrorsAreReportedWithTheirLines(t *testing.T) {
   - {name: f, tier: lead} # tier "lead", which is not | has no dependencies
   - {name: g, depends_on: [wiki, host:w1]} # "wiki" must have the form | "host:w1" must have the form
   - {name: h, depends_on: [third-party:x, cluster:wiki, cluster:wiki]} # third party "x", which | listed twice
-  - {name: i, tier: gold, rto: 2m, rpo: 2s, depends_on: &w [cluster:wiki]} # RTO of service "i" (2m0s) | RPO of
+  - {name: i, tier: gold, rto: 2m, rpo: 2s, depends_on: &w [cluster:wiki]} # RTO of service "i" is 2m0s | RPO of
   - {name: j, rto: -1s, rpo: -1s, environment: test, depends_on: *w} # "test" is not | negative | negative
   - {name: k, tier: tin, availability_target: 99.9, depends_on: *w} # at most 44m38.4s of downtime
   - {name: l, availability_target: 100, depends_on: *w} # must be a percentage
   - {name: m, availability_target: .nan, depends_on: *w} # must be a number
   - {name: n, objectives_agreed: {on: May}, depends_on: *w} # must not be empty | must be the date
   - {name: o, impact: {cost_per_hour: -5}, depends_on: *w} # negative | three-letter code
-  - {name: p, escalation: [{contact: x, after: 1h}, {after: 1m}], depends_on: *w} # empty | due before
+  - {name: p, escalation: [{contact: x, after: 1h}, {after: 1m}], depends_on: *w} # empty | value than the previous step
   - {name: q, residency: {primary: [IE], replicas: [US]}, depends_on: *w} # no site has the jurisdiction "US" | but does not allow replicas
   - {name: r, residency: {primary: [DE]}, depends_on: *w} # cluster (q) allow only IE
 hosts:

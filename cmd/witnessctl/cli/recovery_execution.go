@@ -50,7 +50,7 @@ func (a *app) executionCommand() command {
 				short:   "Approve a waiting step of a running recovery plan or drill",
 				long: executionHelp + "\n\nThe user who started the execution cannot approve its steps.\n\n" +
 					exitHelp,
-				example: "  witnessctl execution approve 412 --reason 'the shop works from Dublin' --ticket CHG-4711",
+				example: "  witnessctl execution approve 412 --reason 'checked the application' --ticket CHG-4711",
 			},
 			{
 				use:     "deny ID",

@@ -367,7 +367,8 @@ func TestLocalSocket(t *testing.T) {
 	settings := map[string]string{"url": "qemu+unix:///system?socket=" + socket, "uuid": fakelibvirt.UUID}
 	device := New(must.Get(vm.ParseLibvirt(settings, vm.ForFencing))(t).(*vm.LibvirtConfig))
 	must.Equal(t, must.Get(device.Read(t.Context()))(t).State, fencing.PowerOn)
-	must.Contain(t, fmt.Sprint(must.Get(device.Check(t.Context()))(t).Unverified), "org.libvirt.api.domain.stop")
+	must.Contain(t, fmt.Sprint(must.Get(device.Check(t.Context()))(t).Unverified),
+		"allow the actions `stop`", "org.libvirt.api.domain.*")
 }
 
 // readerConn is a connection that can only be read.

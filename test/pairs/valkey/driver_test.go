@@ -30,6 +30,7 @@ type node struct {
 	config        valkey.Config
 	cluster       driver.Cluster
 	name, dir, ip string
+	isCutOff      bool // isCutOff means that the witnesses receive no status of this node.
 }
 
 // newNode configures a server and does not start it.
@@ -115,6 +116,10 @@ func (n *node) waitForStatus(want func(driver.Status) bool) driver.Status {
 	return lab.WaitValue(n.t, lab.DefaultTimeout, "the status of "+n.name,
 		func(ctx context.Context) (driver.Status, error) {
 			s, err := n.Status(ctx)
+			if s.Role == driver.RolePrimary && !n.isCutOff {
+				n.cluster.ReportedHistory = s.CurrentHistory
+				n.setCluster()
+			}
 			reconcileErr := n.Driver.(driver.Reconciler).Reconcile(ctx)
 			isWanted := want(s)
 			if err != nil {
@@ -227,7 +232,7 @@ func TestServerThatStartsAsAPrimary(t *testing.T) {
 	a.config.StartCommand = a.config.StartCommand[:2]
 	lab.LocalHost(t).Run(t, a.config.StartCommand...) // This simulates systemd's Restart=always.
 	a.waitForStatus(func(s driver.Status) bool {
-		return strings.Contains(s.IneligibleReason, "restarted as a primary")
+		return strings.Contains(s.IneligibleReason, "it came up writable")
 	})
 	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
 	a.killServer()
@@ -244,7 +249,7 @@ func TestLostWritesAreReported(t *testing.T) {
 		// This is the size of the lost SET in the replication stream.
 		"running":     {"", "exactly 31 bytes"},
 		"snapshot":    {"", "at least 31 bytes"},
-		"append-only": {"appendonly yes\nappendfsync always", "because the server has restarted"},
+		"append-only": {"appendonly yes\nappendfsync always", "server has restarted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := startReplicatedPair(t, "repl-ping-replica-period 3600\n"+c.settings)

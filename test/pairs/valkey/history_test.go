@@ -53,25 +53,46 @@ func TestSwitchoverAfterEarlierIDsAreRemoved(t *testing.T) {
 	p.CheckInvariants(t)
 }
 
-// TestEarlierIDsAreKeptForTwoTTLs checks that a primary still covers the position that the witnesses
-// know, although its ID changes when its first replica connects.
-func TestEarlierIDsAreKeptForTwoTTLs(t *testing.T) {
-	a, b := startTwoNodes(t, "appendonly yes", valkey.Config{})
-	a.cluster.TTL = time.Hour
-	a.setCluster()
-	holder := a.mustPromote(1)
-	known := a.getStatus()
-	b.mustFollow(holder)
-	b.waitToCatchUp(a)
+// TestEarlierIDsAreKeptUntilTheNewIDIsReported checks that a primary still covers the position that the
+// witnesses know, although its ID changes when its first replica connects.
+func TestEarlierIDsAreKeptUntilTheNewIDIsReported(t *testing.T) {
+	a, b, known := startPairWithEarlierIDs(t)
 	now := a.getStatus()
 	if now.CurrentHistory == known.CurrentHistory || !now.Position.Covers(known.Position) {
 		t.Errorf("the position changed from %s to %s", known.Position, now.Position)
 	}
 	must.Equal(t, b.getStatus().CurrentHistory, now.CurrentHistory, "as the replica's history")
 
-	a.cluster.TTL = time.Millisecond
-	a.setCluster()
+	a.isCutOff = false
 	a.waitForStatus(func(s driver.Status) bool { return len(s.Position) == 1 && s.Position[now.CurrentHistory] > 0 })
+}
+
+// TestRestartedPrimaryCoversEarlierIDs restarts both servers after the replica has missed the removal.
+func TestRestartedPrimaryCoversEarlierIDs(t *testing.T) {
+	a, b, _ := startPairWithEarlierIDs(t)
+	b.waitForInfo("aof_rewrite_in_progress", "0")
+	b.sendSignal(syscall.SIGSTOP)
+	a.isCutOff = false
+	a.waitForStatus(func(s driver.Status) bool { return len(s.Position) == 1 })
+	a.restartServer(syscall.SIGKILL)
+	b.sendSignal(syscall.SIGKILL)
+	b.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
+	must.NoError(t, b.Start(t.Context()))
+	replica := b.waitForStatus(isEligible)
+	must.NoError(t, lab.ErrorUnless(len(replica.Position) > 2, "the replica has no earlier ID"))
+	a.waitForStatus(func(s driver.Status) bool { return s.HasAllWrites && s.Position.Covers(replica.Position) })
+}
+
+// startPairWithEarlierIDs returns a primary that is cut off from the witnesses, and its replica. known
+// is the status of the primary before the replica connected.
+func startPairWithEarlierIDs(t *testing.T) (a, b *node, known driver.Status) {
+	a, b = startTwoNodes(t, "appendonly yes\nappendfsync always", valkey.Config{})
+	holder := a.mustPromote(1)
+	known = a.waitForStatus(isEligible)
+	a.isCutOff = true
+	b.mustFollow(holder)
+	b.waitToCatchUp(a)
+	return a, b, known
 }
 
 // openPairWithUnreportedRemoval returns a new pair whose replica has reported the primary's earlier

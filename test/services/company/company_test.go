@@ -44,7 +44,7 @@ var plantedRisks = []plantedRisk{
 	{"single-point/uplink:utr-sw7", 3, "stops shipping", true},
 	{"single-point/site:utrecht", 2, "stops billing", true},
 	{"slow-dependency/service:tax-rates", 1, "exceeds the RTO of invoicing", true},
-	{"single-point/third-party:office-dns", 1, "stops site-search", true},
+	{"single-point/third-party:office-dns", 1, "site-search will be down", true},
 	{"single-point/hypervisor:kvm4", 3, "stops crm", true},
 	{"untested-backup/cluster:hr", 3, "No backup of hr has been tested", false},
 	{"single-point/host:wiki-1", 2, "therefore handbook and intranet", true},

@@ -73,8 +73,9 @@ type Cluster struct {
 	Peers []api.Endpoint // All other members.
 	// Maintenance reports that the cluster is in maintenance mode. The driver then repairs nothing.
 	Maintenance bool
-	// TTL is how long the lease lasts without a renewal.
-	TTL time.Duration
+	// ReportedHistory is the last [Status.CurrentHistory] that the witnesses have recorded for this
+	// member as the primary, or "".
+	ReportedHistory string
 }
 
 // A driver wraps these errors to tell the agent what a failure means.

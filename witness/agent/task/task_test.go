@@ -228,7 +228,7 @@ func TestOutcomeIsAcceptedOnceAndOnlyFromAssignedHost(t *testing.T) {
 	for _, c := range [][3]string{
 		{"other", `"host":"n1"`, "was not asked to run the step"},
 		{"web", `"host":"n2"`, "was not asked to run the step"},
-		{"web", `"host":"n1","from":"z"`, "is not a member of web"},
+		{"web", `"host":"n1","from":"z"`, "is not a member of cluster web"},
 		{"web", `"host":"n1"`, `"accepted":true`},
 		{"web", `"host":"n1"`, `"accepted":false`},
 	} {

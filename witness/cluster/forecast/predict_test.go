@@ -75,7 +75,10 @@ func TestPredictPatroni(t *testing.T) {
 		{strict, loseHosts("h2"), "pauses"},
 		{strict, loseHosts("h2", "h3"), "stops no-standby [] 0s, loss none"},
 		{strict, loseHosts("h1"), "fails-over"},
-		{strict, loseHosts("h1", "h3"), "stops no-standby [] 0s, loss none: none. after the failover, pg2 could not"},
+		{
+			strict, loseHosts("h1", "h3"),
+			"stops no-standby [] 0s, loss none: none. after the failover, pg2 would be unable to commit",
+		},
 
 		{async(), loseQuorumAnd(), "stops witness-quorum [] 0s, loss none"},
 		{failsafe, loseQuorumAnd(), "degraded witness-quorum"},

@@ -154,7 +154,8 @@ func TestSoftwareSelfFencingIsAnAssumption(t *testing.T) {
 func TestOnlyTheMostAdvancedReplicaIsPromoted(t *testing.T) {
 	env := newDatabase(t, "abc", "")
 	env.expireAndFence("db/a")
-	env.expectAcquire("db/b", replicaReport(11, 0, 0), "position before the last primary (epoch 1) lost its role")
+	env.expectAcquire("db/b", replicaReport(11, 0, 0),
+		"position was read before the last primary (epoch 1) lost its role")
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "c has not reported its final replication position")
 	env.expectRenewal("db/c", replicaReport(12, 0, 1), api.LeaseActionAcquire)
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "Its replication position is h:11, but c had reached h:12")
@@ -241,7 +242,7 @@ func TestAReplicaThatNeverReportedReplication(t *testing.T) {
 	env.expectRenewal("db/b", replicaReport(10, 1, 0), api.LeaseActionFollow)
 	env.expireSessions("db/c")
 	env.expireAndFence("db/a")
-	env.expectPrimary("db", "a", "c has not reported its position, and may be")
+	env.expectPrimary("db", "a", "c has not reported its position, and may have an acknowledged write")
 	env.expectAcquire("db/c", replicaReport(11, 0, 0), "")
 	env.expectPrimary("db", "a", "its replication position is h:10, but c is at h:11")
 }
@@ -329,7 +330,8 @@ func TestLeaseKeysAreReadOnlyForEtcdClients(t *testing.T) {
 	env := newJobCluster(t)
 	env.ExpectRejectedAs(entry.CodeLeaderKeyProtected, "leader-key.read-only",
 		memlog.PutTxn("/service/job/members/b", "", 0))
-	env.ExpectRejected(witness.Configure{Config: newConfig(), ConfirmedLosses: []string{"job"}}, "Stop the agents")
+	env.ExpectRejected(witness.Configure{Config: newConfig(), ConfirmedLosses: []string{"job"}},
+		"First stop the agents")
 }
 
 func TestConfigurationErrors(t *testing.T) {

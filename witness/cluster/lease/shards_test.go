@@ -113,8 +113,8 @@ func TestAGroupStaysTogether(t *testing.T) {
 	env.expectAcquire("one/b", ready, "the primary of two is on a, and clusters in the same colocation group")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
 	env.MustApply(env.newRelease("two/a", ready))
-	env.expectAcquire("two/a", ready, "it cannot take over one, which is in the same colocation group. "+
-		"In that cluster, it has crashed")
+	env.expectAcquire("two/a", ready, "it cannot take over one, which is in the same colocation group "+
+		"and must have its primary on the same host. In that cluster, it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
 	env.expectAcquire("one/a", ready, "the primary of two is on b, and clusters")
 	env.expectAcquire("one/b", ready, "holds")

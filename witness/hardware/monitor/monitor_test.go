@@ -288,7 +288,7 @@ func TestAlertLastsUntilRepairIsObserved(t *testing.T) {
 
 		must.Equal(t, readNext(nil, fencing.PartOK, fencing.PartAbsent).Text, "")
 		tc.configure(func(cfg *witness.Config) { cfg.Hosts[2].PowerFeeds = []string{"a", "b"} })
-		must.Contain(t, tc.powerCondition().Text, "only one power supply, although `power_feeds`")
+		must.Contain(t, tc.powerCondition().Text, "only one power supply, although the host's `power_feeds`")
 	})
 }
 

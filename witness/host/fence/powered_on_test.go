@@ -181,7 +181,7 @@ func TestVMDriverLearnsWhatTheWitnessesHaveRecorded(t *testing.T) {
 func TestOnlyTheValidationWarnsAboutAVMThatIsOff(t *testing.T) {
 	for driver, want := range map[string]string{
 		"libvirt": "add that hypervisor to `url`",
-		"proxmox": "another VM", "vsphere": "another VM", "ec2": "another VM",
+		"proxmox": "the wrong VM", "vsphere": "the wrong VM", "ec2": "the wrong VM",
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 			newPlatform(t, node)

@@ -16,7 +16,8 @@ func TestDrainDriversReturnAllErrors(t *testing.T) {
 		"drain_timeout": "-1s",
 		"colour":        "",
 	})
-	must.Contain(t, fmt.Sprint(err), `"b" is not in the form HOST:PORT`, `"shop;shutdown" may contain only`,
+	must.Contain(t, fmt.Sprint(err), `"b" is not in the form HOST:PORT`,
+		`"shop;shutdown" is not a valid name. A name may contain only`,
 		"drain_timeout: must be positive", "colour: no such setting")
 	_, err = Drivers[recovery.DriverPgBouncer](Env{}, nil, map[string]string{
 		"database":         `a"b`,

@@ -250,7 +250,7 @@ func TestLastDrillIsShownEvenIfItFailed(t *testing.T) {
 	must.Contain(t, string(f.buildFrom(view, "checkout").Markdown(false)),
 		"| cache | switchover | 2027-03-01 12:00 UTC | passed | 4s | 0 transactions | 1 |",
 		"| orders | switchover | 2027-03-01 12:00 UTC | failed | not measured | not measured | 2 |",
-		"| files |  |  | no drill found |", "within 90 days: files.")
+		"| files |  |  | no drill found |", "in the last 90 days: files.")
 }
 
 func TestHostileTextIsEscaped(t *testing.T) {

@@ -59,7 +59,8 @@ func TestCheckOfTheZoneItself(t *testing.T) {
 	for _, f := range Validate(&cfg) {
 		fmt.Fprintln(&all, f.Path, f.Msg)
 	}
-	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" cannot be served", "zones[2] zone a.test.: admin",
+	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" cannot be served",
+		"zones[2] zone a.test.: the `admin` value",
 		"zones[2] zone a.test.: a name server in `ns` is ignored", "has the wildcard address 0.0.0.0")
 	if n := strings.Count(all.String(), "\n"); n != 4 {
 		t.Errorf("%d faults:\n%s", n, &all)

@@ -1,6 +1,7 @@
 package valkey
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -291,6 +292,13 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 			common = streamPoint{history, primaryHas[history]}
 		}
 	}
+	// The latest history decides if the primary has it. An earlier history can have a higher offset,
+	// or the primary may have dropped it.
+	latest := cmp.Or(st.currentHistory(own), st.mark.History)
+	sharesLatest := own[latest] > 0 && primaryHas[latest] > 0
+	if sharesLatest {
+		common = streamPoint{latest, primaryHas[latest]}
+	}
 	// The placeholder for unknown writes after a restart is removed. hadNothingElse accounts for
 	// them: there are none if the mark was written by the current primary, if the offset is exact,
 	// or if a checkpoint file has restored the exact position.
@@ -299,9 +307,7 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	current := st.currentPoint()
 	continuesCommon := current.history == common.history || st.previousHistoryEnd().history == common.history
 	split := fmt.Sprintf("all writes after offset %d of replication ID %s", common.offset, common.history)
-	// The primary may have dropped the earlier histories that this server still lists.
-	latest := st.currentHistory(own)
-	primaryHasAll := primaryHas.Covers(own) || latest != "" && primaryHas[latest] >= own[latest]
+	primaryHasAll := primaryHas.Covers(own) || sharesLatest && primaryHas[latest] >= own[latest]
 	switch {
 	case primaryHasAll && hadNothingElse:
 		return ""

@@ -1,6 +1,7 @@
 package valkey
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,10 +29,13 @@ const (
 // its append-only file has its keys, but not its replication ID and offset. The mark is restored
 // with the keys, and is never ahead of them.
 //
-// For a while, the mark also lists the primary's earlier histories; see [server.needsEarlierHistories].
+// The mark also lists the primary's earlier histories until a replica has connected and the
+// witnesses have recorded the current history. Both need them to see what the primary has.
 type positionMark struct {
 	By       string       `json:"by,omitempty"` // By is the member that wrote the mark.
 	Position api.Position `json:"position"`
+	// History is the replication ID in Position that continues all the others, or "" if unknown.
+	History string `json:"history,omitempty"`
 	// Synced means that the primary was syncing each write to its disk before replicating it.
 	Synced bool `json:"synced,omitempty"`
 }
@@ -51,6 +55,14 @@ func parseMark(text []byte) positionMark {
 		}
 	}
 	return m
+}
+
+// minimalPosition returns the position without the histories that the mark's History continues.
+func (m positionMark) minimalPosition() api.Position {
+	if offset := m.Position[m.History]; offset > 0 {
+		return api.Position{m.History: offset}
+	}
+	return m.Position
 }
 
 // setCommand returns the SET command that stores the mark.
@@ -175,31 +187,15 @@ func (st serverState) durablePosition() api.Position {
 	return st.position()
 }
 
-// needsEarlierHistories reports whether a primary must keep its earlier histories in the mark. They
-// show a replica that connects what it has in common with the primary. They also show the witnesses
-// that the primary has lost nothing, as long as the witnesses may not know the current history. Two
-// TTLs later, the primary has either reported that history or lost its lease.
-func (s *server) needsEarlierHistories(st serverState) bool {
-	ttl := s.clusterConfig().TTL
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if current := st.currentPoint().history; current != s.history {
-		s.history = current
-		s.historySince = time.Now()
-	}
-	return !st.hasOnlineReplica() || time.Since(s.historySince) < 2*ttl
-}
-
 // nextMark returns the mark that a primary should have now, and whether it must replace the old
 // one. A snapshot contains the offset, so without an append-only file only a change of histories
 // matters.
-func (st serverState) nextMark(member string, keepEarlier bool) (next positionMark, changed bool) {
-	next = positionMark{By: member, Position: st.position()}
+func (st serverState) nextMark(cluster driver.Cluster) (next positionMark, changed bool) {
+	now := st.currentPoint()
+	next = positionMark{By: cmp.Or(cluster.Self.Member, st.mark.By), Position: st.position(), History: now.history}
 	next.Synced = st.settings["appendfsync"] == "always" && st.settings["no-appendfsync-on-rewrite"] == "no"
-	if member == "" {
-		next.By = st.mark.By
-	}
-	if now := st.currentPoint(); !keepEarlier || len(next.Position) > maxHistories {
+	isKnownToAll := st.hasOnlineReplica() && cluster.ReportedHistory == now.history
+	if isKnownToAll || len(next.Position) > maxHistories {
 		next.Position = api.Position{now.history: now.offset}
 	}
 	// The comparison ignores the offsets.
@@ -211,7 +207,7 @@ func (st serverState) nextMark(member string, keepEarlier bool) (next positionMa
 // server rejects the write, it adds the reason to findings. It returns an error only if the server
 // is busy or does not respond.
 func (s *server) testWrite(ctx context.Context, st *serverState, findings *report) error {
-	next, changed := st.nextMark(s.clusterConfig().Self.Member, s.needsEarlierHistories(*st))
+	next, changed := st.nextMark(s.clusterConfig())
 	write := next.setCommand()
 	if !changed {
 		// With NX, the server checks the command like any other write, but does not count it toward

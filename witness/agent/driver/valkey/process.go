@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	startAdvice = "Make the server always start as a replica: add the dummy address `--replicaof 127.0.0.1 0` to its " +
-		"start command (docs/guides/redis.md)"
+	startAdvice = "To make the server always start as a replica, add the option `--replicaof 127.0.0.1 0` to its " +
+		"start command. That address is deliberately unreachable. See docs/guides/redis.md"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.

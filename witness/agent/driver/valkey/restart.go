@@ -48,10 +48,17 @@ func (s *server) raiseAfterRestart(st serverState, position api.Position, self s
 	// Only replicas count whose mark was written by this server and is not ahead of this server's
 	// own.
 	for _, other := range s.peers {
-		if other.state.isPrimary() || other.state.mark.By != self || !position.Covers(other.state.mark.Position) {
+		mark := other.state.mark
+		if other.state.isPrimary() || mark.By != self || !position.Covers(mark.minimalPosition()) {
 			continue
 		}
-		if theirs := other.state.currentPoint(); other.state.mark.Position[theirs.history] > 0 {
+		// The replica's mark may still list earlier histories, which this server has dropped since.
+		for history, offset := range mark.Position {
+			if len(position) < maxHistories {
+				position[history] = max(position[history], offset)
+			}
+		}
+		if theirs := other.state.currentPoint(); mark.Position[theirs.history] > 0 {
 			position[theirs.history] = max(position[theirs.history], theirs.offset)
 		} else if other.state.info.number("master_repl_offset") == 0 {
 			// The replica has restarted too. Whatever it has after its mark came from this server.

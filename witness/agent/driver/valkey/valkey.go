@@ -104,10 +104,6 @@ type server struct {
 	// raised is the last result of raiseAfterRestart. It names the run_id to which it applies.
 	raised api.Position
 
-	// history is the primary's replication ID, and historySince is when the agent first saw it.
-	history      string
-	historySince time.Time
-
 	upstream   upstream
 	divergence divergence
 	// manualPromotionID is the replication ID of a promotion that did not come from the agent.
