@@ -276,7 +276,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case !canPowerOff && len(unreached) > 0:
 		assessment.Outcome = health.OutcomeUnknown
 		assessment.Cause = health.CauseReplicaAPIUnreachable
-		assessment.Reason = "a failover may not complete. " +
+		assessment.Reason = "a failover might not complete. " +
 			"With quorum-based synchronous replication, " +
 			"the witnesses must query Patroni's REST API on the standbys before a failover. " +
 			"No witness has reached that API on " + strings.Join(unreached, ", ")

@@ -93,11 +93,12 @@ var stateMetrics = map[string]metric{
 		"'assumed' (the old primary is only assumed to stop). If the value is 0, the "+
 		"outcome label is 'manual' or 'unknown'.",
 		"cluster", "scenario", "outcome"),
-	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover in the scenario. "+
-		"The evidence label shows how the failover would prove that the old primary has stopped. "+
-		"With thousands of clusters, each scrape updates only some of the estimates.",
+	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover after the failure "+
+		"that the scenario label names. The evidence label shows how Quorate would confirm that the old primary "+
+		"has stopped. With thousands of clusters, each scrape recalculates only some of the estimates.",
 		"cluster", "scenario", "evidence"),
-	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in the scenario, in "+
+	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover after the failure "+
+		"that the scenario label names, in "+
 		"bytes of WAL. If the cluster's kind is 'lease', the unit is not bytes but whatever the members use for "+
 		"their replication position. "+
 		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),

@@ -117,8 +117,8 @@ func TestRules(t *testing.T) {
 	r.standbys[0].Lag = 0
 	r.expectRefusal(recovery.StartRequest{Plan: "app"}, "rule.db-first", "at south before step switchover-app",
 		"db has its primary at north")
-	r.expectRefusal(siteToSouth, "rule.one-stays", "requires 1 of 2 clusters to have the primary at north after step "+
-		"switchover-app. Clusters that meet this requirement: 0")
+	r.expectRefusal(siteToSouth, "rule.one-stays", "requires 1 cluster to have the primary at north after step "+
+		"switchover-app. Clusters that meet this requirement: 0 of 2")
 	r.expectRefusal(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare",
 		"db has no available replica")
 

@@ -117,9 +117,9 @@ func (w *projection) evaluateRule(rule *RuleSpec, step *StepSpec, target string)
 		Rule:    "rule." + rule.Name,
 		Verdict: health.VerdictOf(met >= required),
 		Inputs:  fmt.Sprintf("met=%d at_least=%d", met, required),
-		Text: fmt.Sprintf("rule %s requires %d of %s to %s %s step %s. Clusters that meet this requirement: %d. "+
-			"Currently, %s", rule.Name, required, textutil.FormatCount(len(statuses), "cluster"), requirement,
-			when, step.ID, met, textutil.JoinFirst(statuses, 5)),
+		Text: fmt.Sprintf("rule %s requires %s to %s %s step %s. Clusters that meet this requirement: %d of %d. "+
+			"Details: %s", rule.Name, textutil.FormatCount(required, "cluster"), requirement,
+			when, step.ID, met, len(statuses), textutil.JoinFirst(statuses, 5)),
 	}
 }
 

@@ -236,7 +236,7 @@ func (a *app) reviewNonPrincipalAccess(
 	}
 	if accessState.AccessControlDisabled {
 		out = append(out, newNonPrincipalRow(access.AnonymousName, "any client", access.RoleAdmin, "-",
-			"has access through unencrypted ports until the first user or service account is created"))
+			"is an admin on the witnesses' ports without TLS, until you create the first user or service account"))
 	}
 	for _, name := range accessState.UnenforcedClusters {
 		out = append(out, newNonPrincipalRow(access.AnonymousName, "any client", "cluster:"+name, "-",

@@ -208,8 +208,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 	case *f.Lag > 0 && c.Traits().WALPositions:
 		amount = baseline.FormatValue("bytes", float64(*f.Lag)) + " of WAL"
 	case *f.Lag > 0:
-		amount = textutil.FormatCount(uint64(*f.Lag), "position") + " of the replication log (bytes for Redis, " +
-			"transactions for MariaDB)"
+		amount = fmt.Sprintf("%d bytes (with Redis) or transactions (with MariaDB)", *f.Lag)
 	}
 	f.addFinding("forecast.loss", "",
 		"replication is asynchronous, so the actual data loss could be larger than the estimate. "+

@@ -187,7 +187,6 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 	return cmp.Or(errs...)
 }
 
-const errUnlisted = drain.PermanentError("cannot tell the PgBouncer processes apart, so they cannot all be paused. " +
-	"Quorate identifies each process by finding Quorate's console connection in SHOW CLIENTS, " +
-	"but that connection is not listed. " +
-	"Upgrade to PgBouncer 1.18 or later, or remove the NAT between the witnesses and the pooler")
+const errUnlisted = drain.PermanentError("cannot pause all PgBouncer processes, because Quorate cannot tell them " +
+	"apart. It needs to find its own connection in SHOW CLIENTS, but that connection is not listed. " +
+	"Upgrade to PgBouncer 1.18 or later. If there is NAT between the witnesses and PgBouncer, remove it")

@@ -312,8 +312,8 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("%sall keys. This server (position %s) has no replication history in common with %s",
-			api.PossibleLossPrefix, own, holder.Member)
+		return fmt.Sprintf("%sall of this member's keys are missing. Its data (position %s) has no replication "+
+			"history in common with the primary %s", api.PossibleLossPrefix, own, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:
