@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
 	"github.com/quorate/quorate/witness/agent/vip/core"
@@ -22,6 +23,9 @@ const (
 	// watchWait is the duration of one long poll. It is short, because the claim after a promotion
 	// counts from the request, and must last until Patroni has confirmed the promotion.
 	watchWait = 1500 * time.Millisecond
+	// watchPause is the pause between two long polls. Without it, the next requests of all agents
+	// would compete for CPU time with the change that the witnesses are still distributing.
+	watchPause = 5 * time.Millisecond
 	// maxAnswerAge is how long Patroni may be silent before the witnesses are asked about its
 	// lease.
 	maxAnswerAge    = 3 * pollInterval / 2
@@ -239,7 +243,7 @@ func (s *patroniSource) watchWitness(ctx context.Context, i int) {
 				s.state.HandleWatch(selffence.Now(), sent, body.patroniView())
 			}
 		})
-		if err != nil {
+		if err != nil || !retry.Sleep(ctx, watchPause) {
 			return
 		}
 		index = body.Index
