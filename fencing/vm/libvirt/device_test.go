@@ -256,7 +256,7 @@ func TestAmbiguousUUIDIsRefused(t *testing.T) {
 	runWithFixture(t, func(t *testing.T, f *fixture) {
 		f.hv2.Define()
 		f.hv2.Rename("copy")
-		must.Contain(t, f.expectOutcome(t, fencing.Refused).Reason, "db1 on hv1 and to copy on hv2")
+		must.Contain(t, f.expectOutcome(t, fencing.Refused).Reason, "db1 on hv1 and the VM copy on hv2")
 		readiness, _ := f.openDevice(f.Hosts...).Check(t.Context())
 		must.Contain(t, fmt.Sprint(readiness.Errors), "is ambiguous")
 		must.Equal(t, f.hv1.IsRunning(), true)

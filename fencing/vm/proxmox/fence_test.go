@@ -230,7 +230,7 @@ func TestMissingLogOfABackupIsNotOff(t *testing.T) {
 	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
 		l.vm.QueueBackup()
 		l.rewrite = strings.NewReplacer("INFO: trying to get global lock", "unable to open file")
-		l.expectUnconfirmed(t, "the log of its running task vzdump is missing")
+		l.expectUnconfirmed(t, "the log of its task vzdump is missing")
 	})
 }
 

@@ -97,8 +97,7 @@ func (e *endpoint) readTaskLog(ctx context.Context, node string, t task, limit i
 	lines, err := fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), limit))
 	// The API reports a missing log file as a successful response with this line.
 	if len(lines) == 1 && strings.HasPrefix(lines[0].Text, "unable to open file") && t.isActive() {
-		return nil, responseError{fmt.Errorf("the VM is stopped, but the log of its running task %s is missing",
-			t.Type)}
+		return nil, responseError{fmt.Errorf("stopped, but the log of its task %s is missing", t.Type)}
 	}
 	return lines, err
 }
