@@ -53,7 +53,7 @@ func isHealthyPrimary(r *MemberReport) bool { return r.Primary && r.Ready && len
 
 // coversTarget reports whether a replica's position has reached a target. It ignores the
 // replication histories that the primary has dropped since, because its replicas drop them too.
-// If the primary has dropped all of them, the replica must still show that it has reached them.
+// If the primary has dropped every history of the target, the replica must cover the whole target.
 func coversTarget(replica, target, primary api.Position) bool {
 	if !sharesHistory(target, primary) {
 		return replica.Covers(target)

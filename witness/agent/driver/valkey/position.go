@@ -30,7 +30,7 @@ const (
 // with the keys, and is never ahead of them.
 //
 // The mark also lists the primary's earlier histories until a replica has connected and the
-// witnesses have recorded the current history. Both need them to see what the primary has.
+// witnesses have recorded the current history. Until then, only the earlier ones can be compared.
 type positionMark struct {
 	By       string       `json:"by,omitempty"` // By is the member that wrote the mark.
 	Position api.Position `json:"position"`
