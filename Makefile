@@ -53,8 +53,10 @@ GOLANGCI         ?= out/tools/$(GOLANGCI_VERSION)/golangci-lint
 out/tools/%/golangci-lint:
 	CGO_ENABLED=0 GOBIN=$(abspath $(@D)) $(GO) install $(FAST_COMPILE) -ldflags=-s github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$*
 
+# Each checkout has its own lint cache. Cached results contain absolute paths, so the linter cannot match
+# a result from another checkout with its nolint comment.
 lint: $(GOLANGCI) ## run golangci-lint (GOLANGCI=path uses an installed copy)
-	CGO_ENABLED=0 $(GOLANGCI) run $(PKGS)
+	CGO_ENABLED=0 GOLANGCI_LINT_CACHE=$(CURDIR)/out/lint-cache $(GOLANGCI) run $(PKGS)
 
 fmt: $(GOLANGCI) ## format the Go files
 	$(GOLANGCI) fmt
