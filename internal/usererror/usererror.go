@@ -51,10 +51,21 @@ func errorLines(err error, used int) []string {
 	if raw := rawError(err); raw != nil {
 		// A single word, such as a file name, is too little for a summary.
 		if own, ok := strings.CutSuffix(text, ": "+raw.Error()); ok && strings.Contains(own, " ") {
-			return append(Split(own+":", used), raw.Error())
+			return appendRawError(Split(own+":", used), raw)
 		}
 	}
 	return Split(text, used)
+}
+
+// appendRawError adds a line for a raw error. If the last line is only a label, such as "Cause:",
+// the error follows that label instead.
+func appendRawError(lines []string, raw error) []string {
+	last := len(lines) - 1
+	if strings.Contains(lines[last], " ") {
+		return append(lines, raw.Error())
+	}
+	lines[last] += " " + raw.Error()
+	return lines
 }
 
 // rawError returns the outermost error in a chain that comes from the operating system or from a

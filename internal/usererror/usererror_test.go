@@ -25,6 +25,10 @@ func TestPrint(t *testing.T) {
 			"a raw error", fmt.Errorf("cannot start: %w", fmt.Errorf("cannot read the key: %w", missing)),
 			"cannot start: cannot read the key:\n  open ca.key: file does not exist",
 		},
+		{
+			"a label before a raw error", fmt.Errorf("cannot start. Cause: %w", missing),
+			"cannot start.\n  Cause: open ca.key: file does not exist",
+		},
 		{"only a raw error", missing, "open ca.key: file does not exist"},
 		{"one word before a raw error", fmt.Errorf("--ca: %w", missing), "--ca: open ca.key: file does not exist"},
 		{

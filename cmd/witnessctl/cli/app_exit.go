@@ -116,7 +116,7 @@ func summarizeAPIError(e *api.Error) string {
 	case e.Rule != "":
 		return fmt.Sprintf("refused by rule %s: %v", e.Rule, e)
 	case e.Code == api.CodeUnconfirmed:
-		return "the power action is unconfirmed, so the host may be on or off. Cause: " + e.Error()
+		return "the power action is unconfirmed, so the host may be on or off. Details: " + e.Error()
 	case e.Code == api.CodeInvalid && strings.HasPrefix(e.Message, "query."):
 		return "the witness rejected the value of a flag or an argument: " + e.Error()
 	}

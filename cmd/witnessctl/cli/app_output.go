@@ -259,22 +259,23 @@ const detailMark = "  - "
 func writeMessage(w io.Writer, label, text string) {
 	// A quoted error stays on one line, so that its sentences do not look like separate problems.
 	text, cause, hasCause := strings.Cut(escape.Line(text), " Last error: ")
-	lines := groupByMember(usererror.Split(text, utf8.RuneCountInString(label)))
+	lines := groupDetails(usererror.Split(text, utf8.RuneCountInString(label)))
 	if hasCause {
 		lines = append(lines, "Last error: "+cause)
 	}
 	fmt.Fprintln(w, label+strings.Join(lines, "\n"+detailMark))
 }
 
-// groupByMember joins each detail line that says "X is not eligible:" with the lines that continue
-// the explanation, so that each member has one list item. The first line is the summary and stays
-// unchanged.
-func groupByMember(lines []string) (grouped []string) {
+// groupDetails joins the detail lines that belong in one list item: both halves of a sentence that
+// was broken at a colon, and all lines that explain why one member is not eligible. The first line
+// is the summary and stays unchanged.
+func groupDetails(lines []string) (grouped []string) {
 	inMember := false
 	for i, line := range lines {
 		startsMember := i > 0 && strings.Contains(line, " is not eligible:")
 		endsList := strings.HasPrefix(line, "This list omits ")
-		if inMember && !startsMember && !endsList {
+		continuesSentence := i > 1 && strings.HasSuffix(lines[i-1], ":")
+		if continues := inMember || continuesSentence; continues && !startsMember && !endsList {
 			grouped[len(grouped)-1] += " " + line
 			continue
 		}

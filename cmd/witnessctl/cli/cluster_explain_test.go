@@ -41,3 +41,10 @@ func TestWriteMessageKeepsEachMemberInOneItem(t *testing.T) {
 		t.Errorf("the output is %q, want %q", out.String(), want)
 	}
 }
+
+func TestWriteMessageKeepsEachSentenceInOneItem(t *testing.T) {
+	sentence := "A safety limit blocks the next power-off: fencing db2 would leave only 1 of 3 hosts of demo powered on"
+	var out strings.Builder
+	writeMessage(&out, "", "demo is down. "+sentence)
+	must.Equal(t, out.String(), "demo is down.\n  - "+sentence+"\n", "the message")
+}
