@@ -74,6 +74,7 @@ func (tx Tx) applyRecord(c Record) {
 	for i := range c.Services {
 		o := &c.Services[i]
 		s.addObservation(month, s.Service(previousMonth, o.Service), &c, o)
+		s.addLateLosses(month, o)
 	}
 	for s.months.Len() > MaxMonths {
 		s.months = s.months.Delete(s.Months()[0])
@@ -121,6 +122,20 @@ func (s *State) addObservation(month string, previous *ServiceMonth, c *Record, 
 	s.storeRecord(record)
 }
 
+// addLateLosses adds the data loss of changes before the given month to the records of their months.
+func (s *State) addLateLosses(month string, o *Observation) {
+	for _, change := range o.Changes {
+		stored := s.Service(MonthOf(change.At), o.Service)
+		if change.Loss == nil || stored == nil || stored.Month >= month {
+			continue
+		}
+		record := *stored
+		// The period is empty, so only a change that is already listed is updated.
+		record.addChanges([]PrimaryChange{change}, record.Until, maxListed)
+		s.storeRecord(&record)
+	}
+}
+
 // addSpans adds the parts of the spans between r.Until and until to a copied record, and keeps at
 // most limit incidents. No moment is counted twice, so the sums cannot exceed the month.
 func (r *ServiceMonth) addSpans(spans []Span, until int64, carried []Incident, limit int) {
@@ -163,6 +178,9 @@ func (r *ServiceMonth) addOutage(span Span, carried []Incident) {
 		if continuesLast(carried) {
 			next = carried[len(carried)-1]
 			next.Downtime = 0
+		}
+		if !next.StartObserved && MonthOf(min(next.Start, r.AvailableUntil)) < r.Month {
+			r.HasUnknownStart = true
 		}
 		r.Incidents = append(r.Incidents, next)
 		r.IncidentCount++

@@ -113,7 +113,8 @@ func TestResults(t *testing.T) {
 		up + up + "--+++--+  ":   "met met [met met]",
 		up + up + "  ------  ++": "unknown missed [missed]",
 	} {
-		f := newFixture(t, march)
+		f := newFixture(t, march-second)
+		f.observe("+")
 		f.observe(strings.Split(text, "|")...)
 		r, length := f.recordOf("2027-03"), f.now-march
 		var incidents []availability.Result
@@ -161,6 +162,28 @@ func TestOutageAcrossTheEndOfAMonth(t *testing.T) {
 	must.Equal(t, after.RTOResult(4*second), availability.Missed)
 }
 
+func TestUnobservedTimeAtTheEndOfAMonth(t *testing.T) {
+	many := strings.Repeat("+++--", 110) + "+" // These incidents displace a shorter one from the list.
+	for _, c := range []struct{ february, march, want string }{
+		{"+      ", "--+", "unknown"},
+		{"+      ", " --+", "unknown"},
+		{"+---", "   -+", "unknown"},
+		{"+     -", "-+", "unknown"},
+		{"+      ", "-" + many, "unknown"},
+		{"+      ", "+++--+", "met"},
+		{"+", "--+", "met"},
+		{"+-", "--+", "met"},
+	} {
+		f := newFixture(t, march-int64(len(c.february))*second)
+		f.observe(c.february, c.march)
+		must.Equal(t, string(f.recordOf("2027-03").RTOResult(f.now-march)), c.want, c)
+	}
+
+	f := newFixture(t, march-4*second)
+	f.observe("+-- ", "      +")
+	must.Equal(t, f.recordOf("2027-02").RTOResult(4*second), availability.Unknown, "the outage may have continued")
+}
+
 func TestNoTimeIsCountedTwiceOrBeforeTheServiceExisted(t *testing.T) {
 	f := &fixture{Log: memlog.NewBootstrapped(t), now: march}
 	f.observe("+++", "+++++++")
@@ -191,6 +214,23 @@ func TestDataLossIsAddedWhenItIsMeasured(t *testing.T) {
 	}
 	must.Equal(t, f.recordOf("2027-03").ChangeCount, 113)
 	must.Equal(t, len(f.recordOf("2027-03").Changes), 100)
+}
+
+func TestDataLossIsAddedAfterTheEndOfTheMonth(t *testing.T) {
+	f := newFixture(t, march-second)
+	change := availability.PrimaryChange{Cluster: "demo", Transition: 1, At: f.now}
+	record := func() availability.Result {
+		f.add(f.now+second, availability.Observation{Changes: []availability.PrimaryChange{change}})
+		return f.recordOf("2027-02").RPOResult()
+	}
+	must.Equal(t, record(), availability.Unknown)
+	must.Equal(t, record(), availability.Unknown)
+	hash, shared := f.State().Hash(), f.State()
+	change.Loss = &recovery.Loss{Transactions: 1}
+	must.Equal(t, record(), availability.Missed)
+	must.Equal(t, shared.Hash(), hash, "an earlier state was modified")
+	must.Equal(t, f.recordOf("2027-02").ChangeCount, 1)
+	must.Equal(t, f.recordOf("2027-03").ChangeCount, 0)
 }
 
 func TestRecordIsBoundedAndSurvivesARestore(t *testing.T) {

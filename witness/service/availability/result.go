@@ -72,17 +72,14 @@ func (r *ServiceMonth) AvailabilityResult(length int64) Result {
 // RTOResult compares the longest incident with the RTO. It assumes that all unobserved time may
 // have been downtime.
 func (r *ServiceMonth) RTOResult(length int64) Result {
-	isOngoing := len(r.Incidents) > 0 && r.Incidents[len(r.Incidents)-1].End >= r.Until
-	// An incident from the previous month may have begun in unobserved time of that month.
-	hasUnknownStart := slices.ContainsFunc(r.Incidents, func(i Incident) bool {
-		return !i.StartObserved && MonthOf(i.Start) != r.Month
-	})
+	// Until the service is seen to be available again, an incident may continue beyond the period.
+	mayBeOngoing := len(r.Incidents) > 0 && r.Incidents[len(r.Incidents)-1].End >= r.AvailableUntil
 	switch {
 	case r.Profile.RTO == 0:
 		return NoObjective
 	case r.LongestIncident > r.Profile.RTO:
 		return Missed
-	case r.ConnectsOnly, isOngoing, hasUnknownStart, r.longestPossibleIncident(length) > r.Profile.RTO:
+	case r.ConnectsOnly, mayBeOngoing, r.HasUnknownStart, r.longestPossibleIncident(length) > r.Profile.RTO:
 		return Unknown
 	case r.IncidentCount == 0:
 		return NotTested

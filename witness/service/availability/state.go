@@ -60,6 +60,9 @@ type ServiceMonth struct {
 	Incidents       []Incident `json:"incidents,omitempty"`
 	IncidentCount   int        `json:"incident_count,omitempty"`
 	LongestIncident int64      `json:"longest_incident,omitempty"`
+	// HasUnknownStart reports that an incident, listed or not, may have started in unobserved time
+	// before this month. The record then gives no upper bound for the duration of that incident.
+	HasUnknownStart bool `json:"unknown_start,omitempty"`
 	// Changes lists the changes of primary with the greatest data loss, and the latest one.
 	Changes     []PrimaryChange `json:"changes,omitempty"`
 	ChangeCount int             `json:"change_count,omitempty"`
