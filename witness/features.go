@@ -126,7 +126,11 @@ var features = []feature{
 	// alert/watch.
 	{commands: adaptHandlers((*applier).alertTx, alert.Commands)},
 	// The same applies to the record of risks. See service/risk.
-	{commands: adaptHandlers((*applier).riskTx, risklog.Commands)},
+	{
+		commands: adaptHandlers((*applier).riskTx, risklog.Commands),
+		// The record of availability advances regularly, so it ends shortly before the backup.
+		restore: func(a *applier, _ *Restore) { a.riskTx().Restore(a.State.Availability.Until) },
+	},
 	// The record of availability is unchanged by a restore. See service/availability/recorder.
 	{commands: adaptHandlers((*applier).availabilityTx, availability.Commands)},
 	{

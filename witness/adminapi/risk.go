@@ -16,7 +16,7 @@ type RisksBody struct {
 // RiskHistoryBody lists when risks were opened and closed.
 type RiskHistoryBody struct {
 	api.Meta
-	Complete bool         `json:"complete" doc:"whether the risk history covers the whole requested period; false if recording began after the start of that period, or if the history reached its size limit"`
+	Complete bool         `json:"complete" doc:"whether the risk history covers the whole requested period; false if recording began after the start of that period, if the history reached its size limit, or if a restore of the witnesses left a gap"`
 	Periods  []RiskPeriod `json:"periods" doc:"the periods during which each risk existed, ordered by their start"`
 }
 

@@ -56,7 +56,7 @@ func listRiskHistory(_ context.Context, s *witness.State, in *riskHistoryInput) 
 	if !in.To.IsZero() {
 		end = in.To.UnixMilli()
 	}
-	out := adminapi.RiskHistoryBody{Complete: s.Risks.IsCompleteSince(start), Periods: []adminapi.RiskPeriod{}}
+	out := adminapi.RiskHistoryBody{Complete: s.Risks.IsCompleteBetween(start, end), Periods: []adminapi.RiskPeriod{}}
 	for _, record := range s.Risks.Between(start, end) {
 		period := adminapi.RiskPeriod{
 			ID:       record.ID,

@@ -150,6 +150,7 @@ func writeRiskHistory(w io.Writer, body *adminapi.RiskHistoryBody) {
 	}
 	t.write(w)
 	if !body.Complete {
-		fmt.Fprintln(w, "Some risks are missing from this list, because the risk history has reached its size limit.")
+		fmt.Fprintln(w, "Some risks may be missing from this list. "+
+			"The risk history has reached its size limit, or the witnesses have been restored.")
 	}
 }

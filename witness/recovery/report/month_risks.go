@@ -10,8 +10,8 @@ import (
 
 // MonthRisks lists the risks that were open at some time in the period of a report.
 type MonthRisks struct {
-	// Complete is false if the risk analysis started after the beginning of the period, or if its
-	// record has dropped risks since then.
+	// Complete is false if the risk analysis started after the beginning of the period, if its
+	// record has dropped risks since then, or if a restore has left a gap in the period.
 	Complete  bool        `json:"complete"`
 	Opened    int         `json:"opened"`
 	Closed    int         `json:"closed"`
@@ -31,7 +31,7 @@ type MonthRisk struct {
 
 // risksBetween returns the risks of a period as they were at its end.
 func risksBetween(state *risklog.State, start, until int64) MonthRisks {
-	out := MonthRisks{Complete: state.IsCompleteSince(start), Risks: []MonthRisk{}}
+	out := MonthRisks{Complete: state.IsCompleteBetween(start, until), Risks: []MonthRisk{}}
 	for _, record := range state.Between(start, until) {
 		risk := MonthRisk{ID: record.ID, Text: record.Text, Services: record.Services, Opened: toTime(record.OpenedAt)}
 		if record.OpenedAt >= start {

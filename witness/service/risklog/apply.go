@@ -49,6 +49,19 @@ func (tx Tx) applyUpdate(c Update) {
 	}
 }
 
+// Restore records that nothing is known about the risks between a backup and its restore.
+// recordedUntil is a time at or before the backup, in Unix milliseconds.
+func (tx Tx) Restore(recordedUntil int64) {
+	s := tx.Risks
+	if s.StartedAt == 0 {
+		return
+	}
+	if s.gap == (Gap{}) {
+		s.gap.From = recordedUntil
+	}
+	s.gap.Until = max(s.gap.Until, tx.State.Wall)
+}
+
 // closeRecords closes the open records with the given IDs, and drops the oldest closed records if
 // there are too many.
 func (s *State) closeRecords(ids []string, now int64) {

@@ -65,9 +65,17 @@ type State struct {
 	// closed that has no record because of the size limits. It is 0 if no record is missing.
 	IncompleteUntil int64
 
+	gap  Gap
 	open kv.Map[string, *Record]
 	// closed is sorted by the time of closing. Older states share it, so it is never modified.
 	closed []*Record
+}
+
+// Gap is the period whose records may have been lost in a restore, in Unix milliseconds. After
+// several restores, it spans all such periods. It is zero if there was no restore.
+type Gap struct {
+	From  int64 `json:"from"`
+	Until int64 `json:"until"`
 }
 
 // Open returns the record of the open risk with the given ID, or nil.
@@ -92,9 +100,12 @@ func (s *State) Between(start, end int64) []*Record {
 	return records
 }
 
-// IsCompleteSince reports whether every risk since the given time, in Unix milliseconds, has a
-// record. If not, a report must not present the records as a complete list.
-func (s *State) IsCompleteSince(start int64) bool {
+// IsCompleteBetween reports whether [State.Between] has a record for every risk of a period. If not,
+// a report must not present the records as a complete list.
+func (s *State) IsCompleteBetween(start, end int64) bool {
+	if start < s.gap.Until && s.gap.From < end {
+		return false
+	}
 	wasRecording := s.StartedAt != 0 && s.StartedAt <= start
 	return wasRecording && s.IncompleteUntil < start && s.open.Len() < MaxOpen
 }
@@ -108,6 +119,7 @@ func (s *State) allRecords() []*Record {
 type Snapshot struct {
 	StartedAt       int64     `json:"started"`
 	IncompleteUntil int64     `json:"incomplete_until,omitempty"`
+	Gap             Gap       `json:"gap,omitzero"`
 	Records         []*Record `json:"records,omitempty"`
 }
 
@@ -116,7 +128,7 @@ func (s *State) Save() *Snapshot {
 	if s.StartedAt == 0 {
 		return nil
 	}
-	return &Snapshot{StartedAt: s.StartedAt, IncompleteUntil: s.IncompleteUntil, Records: s.allRecords()}
+	return &Snapshot{StartedAt: s.StartedAt, IncompleteUntil: s.IncompleteUntil, Gap: s.gap, Records: s.allRecords()}
 }
 
 // Load fills an empty state from the result of [State.Save]. It returns an error if a record is
@@ -127,6 +139,7 @@ func (s *State) Load(stored *Snapshot) error {
 	}
 	s.StartedAt = stored.StartedAt
 	s.IncompleteUntil = stored.IncompleteUntil
+	s.gap = stored.Gap
 	for _, record := range stored.Records {
 		switch {
 		case record == nil:

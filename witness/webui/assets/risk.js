@@ -38,7 +38,7 @@ export function Risks() {
     ${
       may('read') &&
       html`<${Section} title="History" of=${history} command="witnessctl risk history">${({ periods, complete }) => html`
-      ${periods.length > 0 && !complete && html`<p>${mark('warning')} Some risks are missing from this list, because the risk history has reached its size limit.</p>`}
+      ${periods.length > 0 && !complete && html`<p>${mark('warning')} Some risks may be missing from this list. The risk history has reached its size limit, or the witnesses have been restored.</p>`}
       <${Shortened} rows=${periods.toReversed()} limit=${10}>${rows => html`
         <${Table} rows=${rows} empty="No risk has been recorded. A risk is recorded after it has existed for one minute." columns=${{
           Opened: p => html`<time>${moment(p.opened_at)}</time>`,
