@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
@@ -76,6 +77,7 @@ func (p *clusterProcedures) addBlockedFailover() {
 }
 
 func (p *clusterProcedures) addConfirmOffSteps() {
+	p.addSharedHostWarnings()
 	p.addStep("Power the failed host off through its BMC, its hypervisor or its cloud console, " +
 		"or have someone unplug it. A host that does not respond is not necessarily off.")
 	var commands []Command
@@ -97,6 +99,7 @@ func (p *clusterProcedures) addLossyPromotion() {
 	}
 	p.addSubsection("Cluster %s: no replica can be promoted", p.spec.Name)
 	p.addText("Use this procedure if the primary is down, and every replica is too far behind to be promoted.")
+	p.addSharedHostWarnings()
 	p.addStep("Try to bring the old primary back, because that loses no data. Start any replica that is stopped.")
 	if p.spec.Fencing == cluster.FencingNone {
 		p.addStep("If the old primary cannot be recovered in time, power its host off.")
@@ -146,11 +149,35 @@ func (p *clusterProcedures) addForcedFailover() {
 	}
 	p.addSubsection("Cluster %s: force a failover", p.spec.Name)
 	p.addText("Use this procedure if clients cannot use the primary, but no automatic failover starts.")
+	p.addSharedHostWarnings()
 	p.addDangerousStep("Power off the host of the primary, so that another member takes over."+p.approvalNote(),
 		"Continue only if a switchover is impossible or has failed, and another member is ready to take over. "+
 			"The command cuts the power without a clean shutdown. "+
 			"Writes that no replica has received are lost.", commands...)
 	p.addVerification()
+}
+
+// addSharedHostWarnings warns about each host whose power-off would also affect other clusters. It
+// names those clusters only if the user may read all of them.
+func (p *clusterProcedures) addSharedHostWarnings() {
+	const maxNames = 10
+	for _, m := range p.spec.Members {
+		var others []string
+		for c := range p.State.MembersOnHost(m.Host) {
+			if c.Name != p.spec.Name {
+				others = append(others, c.Name)
+			}
+		}
+		if len(others) == 0 {
+			continue
+		}
+		names := ""
+		if canReadAll(p.CanRead, others) {
+			names = " (" + textutil.JoinFirst(others, maxNames) + ")"
+		}
+		p.addWarning("Powering off host %s also stops the members of other clusters on that host%s. "+
+			"If one of those members is a working primary, switch its cluster over first.", m.Host, names)
+	}
 }
 
 // canPowerOff reports whether the witnesses can power off at least one host of the cluster.

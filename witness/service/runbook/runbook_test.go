@@ -150,6 +150,21 @@ func TestCommandsFollowTheConfiguration(t *testing.T) {
 	expectAbsent(t, f.markdown("reports"), "confirm-off db1")
 }
 
+func TestPowerOffWarnsAboutSharedHosts(t *testing.T) {
+	f := newFixture(t)
+	expectAbsent(t, f.markdown("login"), "also stops")
+	f.configure("clusters:\n", "clusters:\n"+
+		"  - {name: basket, kind: lease, fencing: self, members: [{name: a, host: kv1}]}\n")
+	const warning = "**Warning:** Powering off host kv1 also stops the members of other clusters on that host"
+	markdown := f.markdown("login")
+	must.Equal(t, strings.Count(markdown, warning+" (basket)."), 2, markdown)
+	expectAbsent(t, markdown, "kv2 also stops")
+
+	f.hidden = "basket"
+	must.Contain(t, f.markdown("login"), warning+".")
+	expectAbsent(t, f.markdown("login"), "basket")
+}
+
 func TestNoCommandViolatesDataResidency(t *testing.T) {
 	f := newFixture(t)
 	f.node.Must(t, f.newSign())
