@@ -74,7 +74,8 @@ func evaluateRetention(reports []agentReport, required time.Duration, now time.T
 	out := retention{required: required}
 	var history string
 	for _, report := range reports {
-		if report.OldestLabel == "" || now.Sub(report.firstReceivedAt) >= agentReportTimeout {
+		hasBackups := report.Label != "" && report.OldestLabel != ""
+		if !hasBackups || now.Sub(report.firstReceivedAt) >= agentReportTimeout {
 			continue
 		}
 		if out.oldestAt.IsZero() || report.oldestAt().Before(out.oldestAt) {
@@ -128,7 +129,14 @@ func (r retention) describe(now time.Time) string {
 // withObservedExpiry returns a new report with the history that follows from the previous report of
 // the same agent. If the oldest backup has been replaced by a later one, a backup has expired. That
 // is the only evidence for Barman, which keeps no record of expired backups.
+//
+// The report of a failed query has no Label. It inherits the oldest backup of the previous report,
+// only so that the next report can be compared with that backup.
 func withObservedExpiry(r api.BackupReport, previous agentReport, now time.Time) api.BackupReport {
+	if r.Label == "" && previous.OldestLabel != "" {
+		r.OldestLabel = previous.OldestLabel
+		r.OldestAge = now.Sub(previous.oldestAt()).Seconds()
+	}
 	isReplaced := previous.OldestLabel != "" && r.OldestLabel != "" && previous.OldestLabel != r.OldestLabel
 	isLater := now.Add(-secondsToDuration(r.OldestAge)).After(previous.oldestAt())
 	if isReplaced && isLater || previous.History == api.HistoryExpired {

@@ -65,6 +65,31 @@ func TestBackupRetention(t *testing.T) {
 	})
 }
 
+func TestExpiryIsNoticedAcrossFailedQueries(t *testing.T) {
+	for oldest, want := range map[string]string{"a": api.RetentionShort, "b": api.RetentionExpiresEarly} {
+		synctest.Test(t, func(t *testing.T) {
+			var c Checker
+			finishedAt := map[string]time.Time{"a": time.Now(), "b": time.Now().Add(time.Minute)}
+			report := func(label string) string {
+				time.Sleep(5 * time.Minute)
+				r := api.BackupReport{Error: "the query failed"}
+				if label != "" {
+					age := time.Since(finishedAt[label]).Seconds()
+					r = api.BackupReport{Label: "newest", OldestLabel: label, OldestAge: age}
+				}
+				c.RecordBackupReport("demo", r)
+				return evaluateRetention(c.backupReports["demo"], time.Hour, time.Now()).status
+			}
+			must.Equal(t, report("a"), api.RetentionShort)
+			for range 2 {
+				must.Equal(t, report(""), api.RetentionUnknown)
+				must.Equal(t, report(""), api.RetentionUnknown)
+				must.Equal(t, report(oldest), want)
+			}
+		})
+	}
+}
+
 func TestLastRestoreTests(t *testing.T) {
 	s := witness.New()
 	var results []*drill.Result
