@@ -24,7 +24,7 @@ func (c *Config) Report(ctx context.Context, now time.Time) (api.BackupReport, e
 		oldest := s.Backup[i]
 		report.OldestLabel = oldest.Label
 		report.OldestAge = ageOf(oldest)
-		report.History = c.fetchHistory(ctx, oldest.Label)
+		report.History = c.fetchHistory(ctx, oldest.Label, s.Backup[:i])
 	}
 	return report, nil
 }
@@ -47,12 +47,13 @@ func (s *stanza) isRestorable(b *backup) bool {
 }
 
 // fetchHistory returns the value of [api.BackupReport.History] for the oldest restorable backup, or
-// "" if the history cannot be read.
+// "" if the history cannot be read. earlier lists the older backups that are still in the
+// repository. A backup with corrupt pages has not expired, but the history is not complete either.
 //
 // `pgbackrest info` does not show expired backups. But pgBackRest keeps a copy of the manifest of
 // every backup in backup.history, unless repo-retention-history is set. A label starts with the
 // time of its backup, so labels sort by time.
-func (c *Config) fetchHistory(ctx context.Context, oldestLabel string) string {
+func (c *Config) fetchHistory(ctx context.Context, oldestLabel string, earlier []*backup) string {
 	files, err := c.runPgBackRest(ctx, "repo-ls", c.repoFlag(), "--recurse", "backup/"+c.Stanza+"/backup.history")
 	if err != nil {
 		return ""
@@ -60,10 +61,11 @@ func (c *Config) fetchHistory(ctx context.Context, oldestLabel string) string {
 	history := ""
 	for file := range strings.FieldsSeq(files) {
 		label, _, isManifest := strings.Cut(path.Base(file), ".manifest")
+		isCorrupt := slices.ContainsFunc(earlier, func(b *backup) bool { return b.Label == label && b.Error })
 		switch {
-		case isManifest && label < oldestLabel:
+		case isManifest && label < oldestLabel && !isCorrupt:
 			return api.HistoryExpired
-		case isManifest && label == oldestLabel:
+		case isManifest && label == oldestLabel && len(earlier) == 0:
 			history = api.HistoryComplete
 		}
 	}
