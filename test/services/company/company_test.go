@@ -41,8 +41,8 @@ var plantedRisks = []plantedRisk{
 	{"old-backup/cluster:catalog", 2, "catalog is 3 days old", false},
 	{"slow-link/amsterdam+toronto", 1, "Commits on ledger wait", true},
 	{"overdue-drill/cluster:accounts", 1, "switchover drill required for statements", false},
+	{"single-point/site:utrecht", 7, "stops billing, shipping and wiki", true},
 	{"single-point/uplink:utr-sw7", 3, "stops shipping", true},
-	{"single-point/site:utrecht", 2, "stops billing", true},
 	{"slow-dependency/service:tax-rates", 1, "exceeds the RTO of invoicing", true},
 	{"single-point/third-party:office-dns", 1, "site-search will be down", true},
 	{"single-point/hypervisor:kvm4", 3, "stops crm", true},
@@ -172,7 +172,7 @@ func (c *company) checkMetrics() {
 	_, text, err := leader.Host.APIClient(patience, nil).Call(c.ctx, "GET", leader.URL()+"/metrics", "", nil)
 	must.NoError(c.t, err)
 	must.Contain(c.t, text, `quorate_risks{kind="single-point"} 6`, `quorate_risks{kind="no-fencing"} 0`,
-		`quorate_risk_unknowns{kind="drift"} 1`, `quorate_service_risks{service="intranet"} 2`)
+		`quorate_risk_unknowns{kind="drift"} 1`, `quorate_service_risks{service="intranet"} 3`)
 }
 
 // checkDryRun checks that a dry run of the repairs predicts the removal of the configured risks. The

@@ -123,6 +123,15 @@ func (a *Analysis) groupFindings(findings []finding) []Item {
 		}
 		items[at].addFinding(f)
 	}
+	// If the loss of a component is listed, its impact includes every cluster that it stops, even a
+	// cluster that also has a narrower risk.
+	for i := range findings {
+		if f := &findings[i]; f.isImplied && (f.kind == KindSinglePoint || f.kind == KindWitnessQuorum) {
+			if at, isListed := positions[f.id()]; isListed {
+				items[at].addFinding(f)
+			}
+		}
+	}
 	for i := range items {
 		a.completeItem(&items[i])
 	}

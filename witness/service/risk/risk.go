@@ -108,7 +108,8 @@ type finding struct {
 	cluster  string   // cluster is "" if the finding concerns no cluster.
 	services []string // services is shared, and must not be modified.
 
-	// isImplied is true if another finding has the same root cause. A report omits this finding.
+	// isImplied is true if another finding has the same root cause. An implied finding creates no
+	// item in a report, but can add to the impact of an item.
 	isImplied bool
 	// needsFullAccess is true if only a user who may view everything may see the cause.
 	needsFullAccess bool

@@ -196,6 +196,13 @@ func TestRules(t *testing.T) {
 			want: "single-point/site:north[shop forum]",
 		},
 		{
+			name: "the risk of a site includes a cluster that has a narrower risk",
+			changes: `hosts:
+  - {name: o2, site: north, addresses: [10.0.0.2], power_feeds: [a], uplinks: [y]}
+  - {name: u2, site: north, addresses: [10.0.0.4], power_feeds: [b], uplinks: [y]}`,
+			want: "single-point/site:north[shop forum] single-point/feed:a[shop]",
+		},
+		{
 			name:    "a feed and an uplink are independent",
 			changes: "hosts: [{name: o2, site: north, addresses: [10.0.0.2], power_feeds: [a], uplinks: [x]}]",
 			want:    "single-point/feed:a[shop] single-point/uplink:x[shop]",
