@@ -7,6 +7,7 @@ package traffic
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -30,7 +31,8 @@ type Meter struct {
 
 // clusterMeter has the measurements of one cluster.
 type clusterMeter struct {
-	since    time.Time
+	// joinedAt holds the time at which each site was first seen to replicate to or from another site.
+	joinedAt map[string]time.Time
 	replicas map[string]progress // replicas is indexed by member.
 	bytes    map[link]int64
 }
@@ -70,15 +72,19 @@ func (m *Meter) Sample(s *witness.State, now time.Time) {
 			continue
 		}
 		if m.clusters[name] == nil {
-			m.clusters[name] = &clusterMeter{since: now, replicas: map[string]progress{}, bytes: map[link]int64{}}
+			m.clusters[name] = &clusterMeter{
+				joinedAt: map[string]time.Time{},
+				replicas: map[string]progress{},
+				bytes:    map[link]int64{},
+			}
 		}
-		m.clusters[name].sampleCluster(s, c)
+		m.clusters[name].sampleCluster(s, c, now)
 	}
 }
 
 // sampleCluster adds the progress of the replicas of a cluster that has a primary. A replica that
 // is down keeps its last position, because it receives the missing WAL when it returns.
-func (m *clusterMeter) sampleCluster(s *witness.State, c *cluster.Cluster) {
+func (m *clusterMeter) sampleCluster(s *witness.State, c *cluster.Cluster, now time.Time) {
 	maps.DeleteFunc(m.replicas, func(name string, _ progress) bool {
 		return name == c.Primary || c.Spec.Member(name) == nil
 	})
@@ -103,8 +109,19 @@ func (m *clusterMeter) sampleCluster(s *witness.State, c *cluster.Cluster) {
 		l := link{from: siteOf(s, c, findUpstream(s, c, member.Name)), to: siteOf(s, c, member.Name)}
 		if l.from != l.to && l.from != "" && l.to != "" {
 			m.bytes[l] += received
+			m.joinedAt[l.from] = cmp.Or(m.joinedAt[l.from], now)
+			m.joinedAt[l.to] = cmp.Or(m.joinedAt[l.to], now)
 		}
 	}
+}
+
+// measuredSince returns the time since which both sites of a link have taken part in replication.
+// Both directions share that time, so that a switchover does not double the projected cost.
+func (m *clusterMeter) measuredSince(l link) time.Time {
+	if m.joinedAt[l.from].After(m.joinedAt[l.to]) {
+		return m.joinedAt[l.from]
+	}
+	return m.joinedAt[l.to]
 }
 
 // findUpstream returns the member from which a replica streams. That is the primary, unless

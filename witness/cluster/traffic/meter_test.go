@@ -94,3 +94,18 @@ func TestCostAndUnknownVolumes(t *testing.T) {
 		must.Equal(t, len(onlyWeb.Links) > 0 || strings.Contains(fmt.Sprint(onlyWeb), "demo"), false)
 	})
 }
+
+func TestProjectionStartsWithTheReplicationToASite(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+		var m Meter
+		placeHosts(t, node)
+		m.Sample(node.State(), time.Now())
+		start := time.Now().Add(10 * 24 * time.Hour)
+		for i, position := range []int64{1, 1 + 2*bytesPerGiB} {
+			reportPosition(t, node, 2, position, "")
+			m.Sample(node.State(), start.Add(time.Duration(i)*time.Minute))
+		}
+		must.Equal(t, *m.Report(node.State(), start.Add(24*time.Hour), includeAll).Links[0].MonthlyCost, 15.0)
+		must.Equal(t, m.Report(node.State(), start.Add(time.Minute), includeAll).Links[0].MonthlyCost, nil)
+	})
+}

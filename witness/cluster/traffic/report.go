@@ -39,7 +39,7 @@ func (m *Meter) Report(s *witness.State, now time.Time, include func(cluster str
 			continue
 		}
 		for l, bytes := range meter.bytes {
-			volume := api.TrafficVolume{Bytes: bytes, Since: meter.since.UTC()}
+			volume := api.TrafficVolume{Bytes: bytes, Since: meter.measuredSince(l).UTC()}
 			byLink[l] = append(byLink[l], api.ClusterTraffic{Cluster: name, TrafficVolume: volume})
 		}
 	}
