@@ -61,7 +61,7 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 			"'watchdog', 'lease-expiry' (assume that the primary has stepped down) or 'manual' (wait for an operator)")
 	c.Flags().StringVar(&o.fencing, "fencing", "",
 		"how a failed primary is stopped. With 'required' (the default), the witnesses power it off. With 'self', "+
-			"the primary must stop itself. Use 'self' for hosts without a BMC. Do not use 'self' with --corosync")
+			"the primary must stop itself. Use 'self' for hosts without a BMC. Not allowed with --corosync")
 	c.Flags().StringVar(&o.namespace, "namespace", "",
 		"value of 'namespace' in patroni.yml. Set this flag if you adopt the cluster through Patroni's REST API, "+
 			"because the API does not report the namespace (default: service)")

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -29,12 +30,28 @@ type corosyncAdoptionReport struct {
 	Unfenced []string `json:"unfenced,omitempty"` // Unfenced lists the nodes for which no BMC was given.
 }
 
-// adoptCorosync adds a corosync cluster to the configuration, issues its certificate, and writes
-// the script that makes the witnesses its quorum device.
-func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
+// checkCorosyncFlags rejects invalid flags before any file is read or any prompt is shown.
+func (o *adoptOptions) checkCorosyncFlags() error {
+	if o.fencing != "" {
+		return errors.New("--fencing cannot be combined with --corosync, " +
+			"because fencing is configured in Pacemaker. Remove --fencing")
+	}
+	if o.siteFailover != "" {
+		return errors.New("--site-failover cannot be combined with --corosync. " +
+			"A corosync cluster relies on SBD to fail over after a site failure. Remove --site-failover")
+	}
 	if o.algorithm != "ffsplit" && o.algorithm != "lms" {
 		return fmt.Errorf("invalid --algorithm %q. Use ffsplit or lms. "+
 			"With lms, the cluster can survive the failure of more than half of its nodes", o.algorithm)
+	}
+	return nil
+}
+
+// adoptCorosync adds a corosync cluster to the configuration, issues its certificate, and writes
+// the script that makes the witnesses its quorum device.
+func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
+	if err := o.checkCorosyncFlags(); err != nil {
+		return err
 	}
 	raw, name, err := a.readFile(o.corosync)
 	if err != nil {
