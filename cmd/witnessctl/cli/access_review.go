@@ -3,10 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -111,10 +111,13 @@ func (a *app) buildReviewRows(
 		list = append(list, r)
 		names = append(names, p.Name)
 	}
+	unknown := slices.DeleteFunc(slices.Clone(only), func(name string) bool { return slices.Contains(names, name) })
+	slices.Sort(unknown)
 	switch {
-	case len(only) > len(list):
-		return nil, nil, errors.New("at least one of the names that you gave is not a user or service account. " +
-			"List the accounts with `witnessctl access list`")
+	case len(unknown) > 0:
+		return nil, nil, fmt.Errorf("no user or service account is named %s. "+
+			"List the accounts with `witnessctl access list`",
+			strings.Join(mapSlice(slices.Compact(unknown), strconv.Quote), " or "))
 	case len(only) > 0:
 		return list, names, nil
 	}
