@@ -165,6 +165,11 @@ func (s *mariadbServer) planPrimary(p *plan) {
 // may add entries to options, which go into the option file, and to planned, which holds the
 // variables as they will be when the agent starts.
 func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string) {
+	if len(s.links) == 0 {
+		p.Problemf("The replica no longer has a replication source. Set up replication again, and then repeat " +
+			"this command.")
+		return
+	}
 	link := s.links[0]
 	if name := link["Connection_name"]; name != "" {
 		p.Problemf("The replica uses the named connection '%s'. To replace it with the default connection, run STOP "+

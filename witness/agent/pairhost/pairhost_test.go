@@ -33,3 +33,9 @@ func TestManagersAreRecognizedByTheirProgram(t *testing.T) {
 		must.Equal(t, managerOf(strings.Fields(command)), want, "for "+command)
 	}
 }
+
+func TestReplicationIsRemovedDuringTheAdoption(t *testing.T) {
+	var p plan
+	new(mariadbServer).planReplica(&p, nil, nil)
+	must.Contain(t, fmt.Sprint(p.Problems), "no longer has a replication source")
+}
