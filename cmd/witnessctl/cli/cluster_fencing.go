@@ -369,6 +369,10 @@ func (t *fencingTest) awaitAllRunning(ctx context.Context) (view *adminapi.Clust
 	return view, err
 }
 
+// switchoverGrace is how long a refused switchover counts as normal. A replica whose host has just
+// booted needs time to catch up, and the refusal would advise a repair that is not needed.
+const switchoverGrace = time.Minute
+
 // switchOver runs the cluster's own switchover plan as soon as a standby can take over. An empty
 // member means the best standby.
 func (t *fencingTest) switchOver(ctx context.Context, member string) error {
@@ -376,7 +380,7 @@ func (t *fencingTest) switchOver(ctx context.Context, member string) error {
 	options := &startOptions{requestOptions: &requestOptions{wait: true, timeout: t.timeout}, yes: true}
 	options.To = member
 	preview := api.StartExecutionRequest{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
-	err := t.awaitCondition(ctx, "the switchover to become possible", func() (obstacle, error) {
+	err := t.awaitWithGrace(ctx, "the switchover to become possible", switchoverGrace, func() (obstacle, error) {
 		var body api.ExecutionBody
 		if err := t.app.send(ctx, postCall(target, preview).asRepeatable(), &body); err != nil {
 			if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Code == api.CodeRefused {
@@ -408,16 +412,27 @@ const noObstacle obstacle = ""
 // awaitCondition polls until check returns noObstacle or an error, or until the timeout has passed.
 // It prints the first obstacle. goal completes the phrase "waiting for".
 func (t *fencingTest) awaitCondition(ctx context.Context, goal string, check func() (obstacle, error)) error {
-	deadline := time.Now().Add(t.timeout)
+	return t.awaitWithGrace(ctx, goal, 0, check)
+}
+
+// awaitWithGrace is like awaitCondition, but prints an obstacle only after the grace period.
+func (t *fencingTest) awaitWithGrace(
+	ctx context.Context, goal string, grace time.Duration, check func() (obstacle, error),
+) error {
+	start := time.Now()
+	isExplained := false
 	for isFirst := true; ; isFirst = false {
 		current, err := check()
 		if err != nil || current == noObstacle {
 			return err
 		}
-		if isFirst {
+		if !isExplained && time.Since(start) >= grace {
+			isExplained = true
 			t.app.printProgress("Waiting for %s: %s.", goal, current)
+		} else if isFirst {
+			t.app.printProgress("Waiting for %s.", goal)
 		}
-		if time.Now().After(deadline) || !retry.Sleep(ctx, min(time.Second, t.timeout)) {
+		if time.Since(start) > t.timeout || !retry.Sleep(ctx, min(time.Second, t.timeout)) {
 			return fmt.Errorf("the fencing test stopped while waiting for %s. Last state: %s. Run the command again "+
 				"to resume",
 				goal, current)

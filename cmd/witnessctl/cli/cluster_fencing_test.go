@@ -4,6 +4,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // The successful fencing test runs against real Patroni in TestPatroniInEightCommands.
@@ -53,4 +59,28 @@ func TestFencingTestWaitsForTheRateLimit(t *testing.T) {
 	if out := fx.runCommand(test); !strings.Contains(out, "Power-cycling db2") {
 		t.Error(out)
 	}
+}
+
+func TestFencingTestPrintsALastingRefusalOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		test := &fencingTest{app: &app{err: &out, format: formatTable}, timeout: time.Hour}
+		err := test.awaitWithGrace(t.Context(), "pg2", time.Minute, func() (obstacle, error) { return "it lags", nil })
+		must.Equal(t, err != nil, true)
+		must.Equal(t, out.String(), "Waiting for pg2.\nWaiting for pg2: it lags.\n")
+	})
+}
+
+// A switchover is often refused for a moment after a replica's host has booted.
+func TestFencingTestDoesNotPrintABriefRefusal(t *testing.T) {
+	fx := newFixture(t)
+	for _, n := range []string{"2", "3"} {
+		fx.applyCommand(host.Observe{Witness: "w1", Items: []host.Observation{
+			{Host: "db" + n, Kind: host.SignalPower, Device: "bmc" + n, FollowsHost: true},
+		}})
+		fx.applyCommand(memlog.PutDemoKey("members/pg"+n,
+			`{"role":"replica","state":"running","tags":{"nofailover":true}}`, fx.memberLease("pg"+n)))
+	}
+	out := fx.runCommand("cluster test-fencing demo --yes --timeout 100ms")
+	must.Contain(t, out, "Waiting for the switchover to become possible.\n", "Last state: ", "nofailover")
 }
