@@ -54,4 +54,6 @@ type ConfigCheckResponse struct {
 	Warnings api.ConfigErrors `json:"warnings"`
 
 	UncheckedDevices []string `json:"unchecked_devices,omitempty" doc:"the names of the fence devices that could not be checked; the warnings give the reasons"`
+
+	ReceiverTests map[string]bool `json:"receiver_tests,omitempty" doc:"whether each tested alert receiver passed the connection test, by name; the errors and warnings give the reasons for a failure"`
 }

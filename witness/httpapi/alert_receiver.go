@@ -52,10 +52,12 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (api.Receiver
 
 // probeReceivers tests the alert receivers that the manifest defines, concurrently and without
 // sending a notification. cfg is the configuration that results from applying the manifest to base.
-// Definite problems are returned as errors, and possible ones as warnings.
+// Definite problems are returned as errors, and possible ones as warnings. passed reports for each
+// tested receiver whether it had no problem.
 func (a *API) probeReceivers(
 	ctx context.Context, doc *manifest.Manifest, cfg, base *witness.Config,
-) (errs, warnings api.ConfigErrors) {
+) (errs, warnings api.ConfigErrors, passed map[string]bool) {
+	passed = map[string]bool{}
 	var mu sync.Mutex
 	var all panics.Group
 	errorsByName, warningsByName := map[string][]string{}, map[string][]string{}
@@ -66,6 +68,7 @@ func (a *API) probeReceivers(
 				mu.Lock()
 				defer mu.Unlock()
 				errorsByName[r.Name], warningsByName[r.Name] = errs, doubts
+				passed[r.Name] = len(errs) == 0 && len(doubts) == 0
 			})
 		}
 	}
@@ -83,5 +86,5 @@ func (a *API) probeReceivers(
 			return out
 		})
 	}
-	return locate(errorsByName), locate(warningsByName)
+	return locate(errorsByName), locate(warningsByName), passed
 }

@@ -142,7 +142,8 @@ func (a *API) validateConfig(ctx context.Context, in *validateInput) (adminapi.C
 		testWarnings, out.UncheckedDevices = skipFenceDeviceTests(doc, in.File)
 	}
 	if in.Receivers && isAdmin && a.opts.Receivers != nil {
-		errs, more := a.probeReceivers(ctx, doc, unsealed, base)
+		errs, more, passed := a.probeReceivers(ctx, doc, unsealed, base)
+		out.ReceiverTests = passed
 		out.Errors, testWarnings = append(out.Errors, errs...), append(testWarnings, more...)
 	}
 	if in.Devices && isAdmin && a.opts.Checker != nil {

@@ -158,6 +158,9 @@ func (a *app) validateConfig(c *cobra.Command) action {
 		return a.print(checked, func(w io.Writer) {
 			fmt.Fprintf(w, "%s %s\n", strings.Join(mapSlice(files, displayFileName), ", "),
 				summarizeValidation(&checked, online))
+			if online {
+				fmt.Fprintln(w, summarizeReceiverTests(checked.ReceiverTests))
+			}
 			for _, f := range checked.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", f)
 			}
@@ -184,6 +187,22 @@ func summarizeValidation(checked *adminapi.ConfigCheckResponse, online bool) str
 		return "is valid. The witnesses would accept this configuration despite the warnings below."
 	}
 	return "is valid. The witnesses would accept this configuration."
+}
+
+// summarizeReceiverTests says how many alert receivers have passed the connection test.
+func summarizeReceiverTests(results map[string]bool) string {
+	if len(results) == 0 {
+		return "No alert receiver was tested. " +
+			"The test covers only the receivers in these files, and requires the admin role."
+	}
+	passed := 0
+	for _, hasPassed := range results {
+		if hasPassed {
+			passed++
+		}
+	}
+	return fmt.Sprintf("%d of %s passed the connection test. No message was sent.",
+		passed, formatCount(len(results), "alert receiver"))
 }
 
 // validateOffline validates the files as a complete configuration, without contacting a witness.
