@@ -254,7 +254,9 @@ var serviceKinds = []Kind{
 			"suspects this because the fence device reported the power as off while the host was still running.",
 		Clears: "when the correct fence device is configured",
 		Steps: "Configure the correct BMC or outlet for the host.\n" +
-			"Find out which machine the previously configured BMC or outlet really controls.",
+			"Find out which machine the previously configured BMC or outlet really controls.\n" +
+			"Repeat the fencing test in a maintenance window with `witnessctl cluster test-fencing CLUSTER`. " +
+			"In a Pacemaker cluster, put the node in standby and run `witnessctl fence reboot HOST` instead.",
 	},
 	{
 		ID:        MemberConflict,

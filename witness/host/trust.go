@@ -149,7 +149,7 @@ func (tx Tx) ObservePower(witness string, item Observation) {
 		ev.Message = message.New("fencing.fenced-host-alive",
 			"host", item.Host, "device", item.Device, "detail", updated.WrongReason)
 	case updated.WrongReason != "":
-		ev.Kind = "fence-device-wrong"
+		ev.Kind = "wrong-device"
 		ev.Severity = entry.SeverityAlert
 		ev.Message = message.New("fencing.device-wrong",
 			"device", item.Device, "host", item.Host, "detail", updated.WrongReason,

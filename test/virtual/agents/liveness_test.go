@@ -74,7 +74,7 @@ func TestFalseOffFromAgentIsNotConfirmed(t *testing.T) {
 		"-a", hypervisor.IP(), "-l", "root", "-k", key, "--login-timeout=30", "--shell-timeout=30")...), "Already OFF")
 
 	witnesses.Apply(t, fmt.Sprintf(configTemplate, hypervisor.IP(), key, db.IP()))
-	witnesses.WaitCtlOutput(t, 2*time.Minute, "fence-device-wrong", "events", "-o", "json")
+	witnesses.WaitCtlOutput(t, 2*time.Minute, `"kind": "wrong-device"`, "events", "-o", "json")
 
 	if os.Getenv("QUORATE_FULL") != "1" {
 		return // A power-off first waits 20 s, because the device is already off.

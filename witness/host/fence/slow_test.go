@@ -98,7 +98,8 @@ func TestRebootOfASlowInstanceTestsItsDevice(t *testing.T) {
 			must.Equal(t, r.isDeviceTested(), true, stopTime)
 			must.Equal(t, len(textutil.CollectValues(c.State().Actions())), 2, "the power-off was not reassigned")
 			for _, ev := range c.State().Events(0) {
-				isFailure := strings.HasPrefix(ev.Kind, "fence-") && ev.Severity != entry.SeverityInfo
+				isAboutFencing := strings.HasPrefix(ev.Kind, "fence-") || ev.Kind == "wrong-device"
+				isFailure := isAboutFencing && ev.Severity != entry.SeverityInfo
 				must.Equal(t, isFailure, false, ev.Kind, ev.Text())
 			}
 		})
