@@ -381,8 +381,8 @@ func (a *app) removeCluster(c *cobra.Command) action {
 }
 
 // listExclusiveObjects returns the objects to remove with a cluster, as KIND/NAME. These are the
-// cluster, its hosts unless they are targets of a DNS pool, and the fence devices that only those
-// hosts use. A device that powers a witness is kept.
+// cluster, its hosts unless another cluster or a DNS pool uses them, and the fence devices that
+// only those hosts use. A device that powers a witness is kept.
 func listExclusiveObjects(cfg *witness.Config, spec *cluster.ClusterSpec) []string {
 	out := []string{"cluster/" + spec.Name}
 	isRemoved := map[string]bool{}
@@ -390,7 +390,11 @@ func listExclusiveObjects(cfg *witness.Config, spec *cluster.ClusterSpec) []stri
 		isPoolTarget := slices.ContainsFunc(cfg.Pools, func(p pool.PoolSpec) bool {
 			return slices.ContainsFunc(p.Targets, func(t pool.TargetSpec) bool { return t.Host == m.Host })
 		})
-		if !isPoolTarget {
+		isShared := slices.ContainsFunc(cfg.Clusters, func(other cluster.ClusterSpec) bool {
+			return other.Name != spec.Name &&
+				slices.ContainsFunc(other.Members, func(o cluster.MemberSpec) bool { return o.Host == m.Host })
+		})
+		if !isPoolTarget && !isShared {
 			isRemoved[m.Host] = true
 			out = append(out, "host/"+m.Host)
 		}
