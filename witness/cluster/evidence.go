@@ -19,6 +19,9 @@ type EvidenceStatus struct {
 	Kind host.Evidence
 	// Available reports whether this evidence would allow a failover if the primary were lost now.
 	Available bool
+	// Enabled reports that the database's settings turn synchronous replication on, even if that
+	// evidence is unavailable or not accepted. It is false for the other kinds of evidence.
+	Enabled bool
 	// AssumesRunningVM reports that the evidence is the watchdog of a VM, which has no effect while
 	// the VM is paused.
 	AssumesRunningVM bool
@@ -79,8 +82,14 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 			}
 			fix := fmt.Sprintf("to rely on %s, make sure that it is set up, "+
 				"and add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Kind, c.Name)
+			if e.Enabled {
+				fix = fmt.Sprintf("%s is already on, but %s is configured not to rely on it. "+
+					"To make future failovers automatic, add %s to the cluster's `accepted_evidence`",
+					safeguard, c.Name, e.Kind)
+			}
 			*e = EvidenceStatus{
-				Kind: e.Kind,
+				Kind:    e.Kind,
+				Enabled: e.Enabled,
 				Reason: fmt.Sprintf("%s does not accept `%s` as evidence that a failed member has stopped. "+
 					"That value is not listed in the cluster's `accepted_evidence` setting", c.Name, e.Kind),
 				NextSteps: []api.Remedy{{Text: fix}},

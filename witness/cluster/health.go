@@ -164,13 +164,18 @@ func (w *RemediationBuilder) AddConfirmOffStep(name string) {
 		"For example, ask the staff or the provider at its site. "+
 		"A wrong confirmation causes split-brain and loses writes. When you are sure, confirm that it is off:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
+	sync, _ := w.State.EvidenceOf(w.Cluster, host.EvidenceSyncReplication)
+	if sync.Enabled && !w.Cluster.Spec.AcceptsEvidence(sync.Kind) {
+		w.NextSteps = append(w.NextSteps, sync.NextSteps...)
+		return
+	}
 	if w.State.IgnoresWatchdog(w.Cluster, name) {
 		w.AddStep(DescribeIgnoredWatchdog(name)+". To avoid this manual step next time, "+
 			"choose one of the options in docs/guides/virtual-machines.md", "", "")
 		return
 	}
 	evidence := "a watchdog"
-	if w.Cluster.Traits().SyncEvidence {
+	if w.Cluster.Traits().SyncEvidence && !sync.Enabled {
 		evidence = "synchronous replication or a watchdog"
 	}
 	w.AddStep(fmt.Sprintf("to avoid this manual step next time, set up %s. After the recovery, "+
@@ -200,10 +205,41 @@ func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 		return true
 	}
 	if ok, _ := w.State.CheckHasDevice(spec.Host); ok {
-		w.AddStep(fmt.Sprintf("when you know why %s failed, power it on:", spec.Host), "",
+		w.AddStartHostStep(spec, fmt.Sprintf("when you know why %s failed, power it on", spec.Host),
 			"witnessctl fence on "+spec.Host+" --reason 'back in service'")
 	} else {
-		w.AddStep(fmt.Sprintf("power %s on manually, because it has no fence device", spec.Host), "", "")
+		w.AddStartHostStep(spec, fmt.Sprintf("power %s on manually, because it has no fence device", spec.Host), "")
 	}
 	return true
+}
+
+// AddStartHostStep adds a step that starts the host of a member. For a former primary, the step warns
+// about unreplicated writes. The text has no final punctuation, and the command may be empty.
+func (w *RemediationBuilder) AddStartHostStep(spec *MemberSpec, text, command string) {
+	if w.Cluster.Traits().SinglePrimary && w.Cluster.hasFailedOverFrom(spec.Name) {
+		text += ". " + DescribeRejoinLoss(spec.Name)
+	}
+	if command != "" {
+		text += ":"
+	}
+	w.AddStep(text, "", command)
+}
+
+// hasFailedOverFrom reports whether the member's last time as primary ended in a failover.
+func (c *Cluster) hasFailedOverFrom(member string) bool {
+	for _, transition := range slices.Backward(c.Transitions) {
+		if transition.To == member && transition.State == TransitionCompleted {
+			return false
+		}
+		if transition.From == member && transition.Kind == TransitionFailover {
+			return true
+		}
+	}
+	return false
+}
+
+// DescribeRejoinLoss returns the warning for an operator who is about to start a former primary.
+func DescribeRejoinLoss(member string) string {
+	return "The former primary " + member + " can lose its unreplicated writes when it rejoins as a replica. " +
+		"If you need those writes, copy its data before you let its database start"
 }

@@ -172,6 +172,23 @@ func (s *Inventory) UnreachableFrom(now entry.Time, host string, since entry.Tim
 	return down
 }
 
+// NoResponseDetail starts the detail of a SignalReach if the host did not even refuse the probes.
+const NoResponseDetail = "no response"
+
+// IsHostUnresponsive reports whether a majority of the witnesses get no response from the host. Unlike
+// [CheckUnreachable], it is false for a running host whose ports are closed. It only selects advice,
+// and no decision may depend on it.
+func (v View) IsHostUnresponsive(host string) bool {
+	count := 0
+	for _, sig := range v.State.Host(host).Signals {
+		isUnreachable := sig.Kind == SignalReach && sig.IsEvidence(v.State.Term, v.Now, 0)
+		if isUnreachable && strings.HasPrefix(sig.Detail, NoResponseDetail) {
+			count++
+		}
+	}
+	return count > len(v.Voters)/2
+}
+
 // sameFailureWindow is how long after a host became unreachable an unresponsive witness is assumed
 // to have failed together with it.
 const sameFailureWindow = 5 * time.Second

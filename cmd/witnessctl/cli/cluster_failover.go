@@ -513,7 +513,7 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 	r.Epoch = c.Epoch
 	if r.Host != "" {
 		r.NextSteps = []api.Remedy{{
-			Text:    "to power on the host of the old primary again:",
+			Text:    "power on " + r.Host + " again. " + cluster.DescribeRejoinLoss(r.PreviousPrimary) + ":",
 			Command: "witnessctl fence on " + r.Host + " --reason 'back in service'",
 		}}
 	}

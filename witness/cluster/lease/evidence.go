@@ -36,7 +36,8 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		watchdog.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
 		watchdog.NextSteps = []api.Remedy{
 			{
-				Text: "set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml on every member, " +
+				Text: "to rely on a watchdog, check that each host has a hardware watchdog device. " +
+					"Only on hosts that have one, set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml, " +
 					"then restart the agents one at a time",
 			},
 		}

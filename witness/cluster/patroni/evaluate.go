@@ -393,7 +393,7 @@ func proposePowerOffIfDue(eval *cluster.Evaluator) bool {
 	}
 	if left := pending.RetryAt.Sub(eval.View.Now); pending.Attempts > 0 && left > 0 {
 		inputs := fmt.Sprintf("attempts=%d retry_in=%s", pending.Attempts, left.Round(100*time.Millisecond))
-		eval.AddFinding("fence.backoff", health.Wait, inputs,
+		eval.AddFinding("fence.unconfirmed", health.Wait, inputs,
 			"the last power-off is unconfirmed: "+pending.LastError.String())
 		if !waitsForEvidence(eval) {
 			eval.Conclude("fence.unconfirmed", "%s", formatUnconfirmedFencing(eval))
@@ -494,7 +494,7 @@ func recordBlockingRule(eval *cluster.Evaluator, rule string) {
 		return
 	}
 	builder := &cluster.RemediationBuilder{State: eval.View.State, Cluster: eval.Cluster}
-	addUnblockSteps(builder, rule)
+	addUnblockSteps(eval.View, builder, rule)
 	reason := eval.Verdict.Summary
 	if steps := health.FormatSteps(builder.NextSteps); steps != "" {
 		reason += ". Next steps: " + steps

@@ -22,18 +22,18 @@ func (Kind) Remediate(view cluster.View, builder *cluster.RemediationBuilder) {
 		if (rule == "fence.pending" || rule == "failover.fence") && !canFailOverUnattended(view, c) {
 			rule = "fence.unconfirmed" // The next attempt is expected to fail like the earlier ones.
 		}
-		addUnblockSteps(builder, rule)
+		addUnblockSteps(view, builder, rule)
 	case c.Primary != "" || c.LastPrimary != "": // Before the first primary, no member counts as missing.
 		if c.Settings.Pause {
 			addResumeStep(builder)
 		}
-		addMemberRecoverySteps(builder)
+		addMemberRecoverySteps(view, builder)
 	}
 }
 
 // addUnblockSteps adds the steps that unblock a pending failover, given the name of the rule that
 // blocks it. It adds nothing for a rule that needs no operator.
-func addUnblockSteps(builder *cluster.RemediationBuilder, rule string) {
+func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rule string) {
 	c, hostName := builder.Cluster, builder.Cluster.PendingFence.Host
 	switch rule {
 	case "fence.unconfirmed", "fence.device":
@@ -72,8 +72,12 @@ func addUnblockSteps(builder *cluster.RemediationBuilder, rule string) {
 	case "patroni.managed":
 		addResumeStep(builder)
 	case "candidate.exists", "fence.blast-radius":
-		addMemberRecoverySteps(builder)
-		builder.AddStep(fmt.Sprintf("or bring the old primary %s back:", c.Primary), hostName, restartPatroni)
+		addMemberRecoverySteps(view, builder)
+		advice := "or bring the old primary " + c.Primary + " back"
+		if view.Hosts().IsHostUnresponsive(hostName) {
+			advice += ". Its host does not respond, so check its power and network first. Then run"
+		}
+		builder.AddStep(advice+":", hostName, restartPatroni)
 	}
 }
 
@@ -99,7 +103,7 @@ func addResumeStep(builder *cluster.RemediationBuilder) {
 
 // addMemberRecoverySteps adds the steps that bring back each configured member that could not take
 // over from the primary.
-func addMemberRecoverySteps(builder *cluster.RemediationBuilder) {
+func addMemberRecoverySteps(view cluster.View, builder *cluster.RemediationBuilder) {
 	race := newLeaderRace(builder.State, builder.Cluster)
 	hasCandidate := slices.ContainsFunc(builder.Cluster.Members, func(m cluster.Member) bool {
 		return m.Name != builder.Cluster.Primary && race.checkCandidate(&m) == nil
@@ -118,6 +122,9 @@ func addMemberRecoverySteps(builder *cluster.RemediationBuilder) {
 				"It should rejoin when its host %s is reachable again. "+
 				"If it does not rejoin, stop PostgreSQL on that host first, and then restart Patroni",
 				spec.Name, spec.Host), "", "")
+		case m == nil && view.Hosts().IsHostUnresponsive(spec.Host):
+			builder.AddIneligible(spec, "is not connected to the witnesses")
+			addUnresponsiveHostSteps(view, builder, spec)
 		case m == nil:
 			builder.AddIneligible(spec, "is not connected to the witnesses")
 			builder.AddStep(fmt.Sprintf("if %s does not rejoin automatically, restart Patroni:", spec.Name), spec.Host,
@@ -140,6 +147,17 @@ func addMemberRecoverySteps(builder *cluster.RemediationBuilder) {
 				patronictlCommand(builder.Cluster, "reinit", spec.Name))
 		}
 	}
+}
+
+// addUnresponsiveHostSteps adds the steps for a member on whose host an operator cannot log in.
+func addUnresponsiveHostSteps(view cluster.View, builder *cluster.RemediationBuilder, spec *cluster.MemberSpec) {
+	if len(view.Hosts().AvailableFencers(spec.Host)) == 0 {
+		builder.AddStartHostStep(spec, spec.Host+" does not respond. Check its power and its network", "")
+		return
+	}
+	builder.AddStartHostStep(spec,
+		spec.Host+" does not respond. Unless it is still booting or its network is down, reboot it",
+		"witnessctl fence reboot "+spec.Host+" --reason 'it does not respond'")
 }
 
 // addEligibilitySteps adds the steps for a member that is running, but that Patroni's rules exclude

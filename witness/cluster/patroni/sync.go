@@ -62,6 +62,7 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 		status.NextSteps = syncSetupSteps(c, keys.Settings)
 		return status
 	}
+	status.Enabled = true
 	key := registry.KV.Get(c.Spec.Prefix() + "sync")
 	switch {
 	case c.Settings.Pause:

@@ -106,9 +106,9 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
 		status.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed. Reason: %v", c.Primary, err)
 		status.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
-		status.NextSteps = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
-			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, " +
-			"then restart Patroni"}}
+		status.NextSteps = []api.Remedy{{Text: "to rely on a watchdog, check that each host has a watchdog device. " +
+			"Only on hosts that have one, set `watchdog: &watchdog {mode: required}` and the tag `" +
+			eligibility.WatchdogTag + ": *watchdog` in patroni.yml, then restart Patroni"}}
 		return status
 	}
 	switch {

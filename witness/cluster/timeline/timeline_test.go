@@ -39,7 +39,7 @@ func newFailover() *cluster.Transition {
 			phase("fenced", 2140*time.Millisecond, "db1 is confirmed off (evidence: observed-off): read back twice"),
 			phase("released", 2140*time.Millisecond, "pg1 is no longer the primary of demo, and epoch 7 has ended"),
 			phase("promoted", 3050*time.Millisecond,
-				"pg2 became the primary of demo (epoch 8), and DNS now points to it"),
+				"pg2 became the primary of demo (epoch 8)"),
 		},
 	}
 }

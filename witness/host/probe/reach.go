@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Timing configures the probes that check whether hosts are reachable. Its fields are settings in
@@ -252,7 +253,8 @@ func (r *Reporter) probeHost(ctx context.Context, state *reachState) finding {
 	detail := fmt.Sprintf("%d probes failed: %v", r.Timing.Fall, res.err)
 	if state.silent {
 		state.fails = max(state.fails, r.Timing.Fall)
-		detail = fmt.Sprintf("no response for %s: %v", now.Sub(state.since).Round(100*time.Millisecond), res.err)
+		silence := now.Sub(state.since).Round(100 * time.Millisecond)
+		detail = fmt.Sprintf("%s for %s: %v", host.NoResponseDetail, silence, res.err)
 	}
 	if state.fails < r.Timing.Fall {
 		return finding{}

@@ -22,7 +22,8 @@ func (t Tags) WatchdogMargin() (int64, error) {
 	section, ok := t[WatchdogTag].(map[string]any)
 	if !ok {
 		return 0, errors.New("the witnesses cannot see its watchdog settings. " +
-			"In its patroni.yml, copy the `watchdog` section into `tags`, under the name " + WatchdogTag)
+			"If its host has a watchdog device, copy the `watchdog` section of its patroni.yml into `tags`, " +
+			"under the name " + WatchdogTag)
 	}
 	// Patroni accepts both spellings (watchdog/base.py, parse_mode).
 	if mode := strings.ToLower(looseValue{section["mode"]}.asText()); mode != "required" && mode != "require" {
