@@ -111,6 +111,8 @@ func clearYAMLStyles(n *yaml.Node) {
 type table struct {
 	head []string
 	rows [][]string
+	// defaultCols limits the width if the output is not a terminal. With 0, each row stays on one line.
+	defaultCols int
 }
 
 // add appends a row. It escapes the cells, so that their text cannot break the table.
@@ -129,8 +131,12 @@ func (t *table) write(w io.Writer) {
 			}
 		}
 	}
+	cols := t.defaultCols
 	if p, ok := w.(*outputBuffer); ok && p.cols > 0 {
-		if width = fitColumns(width, minWidth, p.cols); width == nil {
+		cols = p.cols
+	}
+	if cols > 0 {
+		if width = fitColumns(width, minWidth, cols); width == nil {
 			t.writeAsList(w)
 			return
 		}

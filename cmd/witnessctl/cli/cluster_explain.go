@@ -37,7 +37,7 @@ func writeExplanation(w io.Writer, ex *api.Explanation) {
 
 // writeFindings prints a table with the result of each rule. An asterisk marks the decisive rule.
 func writeFindings(w io.Writer, findings []api.Finding, decisive string) {
-	t := &table{head: []string{"Rule", "Result", "Inputs", "Details"}}
+	t := &table{head: []string{"Rule", "Result", "Inputs", "Details"}, defaultCols: 120}
 	for _, f := range findings {
 		rule := f.Rule
 		if rule == decisive {
@@ -89,7 +89,7 @@ func (a *app) showHistory(c *cobra.Command) action {
 func writeTransitionDetail(w io.Writer, name string, transition *timeline.TransitionDetail) {
 	seen := map[string]bool{}
 	for i := range transition.Phases {
-		transition.Phases[i].Text = withoutRepeatedError(transition.Phases[i].Text, seen)
+		transition.Phases[i].Text = withoutRepeatedError(withoutRepeatedSteps(transition.Phases[i].Text, seen), seen)
 	}
 	_ = timeline.Write(w, transition.Transition, name) // A write to the output buffer cannot fail.
 	shown := map[string]api.Finding{}
@@ -110,9 +110,23 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 		}
 	}
 	for _, ev := range transition.Events {
-		ev.Text = withoutRepeatedError(ev.Text, seen)
+		ev.Text = withoutRepeatedError(withoutRepeatedSteps(ev.Text, seen), seen)
 		fmt.Fprintln(w, formatEvent(ev))
 	}
+}
+
+// withoutRepeatedSteps removes the next steps from a text if they are in seen, and otherwise adds
+// them to it. A blocked failover records its next steps after every attempt.
+func withoutRepeatedSteps(text string, seen map[string]bool) string {
+	head, steps, found := strings.Cut(text, ". Next steps: ")
+	if !found {
+		return text
+	}
+	if seen[steps] {
+		return head + " (same next steps as above)"
+	}
+	seen[steps] = true
+	return text
 }
 
 // withoutRepeatedError removes the sentences of a fencing error that are in seen, and adds the

@@ -48,3 +48,26 @@ func TestWriteMessageKeepsEachSentenceInOneItem(t *testing.T) {
 	writeMessage(&out, "", "demo is down. "+sentence)
 	must.Equal(t, out.String(), "demo is down.\n  - "+sentence+"\n", "the message")
 }
+
+func TestHistoryPrintsRepeatedNextStepsOnce(t *testing.T) {
+	transition := &timeline.TransitionDetail{Transition: &api.Transition{}}
+	for _, steps := range []string{"check the BMC", "check the BMC", "start a replica"} {
+		text := "demo is blocked. Next steps: " + steps
+		transition.Phases = append(transition.Phases, api.Phase{Text: text})
+		transition.Events = append(transition.Events, &api.Event{Text: text})
+	}
+	var out strings.Builder
+	writeTransitionDetail(&out, "demo", transition)
+	for text, want := range map[string]int{"check the BMC": 1, "start a replica": 1, "demo is blocked": 6} {
+		must.Equal(t, strings.Count(out.String(), text), want, text)
+	}
+}
+
+func TestRuleTableIsWrappedWithoutATerminal(t *testing.T) {
+	out := newOutputBuffer(&strings.Builder{})
+	writeFindings(out, []api.Finding{{Rule: "fence.device", Text: strings.Repeat("word ", 60)}}, "")
+	must.Equal(t, strings.Count(out.String(), "word"), 60)
+	for _, line := range out.renderLines() {
+		must.Equal(t, len(line) <= 120, true, line)
+	}
+}
