@@ -30,7 +30,7 @@ type TraceStep struct {
 	// The next five fields are set only for the names of clusters and pools.
 	Cluster       string `json:"cluster,omitempty" doc:"database cluster or pool that determines the value of the record"`
 	Role          string `json:"role,omitempty"`
-	Epoch         uint64 `json:"epoch,omitempty" doc:"version of the record's value. For a cluster, this is its epoch (promotion counter). For a DNS pool, it is the Raft log index at which the addresses were chosen"`
+	Epoch         uint64 `json:"epoch,omitempty" doc:"version number of the record: the epoch (promotion counter) for a cluster, or a Raft log index for a DNS pool"`
 	Reason        string `json:"why,omitempty" doc:"decision that led to the current value of the record"`
 	DecisionIndex uint64 `json:"entry,omitempty" doc:"Raft log index of the decision"`
 	// Static is the configured set from which the answer was made, or nil if the answer is not

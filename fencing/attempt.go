@@ -354,8 +354,7 @@ func withCause(ctx context.Context, err error) error {
 
 // errSuspended ends an operation whose process was suspended until after its deadline.
 var errSuspended = errors.New(
-	"the power command was not sent. The witness process was suspended, and the deadline for the command had passed " +
-		"when the process resumed",
+	"the power command was not sent. The witness process was suspended and missed the command's deadline",
 )
 
 // isPastDeadline reports whether the deadline of ctx has passed, even if ctx is not canceled yet. A

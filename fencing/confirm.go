@@ -120,9 +120,8 @@ func (a *attempt) recordCommandResult(err error) {
 		a.effect = effectMustLast
 		a.lingerFrom = a.lastCommandAt
 		if a.want == PowerOff && a.streak > 0 {
-			a.evidence.recordStep("the device already reported off before the power-off command was sent. That "+
-				"reading may be wrong, so the power-off counts as confirmed only if the device keeps reporting off "+
-				"for "+a.timing.Linger.String(), nil)
+			a.evidence.recordStep("the device already reported off before the power-off command was sent. To rule "+
+				"out a false reading, the device must keep reporting off for "+a.timing.Linger.String(), nil)
 		}
 	}
 }

@@ -95,9 +95,8 @@ func (a *attempt) trySkipLinger(ctx context.Context) {
 	sameBoot := a.lastReading.BootTime.Sub(history.BootTime).Abs() <= bootTimeTolerance
 	if a.lastReading.State == PowerOff && sameBoot && history.HostUnreachable(ctx) {
 		a.evidence.SkippedLinger = true
-		a.evidence.recordStep("the power-off counts as confirmed without the usual wait for the device to keep "+
-			"reporting off. The device reports off, and the host is unreachable. The reading can be trusted, because "+
-			"the device passed a power-off test and has not restarted since that test", nil)
+		a.evidence.recordStep("no extra wait is needed to confirm the power-off. The host is unreachable, and its "+
+			"tested fence device reports off", nil)
 	}
 }
 

@@ -207,9 +207,8 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 			kind = EvidenceFeedsOff
 		default:
 			op.failureReasons = append(op.failureReasons,
-				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing. Quorate "+
-					"must know whether the reading refers to the host itself or to a power outlet, and the device's "+
-					"driver did not specify which",
+				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing. The "+
+					"driver did not report whether it checked the host or a power outlet",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}

@@ -148,7 +148,7 @@ func TestOutcomes(t *testing.T) {
 			fencing.Unknown,
 			50 * ms,
 			1,
-			"whether the reading refers to the host itself or to a power outlet",
+			"whether it checked the host or a power outlet",
 		},
 		"transition for ever": {
 			&scriptedDevice{state: constantState(fencing.PowerTransition)},

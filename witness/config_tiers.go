@@ -157,9 +157,8 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			for j, role := range list.roles {
 				if !(access.Grant{Role: role}).Allows(list.p) {
 					v.Add(fmt.Sprintf("%s.%s[%d]", path, list.name, j),
-						"role %q cannot be listed here, because it lacks the permission that this setting restricts. "+
-							"A tier can restrict permissions, but cannot grant them. "+
-							"Use one of %s", role,
+						"role %q does not have this permission, and a tier cannot grant permissions. Use one of "+
+							"%s", role,
 						strings.Join(access.RolesWithPermission(list.p), ", "))
 				}
 			}

@@ -98,9 +98,7 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	format := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	last := time.UnixMilli(max(backupWall, s.Wall))
 	if now.Before(last.Add(-time.Minute)) { // Allow for a small difference between clocks.
-		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
-			"The clock must not be behind the latest time in the backup (%s). "+
-			"Counters such as DNS serials are derived from the time and must not go backward. "+
+		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. The backup has a later time (%s). "+
 			"Correct the system clock, or pass the current time with --clock", format(now), format(last))
 	}
 	// The index grows by SerialsPerSecond for each second of wall time. No witness cluster commits
@@ -111,9 +109,7 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 		return index, nil
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
-	return 0, fmt.Errorf("cannot restore at the current time (%s). "+
-		"During an earlier restore, the clock was set to a future time. "+
-		"Counters such as DNS serials were derived from that future time, and would now go backward. "+
-		"Pass a time of %s or later with --clock, even if that time is in the future",
+	return 0, fmt.Errorf("cannot restore at the current time (%s). An earlier restore used a future time, so DNS "+
+		"serials would now go backward. Pass a time of %s or later with --clock, even if that time is in the future",
 		format(now), format(reached.Add(time.Second)))
 }

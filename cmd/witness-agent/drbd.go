@@ -49,9 +49,8 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 	fence.Flags().StringVar(&name, "lease", "", "name of the lease (default: the name of the DRBD resource)")
 	unfence := &cobra.Command{
 		Use: "unfence-peer", Short: "Report that the DRBD peer has resynced and can take over again",
-		Long: "DRBD calls this handler after a resync. The agent then reports to the witnesses that the peer can " +
-			"take over.\nIf the peer disconnects again, the fence-peer handler must ask the witnesses\n" +
-			"before DRBD may write without the peer.\n\nExit codes:\n  0  success\n  1  invalid usage",
+		Long: "DRBD calls this handler after a resync. The agent then reports to the witnesses that\n" +
+			"the peer is up to date and can take over.\n\nExit codes:\n  0  success\n  1  invalid usage",
 		Example: `  handlers { unfence-peer "/usr/sbin/witness-agent drbd unfence-peer"; }`, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return handler().UnfencePeer() },
 	}

@@ -43,9 +43,8 @@ If the lease cannot be renewed, the command receives SIGTERM after 80% of the le
 If the agent is frozen or killed, the kernel kills the command. The agent forwards SIGTERM and SIGINT to the
 command as SIGTERM. It forwards SIGHUP, SIGUSR1 and SIGUSR2 unchanged.
 
-If this host loses the lease, the agent exits and closes its standard output. Both happen before another host can
-acquire the lease. If the witnesses are unreachable when the agent exits, a background process releases the lease
-later.
+If this host loses the lease, the agent exits before another host can acquire the lease. If the witnesses
+are unreachable when the agent exits, a background process releases the lease later.
 
 Exit codes: the exit code of the command, 128 + N if signal N killed the command, or one of these:
    75  the lease was not acquired, and the command was not run

@@ -34,8 +34,8 @@ service cannot be stopped, that process resets the host.
 If the configuration has tasks, the agent also runs the steps of recovery plans on this host: Pacemaker resource
 moves, backups, restore tests and your own commands. Tasks do not require a lease.
 
-If the configuration has virtual IPs, the agent adds them to this host while the host runs the primary of a lease
-cluster or a Patroni cluster, or is the chosen node of a corosync cluster.
+If the configuration has virtual IPs, the agent adds them to this host while the host runs the primary. In a
+corosync cluster, Quorate chooses which node gets them.
 
 On SIGTERM, the agent demotes the service, releases the lease and exits. The service keeps running as a replica.
 If the witnesses are unreachable, a background process releases the lease when they are reachable again.

@@ -49,12 +49,12 @@ func (d *demo) failSite(ctx context.Context) error {
 		return err
 	}
 	if after.LastRelease == nil || after.LastRelease.Evidence != api.EvidenceSyncReplication {
-		recorded := "no evidence"
+		recorded := "the witnesses do not report which method was used"
 		if after.LastRelease != nil {
-			recorded = fmt.Sprintf("another kind of evidence (%s)", after.LastRelease.Evidence)
+			recorded = fmt.Sprintf("it used another method (%s)", after.LastRelease.Evidence)
 		}
-		return fmt.Errorf("the demo FAILED. The witnesses should have recorded synchronous replication as the "+
-			"evidence that the failover was safe. Instead, they recorded %s", recorded)
+		return fmt.Errorf("the demo FAILED. The failover should have relied on synchronous replication to prevent "+
+			"split-brain, but %s", recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err

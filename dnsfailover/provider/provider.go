@@ -124,8 +124,8 @@ func (t *Target) Write(ctx context.Context, entry uint64, addresses []string) (c
 	if refused != nil {
 		return changed, refused
 	}
-	return changed, errors.New("the DNS record still differs after repeated updates. " +
-		"Another client may be overwriting the record, or the provider may be ignoring the updates")
+	return changed, errors.New("the DNS record still has the wrong value after repeated updates. Another client may " +
+		"be overwriting the record, or the provider may be ignoring the updates")
 }
 
 // areSameRecords reports whether two lists contain the same records in the same order.

@@ -301,8 +301,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if reading.State == fencing.PowerUnknown {
 		ready.Errors = append(ready.Errors,
-			"the power state is unknown. The fence agent's exit code must be 0 (on) or 2 (off), and any output "+
-				"must agree with that code. The fence agent returned: "+reading.Raw)
+			"the power state is unknown. Expected exit code 0 (on) or 2 (off) with matching output. The fence agent "+
+				"returned: "+reading.Raw)
 	}
 	// The profile rates the risk that this agent reports a power-off that did not happen. A medium
 	// risk can be avoided with the right settings. The other ratings are low, high and unassessed.

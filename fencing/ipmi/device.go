@@ -176,8 +176,8 @@ func (d *Device) sendChassisControl(ctx context.Context, command chassis.Chassis
 	code, refused := completionCodeOf(err)
 	// The BMC answered with an error code, but only after the request had been resent.
 	if refused && sendCount > 1 {
-		return fmt.Errorf("the BMC may have executed the %s command. The BMC rejected the retry, but the first "+
-			"attempt got no response and may have succeeded: %w",
+		return fmt.Errorf("the BMC may have executed the %s command. The first attempt got no response, and the BMC "+
+			"rejected the retry: %w",
 			name, err)
 	}
 	// This code means "not supported in present state" (IPMI 2.0, table 5-2). BMCs return it for a
@@ -210,8 +210,7 @@ func (d *Device) handleRejection(ctx context.Context, err error) error {
 	if code == types.CodeInsufficientPrivilege && d.session.hasReadState && !d.sessionRenewed {
 		_ = d.Close(ctx) // If the logout fails, the session times out on the BMC.
 		d.sessionRenewed = true
-		return fmt.Errorf("the BMC no longer authorizes this IPMI session. The witness will log in again. "+
-			"Cause: %w", err)
+		return fmt.Errorf("the IPMI session has lost its privileges (%w). The witness will log in again", err)
 	}
 	if errors.Is(classified, fencing.ErrPermanent) {
 		return classified

@@ -24,8 +24,7 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. The fallback, which sends the command to the configured "+
-				"`chassis`, is not possible either. Cause: %w",
+			"the BMC does not support %s for this system. The configured `chassis` cannot be used either: %w",
 			resetType, chassisErr,
 		)
 	}
@@ -65,8 +64,8 @@ func (d *Device) validateResetAction(
 			"The BMC does not support the reset type On (supported: "+
 			"%s)", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.lastSystem.power == "Off" && allowsOnlyPowerOn(allowed):
-		return "", fmt.Errorf("%w (off). No power-off command was sent, because the BMC offers only power-on "+
-			"commands while the host is off (supported: %s)",
+		return "", fmt.Errorf("%w (off). No power-off command was sent, because the BMC currently offers only "+
+			"power-on commands (%s)",
 			fencing.ErrAlreadyInState, strings.Join(allowed, ", "))
 	default:
 		return "", fmt.Errorf("%w: the BMC does not support %s, "+

@@ -90,8 +90,7 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 		}
 	}
 	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several " +
-		"minutes. A BMC can wrongly report Off just after it restarts. Without the uptime, Quorate must wait to rule " +
-		"that out. "
+		"minutes. Quorate waits in case the BMC has just restarted and reports a wrong power state. "
 	switch {
 	case isForbidden(err):
 		ready.AddWarning(problem+"The BMC denied access (HTTP 403). Allow user %q to read the BMC's Manager "+

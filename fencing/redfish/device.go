@@ -233,8 +233,7 @@ func (d *Device) postAction(command, uri, target string, payload any) (response,
 	if err == nil && (r.status == http.StatusPreconditionFailed || r.status == http.StatusPreconditionRequired) {
 		fresh, getErr := d.get(uri)
 		if getErr != nil {
-			return r, fmt.Errorf("the BMC rejected the command %s. The command must include the resource's current "+
-				"ETag (an HTTP version tag), but Quorate could not read the ETag from the BMC. Cause: "+
+			return r, fmt.Errorf("the BMC rejected the command %s, and reading the HTTP ETag for a retry failed: "+
 				"%w", command, getErr)
 		}
 		r, err = d.post(target, payload, cmp.Or(fresh.etag, "*"))

@@ -117,10 +117,9 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 				"Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.offDelaySeconds)
 		}
 		if s.last.cycleDelaySeconds > maxCycleSeconds {
-			ready.AddWarning("%s stays off for %g s during a power cycle. "+
-				"Quorate could mistake such a long power cycle for a power-off, "+
-				"and treat the host as fenced just before it starts again. "+
-				"Set PowerCycleDelaySeconds to at most %d on the PDU",
+			ready.AddWarning("%s stays off for %g s during a power cycle. During such a long cycle, Quorate could "+
+				"consider the host fenced although the power is about to return. Set PowerCycleDelaySeconds to at "+
+				"most %d on the PDU",
 				s.name, s.last.cycleDelaySeconds, maxCycleSeconds)
 		}
 	}

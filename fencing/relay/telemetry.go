@@ -147,9 +147,9 @@ func checkTasmotaMeter(responses []byte, _ int) error {
 	if !hasMeter || !stopsWhileOff {
 		return nil
 	}
-	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. Quorate " +
-		"detects stuck contacts with the relay's power meter, but the meter stops while the relay is off. To keep " +
-		"the meter running, send the Tasmota command `SetOption21 1` to the relay")
+	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. The relay's " +
+		"power meter must keep measuring while the relay is off. To enable this, send the Tasmota command " +
+		"`SetOption21 1` to the relay")
 }
 
 // channelValue returns the Tasmota meter value of one relay: the element at index if data is a
@@ -180,10 +180,9 @@ func checkNetioDelay(responses []byte, output int) error {
 	var settings struct{ Delay float64 } // Delay is in milliseconds.
 	decodeLeniently(findJSONPath(responses, []string{"Outputs", "#ID"}, output, 1), &settings)
 	if delay := time.Duration(settings.Delay) * time.Millisecond; delay > maxPowerCycle {
-		return fmt.Errorf("a \"short off\" (power cycle) of output %d lasts %v. "+
-			"Quorate could mistake such a long power cycle for a power-off, "+
-			"and treat the host as fenced just before it starts again. "+
-			"On the NETIO device, set the delay of the output to at most %v", output, delay, maxPowerCycle)
+		return fmt.Errorf("a \"short off\" (power cycle) of output %d lasts %v. During such a long cycle, Quorate "+
+			"could consider the host fenced although the power is about to return. On the NETIO device, set the "+
+			"delay of the output to at most %v", output, delay, maxPowerCycle)
 	}
 	return nil
 }

@@ -66,9 +66,9 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 // Off does nothing and returns a [fencing.ErrPermanent] error that tells the operator how long the
 // host needs to fence itself.
 func (d *Device) Off(context.Context) error {
-	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. The reset is due %v "+
-		"after the host's last lease renewal. To allow a failover without this confirmation once the lease has "+
-		"expired, set `on_unconfirmed_fencing: lease-expiry` for the cluster",
+	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. The reset is due %v after "+
+		"the host's last lease renewal. To fail over without confirmation after the lease expires, set "+
+		"`on_unconfirmed_fencing: lease-expiry` for the cluster",
 		fencing.ErrPermanent, d.config.ResetDelay())
 }
 
@@ -82,9 +82,8 @@ func (d *Device) On(context.Context) error {
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready := fencing.Readiness{Reading: reading, Warnings: []string{fmt.Sprintf(
-		"the witnesses cannot check whether this watchdog has reset the host. "+
-			"They can only wait until the reset should have happened. "+
-			"To make the witnesses wait long enough, set the cluster's `self_fencing_margin` to at least %v",
+		"the witnesses cannot check whether this watchdog has reset the host. To allow enough time for the reset "+
+			"before a failover, set the cluster's `self_fencing_margin` to at least %v",
 		d.config.ResetDelay())}}
 	if d.config.Kind == Software && d.config.Nowayout {
 		ready.Warnings = append(ready.Warnings, "a software watchdog does not reset the host if the kernel hangs or "+

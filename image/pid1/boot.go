@@ -127,7 +127,7 @@ func run(ctx context.Context) (*supervisor, error) {
 	context.AfterFunc(ctx, func() { sup.transitionStartedAt.Store(sup.uptimeSeconds()) })
 	logSecureBootState()
 	logIfError("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot. "+
-		"These commands need the appliance's init process, which cannot accept requests",
+		"The appliance cannot listen for these commands",
 		sup.serveWitnessRequests(ctx, settings.WitnessSocket, shutDown))
 	return sup, sup.configureAndRunWitness(ctx, drivers)
 }

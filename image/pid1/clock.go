@@ -118,8 +118,8 @@ func (c *clockSyncer) setInitialTime(ctx context.Context) {
 	}
 	shownDate := now.UTC().Format(time.DateOnly)
 	lastKnown := floor.UTC().Format(time.DateTime)
-	logf("the clock is behind, because it shows %s. Advancing the clock to the last known time, %s. This estimate is "+
-		"used until the correct time is available", shownDate, lastKnown)
+	logf("the clock is behind (it shows %s). Using the last known time, %s, until the correct time is "+
+		"available", shownDate, lastKnown)
 	// A restore or a recovery needs the correct time, and checks this flag so that it does not
 	// trust the estimate.
 	clockIsEstimated.Store(true)

@@ -127,8 +127,7 @@ func waitForSwitchPort(
 		}
 		if !logged {
 			logf("the network setup is delayed. The hosts %v did not respond on the interface %s, so the switch port "+
-				"may still be blocked. This machine waits up to %s for the switch to forward traffic, and then "+
-				"checks that no other machine uses the address %s",
+				"may still be blocked. Waiting up to %s before checking that the address %s is free",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}

@@ -46,8 +46,8 @@ func hypervisorClockOffset(floor time.Time) (time.Duration, error) {
 	}
 	host := time.Unix(now.Unix())
 	if host.Before(floor) {
-		return 0, errors.New("the clock of the hypervisor is wrong. " +
-			"It shows a time before this machine's last known time. Correct the hypervisor's clock")
+		return 0, errors.New("the clock of the hypervisor is wrong. It shows a time in the past. Correct the " +
+			"hypervisor's clock")
 	}
 	return time.Until(host), nil
 }

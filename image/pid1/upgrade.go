@@ -130,9 +130,9 @@ func stageEFIFile(dir, running, version string, efi versionSource) error {
 	}
 	isRunning := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
 	if !slices.ContainsFunc(files, isRunning) {
-		return fmt.Errorf("the update was refused, because a rollback would be impossible. A rollback needs the "+
-			"running version's file quorate-%s.efi, which is missing from EFI/Linux on the boot partition. If you "+
-			"renamed the file, restore its name", running)
+		return fmt.Errorf("the update was refused, because a rollback would be impossible. The running version's "+
+			"file quorate-%s.efi is missing from EFI/Linux on the boot partition. If you renamed the file, restore "+
+			"its name", running)
 	}
 	for _, f := range files {
 		if !isRunning(f) {

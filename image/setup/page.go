@@ -209,9 +209,8 @@ func (o *setupRequest) parseSettings(currentAddress netip.Addr) (*settings.Setti
 		case changesInterface && o.Bootstrap:
 			errs = append(errs, settings.ValidationError{
 				Setting: "address",
-				Text: "enter a static address. The certificate of the first witness is created now and must contain " +
-					"its final address. DHCP may assign a different address once this machine switches to the " +
-					"interface, bond or VLAN that you selected",
+				Text: "enter a static address. The first witness needs its final address now, for its certificate. " +
+					"With DHCP, the address on the selected interface, bond or VLAN is not known yet",
 			})
 		case !changesInterface && (!currentAddress.IsValid() || currentAddress.IsLinkLocalUnicast()):
 			errs = append(errs, settings.ValidationError{

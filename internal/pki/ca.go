@@ -129,8 +129,7 @@ func (a *CA) signClient(
 func (a *CA) Renew(old *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	cluster, kind, name, ok := PrincipalOf(old)
 	if !ok || kind != KindWitness || cluster != a.Cluster {
-		return nil, fmt.Errorf("cannot renew the submitted certificate, because it was not issued to a witness of "+
-			"the witness cluster %q",
+		return nil, fmt.Errorf("the certificate does not belong to any witness in the witness cluster %q",
 			a.Cluster)
 	}
 	return a.issueNamed(name, &x509.Certificate{

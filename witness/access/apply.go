@@ -235,8 +235,8 @@ func (tx Tx) closeClusterAccess(c CloseClusterAccess) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 && !tx.State.HasPrincipals() {
 		return entry.Errorf(entry.CodeNotFound,
-			"access control cannot be enforced yet, so nothing was changed. "+
-				"Access control is off until the first user or service account is created")
+			"access control cannot be enforced yet, so nothing was changed. Create an admin with `witnessctl access "+
+				"grant` first")
 	}
 	if i < 0 {
 		return entry.Errorf(entry.CodeNotFound,

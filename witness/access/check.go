@@ -87,8 +87,8 @@ func (g Grant) validate() error {
 	case isClusterRole && !textutil.IsValidName(cluster):
 		return fmt.Errorf("role %q does not contain a valid cluster name", g.Role)
 	case isClusterRole && g != Grant{Role: g.Role, Member: g.Member}:
-		return fmt.Errorf("role %s accepts only the scope `member=NAME`. No other scope is needed, because the role "+
-			"already applies only to the cluster in its name", g.Role)
+		return fmt.Errorf("role %s accepts only the scope `member=NAME`. The role is already limited to one "+
+			"cluster", g.Role)
 	case !isClusterRole && !isGrantable:
 		return fmt.Errorf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader or cluster:NAME",
 			g.Role)
@@ -139,8 +139,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	}
 	if len(t.Accounts) > maxAccountsBytes {
 		return entry.Errorf(entry.CodeExhausted,
-			"the token was not created. A new token inherits the SSO accounts that are linked to the credential you "+
-				"are using, and that credential has too many. Sign in directly with SSO and try again")
+			"the token was not created. Your current credential is linked to too many SSO accounts. Sign in directly "+
+				"with SSO and try again")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)

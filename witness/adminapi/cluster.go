@@ -41,7 +41,7 @@ type RequestStatusBody struct {
 	api.RequestOutcome
 	Request       *api.Request `json:"request"`
 	Action        *api.Action  `json:"action,omitempty" doc:"the power action that was started for this request, including the power states that the fence devices reported"`
-	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot: the completed power-off action, including the power states that the fence devices reported; present only after the reboot has moved on to powering the host on"`
+	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot: the completed power-off step, with the power states that the fence devices reported; absent until the power-on step starts"`
 	Explain       string       `json:"explain,omitempty" doc:"a command that you can run to see why the request was refused or failed"`
 	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`
 	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
@@ -54,7 +54,7 @@ type RoleCheckResponse struct {
 	Cluster string   `json:"cluster"`
 	Role    string   `json:"role"`
 	HasRole bool     `json:"yes"`
-	Members []string `json:"members" doc:"the members that currently have the role that the request asks about"`
+	Members []string `json:"members" doc:"the members that currently have the requested role"`
 	Epoch   uint64   `json:"epoch"`
 	Text    string   `json:"text" doc:"the reason for the result"`
 
@@ -77,7 +77,7 @@ type ClusterView struct {
 	Epoch        uint64            `json:"epoch" doc:"the promotion counter of the cluster; it increases with every promotion, so clients can use it as a fencing token to reject an old primary"`
 	Primary      string            `json:"primary,omitempty" doc:"the member that is the primary"`
 	PrimaryHost  string            `json:"primary_host,omitempty"`
-	PrimaryFor   float64           `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, measured with the timestamps in the Raft log"`
+	PrimaryFor   float64           `json:"primary_for,omitempty" doc:"seconds since the primary was promoted"`
 	LastPrimary  string            `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
 	Zone         string            `json:"zone,omitempty"`
 	Members      []api.MemberView  `json:"members"`

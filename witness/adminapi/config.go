@@ -23,7 +23,7 @@ type ConfigApplyResponse struct {
 	Changes []manifest.Change `json:"changes"`
 	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name; the change is applied only if the request lists each affected service in the 'confirm' parameter"`
 
-	Risks *risk.Change `json:"risks,omitempty" doc:"the risks to business services that the change adds or removes; present only for a dry run that finds differences, and only if business services are configured"`
+	Risks *risk.Change `json:"risks,omitempty" doc:"for a dry run: the risks that the change would add or remove; absent if nothing would change or no business services are configured"`
 
 	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"the conditions that the change must meet to pass change review; absent if the change is not subject to review"`
 	Pending      uint64                  `json:"pending,omitempty" doc:"the ID of the change, if it is waiting for approval from a second user"`

@@ -20,7 +20,7 @@ type HostView struct {
 	// has not been seen running since.
 	Fenced         bool             `json:"fenced"`
 	FencedEvidence host.Evidence    `json:"grade,omitempty" doc:"how the host was confirmed off, such as by a fence device or by an operator"`
-	FencedFor      float64          `json:"fenced_for,omitempty" doc:"seconds since the host was confirmed off, measured with the timestamps in the Raft log"`
+	FencedFor      float64          `json:"fenced_for,omitempty" doc:"seconds since the host was confirmed off"`
 	Devices        []api.DeviceView `json:"devices"`
 	Signals        []api.Signal     `json:"signals" doc:"each witness's latest checks of the host, such as whether the host is reachable"`
 

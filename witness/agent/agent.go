@@ -52,8 +52,8 @@ func Open(
 		"stops_service_within", time.Duration(a.selfFence.TimeoutSeconds)*time.Second,
 		"reset", config.SelfFencing.Reset)
 	for _, missing := range a.selfFence.MissingProtections {
-		log.Warn("self-fencing may be late if this host is overloaded. The kernel refused to enable this protection " +
-			"for the self-fencing process: " +
+		log.Warn("self-fencing may be late if this host is overloaded. The kernel denied the self-fencing process " +
+			"this feature: " +
 			missing)
 	}
 	a.socket = listenFailsafe(config.Failsafe, log)
@@ -110,9 +110,8 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 		if errors.Join(errs...) != nil {
 			errs = append(errs, selffence.ResetHost(a.config.SelfFencing))
 		}
-		errs = append(errs, fmt.Errorf("the agent stopped, because %w. A primary is not safe without self-fencing, "+
-			"so the agent first tried to demote any primary on this host. "+
-			"Start the agent again",
+		errs = append(errs, fmt.Errorf("the agent stopped, because %w. Before stopping, the agent tried to demote "+
+			"any primary on this host. Start the agent again",
 			selffence.ErrExited))
 	}
 	closeCtx, cancel := context.WithTimeout(context.Background(), a.config.SelfFencing.StopTimeout)

@@ -227,7 +227,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		retry.Sleep(ctx, releaseRetryInterval)
 	}
 	return fmt.Errorf("%w, because the lease is still held by a previous run of witness-agent on this host. "+
-		"The agent tried to release that lease, but timed out. Cause: %w",
+		"Releasing that lease timed out: %w",
 		ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
 }
 

@@ -155,10 +155,9 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. Do not delete the "+
-			"file yet. It may record this member's promise not to take over, and without it this member could be "+
-			"promoted while the primary is still running. First wait for the lease TTL of cluster %s plus the "+
-			"self-fencing time. The agent on the primary logs the self-fencing time at startup as "+
-			"`stops_service_within`. Then delete %s and start the agent again. Cause: %w",
+			"file yet, or this member could be promoted while the primary is still running. First wait for the lease "+
+			"TTL of cluster %s plus the self-fencing time (`stops_service_within` in the startup log of the "+
+			"primary's agent). Then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link

@@ -217,8 +217,7 @@ func (h *leaseHandler) handleArmResult(now time.Duration, arm *core.ArmRequest, 
 	// first.
 	if h.core.WritableUntil() != 0 {
 		h.warnOnce("guard",
-			"cannot arm self-fencing, so this member cannot be primary. "+
-				"Self-fencing stops a primary that has lost its lease. If this persists, restart witness-agent", err)
+			"cannot arm self-fencing, so this member cannot be primary. If this persists, restart witness-agent", err)
 	}
 	h.core.HandleArmResult(now, arm, err)
 }

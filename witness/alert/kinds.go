@@ -120,8 +120,8 @@ var witnessKinds = []Kind{
 		Title:       "a witness is down",
 		IfIgnored:   "the loss of another witness may break the quorum and stop all failovers",
 		Impact:      "The witness does not count toward the quorum, so the witness cluster tolerates fewer failures.",
-		LikelyCauses: "The witness is stopped or unreachable, or the other witnesses reject it. This alert is also " +
-			"raised if the witness responds but does not store new entries in its copy of the replicated Raft log.",
+		LikelyCauses: "The witness is stopped or unreachable, or the other witnesses reject it. Alternatively, the " +
+			"witness responds but has stopped replicating the Raft log.",
 		Clears: "when all witnesses respond and store new Raft log entries",
 		Steps: "Run `witnessctl status` to see which witness is affected and why.\n" +
 			"Start the witness, or repair its network connection.\n" +
@@ -152,8 +152,7 @@ var witnessKinds = []Kind{
 		IfIgnored: "the witness does not count toward the quorum until it has recovered its state from the other " +
 			"witnesses",
 		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
-			"witnesses. After a rollback, the witness may have forgotten that it already voted in a Raft leader " +
-			"election. It is excluded so that it cannot vote twice in that election.",
+			"witnesses. Until then, the witness cluster tolerates fewer failures.",
 		LikelyCauses: "The witness's machine or data directory was restored from a snapshot.",
 		Clears:       "when the witness has recovered its state from the other witnesses",
 		Steps: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
@@ -167,9 +166,8 @@ var witnessKinds = []Kind{
 		Escalates:   true,
 		Title:       "a witness has lost its Raft log",
 		IfIgnored:   "the other witnesses continue to reject this witness",
-		Impact: "The witness has lost its Raft log and does not count toward the quorum. Without that log, it has " +
-			"forgotten its votes and could vote twice in one Raft leader election. The other witnesses therefore do " +
-			"not let it rejoin under the same name.",
+		Impact: "The witness has lost its Raft log and does not count toward the quorum. Without that log, the " +
+			"witness cannot safely rejoin under the same name.",
 		LikelyCauses: "The witness started with an empty or different data directory, " +
 			"for example because its disk is " +
 			"not mounted.",
@@ -255,14 +253,12 @@ var witnessKinds = []Kind{
 		Severity:  Info,
 		Title:     "clients may still use the old address of a witness",
 		IfIgnored: "clients that still use the old address have one fewer witness to fall back on",
-		Impact: "A client that still uses a witness's old address has one fewer witness to fall back on. Quorate " +
-			"cannot see which addresses your clients use, so this alert appears even if you have updated them " +
-			"all.",
+		Impact: "Clients cannot reach a witness at its old address. This alert is only a reminder, so you can ignore " +
+			"it if you have updated all clients.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears: "after one day. If the old address is in the `--server` list that you pass to witnessctl, the alert " +
-			"instead clears when you correct that list",
-		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents and any DNS " +
-			"forwarders.",
+		Clears:       "after one day",
+		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents, witnessctl " +
+			"(`--server`) and any DNS forwarders.",
 	},
 	{
 		ID:           CertificateExpiring,
@@ -324,8 +320,8 @@ var witnessKinds = []Kind{
 		Severity:  Warning,
 		Title:     "a witness is rejecting a client",
 		IfIgnored: "the witness continues to reject the client",
-		Impact: "The rejected client cannot use this witness. If the client is a corosync node, " +
-			"the severity of this alert is `warning`. For any other client, the severity is `info`.",
+		Impact: "The rejected client cannot use this witness. The alert is a warning only if the client is a " +
+			"corosync node.",
 		LikelyCauses: "The settings of a corosync node do not match the Quorate configuration. Alternatively, " +
 			"a client has sent an unauthorized DNS update or presented an untrusted certificate.",
 		Clears: "ten minutes after the last rejection",
@@ -367,9 +363,8 @@ var witnessKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the witnesses have different settings",
 		IfIgnored: "failover behavior may depend on which witness is the Raft leader",
-		Impact: "The witness that is the Raft leader makes failover decisions with its own settings. Because the " +
-			"settings differ between the witnesses, failover behavior may change when another witness becomes the " +
-			"leader.",
+		Impact: "Failover behavior may change when another witness becomes the Raft leader, because the leader uses " +
+			"its own settings.",
 		LikelyCauses: "The witnessd.yaml files of the witnesses have different values for a setting that should be " +
 			"the same on all witnesses.",
 		Clears: "within a minute after you make the setting the same on all witnesses",

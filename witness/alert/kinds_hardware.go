@@ -19,8 +19,7 @@ var hardwareKinds = []Kind{
 		Impact: "The host is running, but it may stop if another power supply or power feed fails. " +
 			"Fencing through the host's BMC would then fail, because the BMC would lose power too.",
 		LikelyCauses: "A power supply has failed or was removed, its cable is unplugged, or its power feed is down.",
-		Clears: "when a witness next reads the full hardware status from the host's BMC and finds the " +
-			"problem fixed",
+		Clears:       "when the host's BMC reports that the problem is fixed",
 		Steps: "Run `witnessctl hardware health HOST` to see which power supply is affected.\n" +
 			"Check the cable and the power feed, and replace the power supply if it has failed.\n" +
 			"If the host runs a primary and the repair will take a long time, switch over to another host.",
@@ -34,8 +33,7 @@ var hardwareKinds = []Kind{
 		Impact:    "The host may lose its data if another drive fails. Its storage may also be slower than usual.",
 		LikelyCauses: "A drive or a controller has failed, a drive reports that it is about to fail, or a volume is " +
 			"being rebuilt.",
-		Clears: "when a witness next reads the full hardware status from the host's BMC and finds the storage " +
-			"repaired and rebuilt",
+		Clears: "when the host's BMC reports that the storage is repaired and rebuilt",
 		Steps: "Run `witnessctl hardware health HOST` to see which parts are affected.\n" +
 			"If the host runs a primary, consider a switchover to another host.\n" +
 			"Replace the affected part, and wait until the volume has been rebuilt.",

@@ -23,8 +23,7 @@ var memberDriftKinds = []Kind{
 			"software version, the corosync configuration, a firewall rule or a file differs between the members.",
 		LikelyCauses: "A change or an upgrade was applied to only some members, or a member has not been " +
 			"restarted since a change.",
-		Clears: "when all members have reported their configuration, and the configurations match, apart from the " +
-			"intended differences listed in `drift.expected`",
+		Clears: "when all members report the same configuration. Differences listed in `drift.expected` are ignored",
 		Steps: "Run `witnessctl cluster drift CLUSTER` to see the value on each member.\n" +
 			"Correct the member that has the wrong value.\n" +
 			"If the difference is intended, add it to `drift.expected` in the cluster's configuration. " +

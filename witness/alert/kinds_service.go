@@ -64,9 +64,9 @@ var serviceKinds = []Kind{
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
 		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
 			"as a site outage, the failover may need an operator or may risk split-brain.",
-		LikelyCauses: "The cluster might not fail over automatically if the primary's host failed together with its " +
-			"BMC, or if the primary's whole site failed. This alert is also raised if a fence device is untested, or " +
-			"if the configuration allows a failover without proof that the old primary has stopped.",
+		LikelyCauses: "Failover depends on the primary's BMC or on something else at the primary's site. " +
+			"Alternatively, a fence device is untested, or the configuration allows a failover without proof that " +
+			"the old primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -77,13 +77,12 @@ var serviceKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a cluster can no longer use one of its failover safeguards",
 		IfIgnored:   "after a site failure, the cluster may stay down until an operator intervenes",
-		Impact: "A failover may be blocked if Quorate cannot power off the failed primary. In that situation, " +
-			"Quorate relies on synchronous replication or a watchdog to stop the old primary from committing writes, " +
-			"but one of these two safeguards no longer works.",
+		Impact: "A failover may be blocked if Quorate cannot power off the failed primary. The cluster has lost a " +
+			"fallback protection against split-brain: either synchronous replication or the watchdog.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
-		Clears: "when synchronous replication or the watchdog works again. The alert also clears when you remove the " +
-			"broken safeguard from `accepted_evidence`, the cluster's list of safeguards that a failover may rely on",
+		Clears: "when synchronous replication or the watchdog works again, or is removed from the cluster's " +
+			"`accepted_evidence` setting",
 		Steps: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
 			"If you turned off synchronous replication or the watchdog on purpose, remove that safeguard from the " +
 			"cluster's `accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
@@ -115,8 +114,7 @@ var serviceKinds = []Kind{
 			"member and a witness stop. There might be no member left to take over as primary.",
 		LikelyCauses: "The virtualization platform or an operator has migrated a VM, or the VMs were created on the " +
 			"same hypervisor or in the same availability zone.",
-		Clears: "after the VMs have been separated. Quorate reads the location of each VM from its fence device, so " +
-			"it detects the move at the next fence device check",
+		Clears: "after you separate the VMs, when Quorate next checks their fence devices",
 		Steps: "Run `witnessctl fence status` to see where each VM runs.\n" +
 			"Move one of the VMs, and add an anti-affinity rule on the virtualization platform to keep the VMs apart.",
 	},
@@ -229,8 +227,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a host cannot be fenced",
-		IfIgnored: "if a primary runs on this host and the host fails, an operator must intervene to complete the " +
-			"failover",
+		IfIgnored:   "a failover away from this host will need manual intervention",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
 		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +
@@ -295,8 +292,7 @@ var serviceKinds = []Kind{
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover takes longer than with a tested fence device",
 		Impact: "A failover takes longer, because Quorate has not verified that the fence device controls the right " +
-			"host. After it powers off the old primary's host, Quorate also waits until the old primary's lease " +
-			"(its time-limited right to be primary) has expired.",
+			"host. As a precaution, the failover also waits for the old primary's lease to expire.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +

@@ -112,7 +112,7 @@ type CheckStatus struct {
 // LagHistory is the recent replication lag of the standbys of one cluster. It is kept in the memory
 // of one witness, and never stored in the Raft log.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"interval between the data points of the lag history, in seconds. The interval starts at 2 seconds and grows as the history gets longer, up to 32 seconds within the first hour"`
+	Step   int64       `json:"step" doc:"interval between the data points of the lag history, in seconds. A longer history uses a longer interval"`
 	Series []LagSeries `json:"series"`
 }
 

@@ -86,7 +86,7 @@ type Ack struct {
 // pending while LastDelivered < LastDue. Only the latest notification is sent.
 type Delivery struct {
 	Receiver         string `json:"receiver"`
-	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification that this receiver should get. If the field 'last_delivered' has a lower number, this notification has not been delivered yet"`
+	LastDue          int    `json:"last_due" doc:"sequence number of the latest notification for this receiver, whether delivered or not"`
 	LastDelivered    int    `json:"last_delivered,omitempty" doc:"sequence number of the latest notification that the receiver has accepted"`
 	FirstDelivered   int    `json:"first_delivered,omitempty" doc:"sequence number of the first notification that the receiver accepted"`
 	FirstDeliveredAt int64  `json:"first_delivered_at,omitempty" doc:"time of the first delivery, in Unix milliseconds"`

@@ -89,7 +89,7 @@ type AlertAck struct {
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
 	Receiver         string    `json:"receiver"`
-	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification that this receiver should get. If the field 'last_delivered' has a lower number, this notification has not been delivered yet"`
+	LastDue          int       `json:"last_due" doc:"the sequence number of the latest notification for this receiver, whether delivered or not"`
 	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the sequence number of the latest notification that this receiver has accepted"`
 	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the sequence number of the first notification that this receiver has accepted"`
 	Via              string    `json:"via,omitempty" doc:"the witness that most recently delivered a notification to this receiver"`
@@ -127,7 +127,7 @@ type CheckResult struct {
 
 // LagHistory is the recent replication lag of the replicas of a cluster.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"the interval between the data points of the lag history, in seconds. The interval starts at 2 seconds and grows as the history gets longer, up to 32 seconds within the first hour"`
+	Step   int64       `json:"step" doc:"the interval between the data points of the lag history, in seconds. A longer history uses a longer interval"`
 	Series []LagSeries `json:"series"`
 }
 

@@ -10,7 +10,7 @@ type Explanation struct {
 	Summary      string    `json:"summary" doc:"the result in one sentence"`
 	DecisiveRule string    `json:"deciding_rule" doc:"the ID of the rule that determined the result"`
 	Findings     []Finding `json:"findings" doc:"all rules that were evaluated"`
-	Decision     *Decision `json:"plan,omitempty" doc:"what the witnesses have decided to do about the cluster's current state, including the reason and any planned actions"`
+	Decision     *Decision `json:"plan,omitempty" doc:"what the witnesses plan to do next for this cluster, and why"`
 	Ineligible   []string  `json:"ineligible,omitempty" doc:"the members that cannot be promoted, each with the reason"`
 	NextSteps    []Remedy  `json:"next_steps,omitempty" doc:"what an operator has to do; absent if no action is needed"`
 }
@@ -109,7 +109,7 @@ type QnetdNode struct {
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
 	NodeTimeout         float64 `json:"node_timeout" doc:"a timeout in seconds. If the node sends no message for this long, the witness disconnects the node"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the witness that serves this node cannot reach the Raft leader for this long, the node counts as disconnected"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. The node counts as disconnected once its witness has been cut off from the Raft leader for this long"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.
@@ -167,7 +167,7 @@ type FencePathView struct {
 	Driver string `json:"driver"`
 	// Level is the fencing level of the device. Levels are tried in ascending order.
 	Level  int  `json:"level,omitempty"`
-	Tested bool `json:"tested" doc:"true if the fence device is known to control this host, because the host stopped responding when the device reported the power as off"`
+	Tested bool `json:"tested" doc:"true if an earlier power-off has shown that the fence device controls this host"`
 	// Status is the state of the fence path. passive: a manual procedure or a watchdog, which no
 	// witness can switch. wrong: the device reported off while the host was running. none: the host
 	// has no fence device.

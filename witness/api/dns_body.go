@@ -15,7 +15,7 @@ type PoolBody struct {
 // PoolsBody lists the DNS pools.
 type PoolsBody struct {
 	Meta
-	Now                  time.Time  `json:"now" doc:"the current time on the witnesses' shared clock. Compare the fields 'since' and 'expires' with this value, not with your own clock. The two clocks can differ, because the shared clock stops while the witnesses have no Raft leader"`
+	Now                  time.Time  `json:"now" doc:"the current time according to the witnesses. Compare the fields 'since' and 'expires' with this value, because your own clock may differ"`
 	Pools                []PoolBody `json:"pools"`
 	UnreachableWitnesses []string   `json:"unreachable_witnesses,omitempty" doc:"the witnesses that are unreachable; their health check results are ignored"`
 }
@@ -91,7 +91,7 @@ type DNSPropagation struct {
 	Time      time.Time       `json:"time"`
 	TTL       uint32          `json:"ttl" doc:"seconds for which resolvers may cache the previous response"`
 	Resolvers []ResolverFetch `json:"resolvers"`
-	Omitted   int             `json:"more,omitempty" doc:"the number of resolvers that have fetched the new DNS response but are omitted from the list 'resolvers'"`
+	Omitted   int             `json:"more,omitempty" doc:"how many more resolvers have fetched the new DNS response, beyond those listed in 'resolvers'"`
 }
 
 // ResolverFetch records a resolver's first query after a change of a DNS response.

@@ -38,8 +38,8 @@ type Event struct {
 	By string `json:"by,omitempty"`
 	// Attribution has details about the author of the request that caused the event.
 	Attribution *Attribution   `json:"who,omitempty"`
-	Code        string         `json:"code" doc:"identifies the message, whatever its wording"`
-	Fields      map[string]any `json:"fields,omitempty" doc:"the values in the message"`
+	Code        string         `json:"code" doc:"a stable identifier for the type of message. Use it in scripts instead of the message text"`
+	Fields      map[string]any `json:"fields,omitempty" doc:"the variable parts of the message, such as host names"`
 	Text        string         `json:"text" doc:"a description of the event for operators; its wording can change in any release"`
 	Hash        string         `json:"hash,omitempty" doc:"the hash of the event in the audit log"`
 }
@@ -52,7 +52,7 @@ type Attribution struct {
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
-	Accounts    string `json:"accounts,omitempty" doc:"the people who could have used the credential that authenticated this request. These are the single sign-on accounts linked to the credential, and the users who issued it"`
+	Accounts    string `json:"accounts,omitempty" doc:"the people who had access to the request's credential: the users who issued it, and any linked single sign-on accounts"`
 }
 
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.

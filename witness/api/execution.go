@@ -53,7 +53,7 @@ type Execution struct {
 	Started time.Time `json:"started,omitzero"`
 	// Ended is zero while the execution is open.
 	Ended    time.Time `json:"ended,omitzero"`
-	Deadline time.Time `json:"deadline,omitzero" doc:"when the execution is aborted"`
+	Deadline time.Time `json:"deadline,omitzero" doc:"the time at which the execution will be aborted if it has not finished"`
 	// FirstEvent and LastEvent are the sequence numbers that delimit the execution in the audit
 	// log.
 	FirstEvent uint64 `json:"first_event"`

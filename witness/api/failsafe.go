@@ -8,7 +8,7 @@ type FailsafeReport struct {
 	// the member does not use failsafe mode.
 	Port uint16 `json:"port,omitempty"`
 
-	Generation uint64 `json:"generation,omitempty" doc:"the version of the failsafe instructions that the primary is using. The witnesses send these instructions in their lease responses, and the primary copies this value from the field 'generation' of the last response"`
+	Generation uint64 `json:"generation,omitempty" doc:"the version of the failsafe settings that the primary is using. Copy it from 'failsafe.generation' in the last lease response"`
 	Reached    bool   `json:"reached,omitempty" doc:"true if the primary has recently reached every standby directly. Failsafe mode works only if the primary can do so. Only the primary sends this field"`
 	Error      string `json:"error,omitempty" maxLength:"500" doc:"a message that says which standby does not respond to the primary. Only the primary sends this field"`
 	// Active is true if the primary's lease renewal is overdue, and it keeps running because the
@@ -26,7 +26,7 @@ type FailsafeReport struct {
 // FailsafeResponse tells a member how to take part in failsafe mode. Each response replaces the
 // previous one.
 type FailsafeResponse struct {
-	Generation uint64 `json:"generation" doc:"the version of these failsafe instructions. It changes when a primary is promoted or the members of the cluster change"`
+	Generation uint64 `json:"generation" doc:"the version of these failsafe settings. It changes when a primary is promoted or the members of the cluster change"`
 	// Peers is sent to the primary, which may keep running without the witnesses only while all of
 	// these standbys promise not to take over.
 	Peers []FailsafePeer `json:"peers,omitempty"`

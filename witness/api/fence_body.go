@@ -30,8 +30,8 @@ type DeviceTest struct {
 	// State is the power state that the device reported.
 	State       string   `json:"state"`
 	Identity    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
-	Definitive  bool     `json:"permanent,omitempty" doc:"true if the error is permanent, so a retry would not help. An error counts as permanent if the fence device itself returned it"`
-	FollowsHost bool     `json:"tested" doc:"true if the fence device is known to control this host, because the device reported the power as off when the host stopped"`
+	Definitive  bool     `json:"permanent,omitempty" doc:"true if the fence device itself returned the error, so a retry would not help"`
+	FollowsHost bool     `json:"tested" doc:"true if an earlier power-off has shown that the fence device controls this host"`
 	Errors      []string `json:"errors" doc:"problems that prevent a power-off through this device"`
 	Warnings    []string `json:"warnings" doc:"problems that do not prevent a power-off"`
 	Duration    float64  `json:"duration" doc:"seconds that the check took"`

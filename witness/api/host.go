@@ -31,7 +31,7 @@ type FencePath struct {
 type DeviceTrust struct {
 	Device      string `json:"device"`
 	ReportedOn  bool   `json:"reported_on,omitempty" doc:"true if the fence device reported the power as on while the host was running"`
-	FollowsHost bool   `json:"tested,omitempty" doc:"true if the fence device is known to control this host, because the device reported the power as off when the host stopped"`
+	FollowsHost bool   `json:"tested,omitempty" doc:"true if an earlier power-off has shown that the fence device controls this host"`
 	WrongReason string `json:"distrust_reason,omitempty" doc:"why the device is not trusted"`
 	// Witness is the witness that reported the last change.
 	Witness string `json:"witness,omitempty"`

@@ -37,8 +37,8 @@ type ReleaseRequest struct {
 	// Epoch is the epoch to release. If it is omitted, leave must be true, and the session releases
 	// any epoch that it holds.
 	Epoch      uint64 `json:"epoch,omitempty"`
-	Unused     bool   `json:"unused,omitempty" doc:"true if this member has not accepted any write since it was promoted, so its replicas cannot be missing any of its writes"`
-	EndSession bool   `json:"leave,omitempty" doc:"also end the session"`
+	Unused     bool   `json:"unused,omitempty" doc:"true if this member has accepted no writes since it was promoted"`
+	EndSession bool   `json:"leave,omitempty" doc:"true to end the member's session with the witnesses, in addition to releasing the lease"`
 }
 
 // MemberReport is the status that a member sends with each lease call. The witnesses use it to
@@ -78,7 +78,7 @@ type MemberReport struct {
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
 	Follows uint64 `json:"follows,omitempty" doc:"the epoch (promotion counter) of the primary from which this member replicates. Omit this field if the member's data has diverged from that primary's data"`
-	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. By sending this field, the member confirms that it read its replication position after the old primary had stopped"`
+	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send it only if you read this member's replication position after the old primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -175,7 +175,7 @@ type LeaseResponse struct {
 	// most a third of ttl, and shorter for a standby and while the lease holder may change.
 	NextCallIn float64 `json:"next_call_in"`
 
-	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"instructions for failsafe mode, in which the primary keeps running without the witnesses; present only for members that use this mode"`
+	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"settings for failsafe mode, in which the primary keeps running without the witnesses; present only for members that use this mode"`
 
 	// Holder is the member that holds the lease, or "" if there is none.
 	Holder    string   `json:"holder,omitempty"`
@@ -188,7 +188,7 @@ type LeaseResponse struct {
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 
-	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller's promotion took too long, so the caller must release the lease to let the former primary take over again. Present only if the field 'action' has the value 'release'"`
+	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller's promotion timed out. The caller must release the lease, so that the former primary can take over again"`
 	Maintenance bool `json:"maintenance,omitempty" doc:"true if the cluster is in maintenance mode. In this mode, the caller must neither start nor repair the service"`
 }
 

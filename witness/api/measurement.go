@@ -12,7 +12,7 @@ type StandbyLag struct {
 	LagBytes uint64 `json:"lag_bytes"`
 	// Lag is an upper bound for the time span of the writes that the member lacks.
 	Lag      Duration `json:"lag"`
-	Measured bool     `json:"measured,omitempty" doc:"lag and sync were measured"`
+	Measured bool     `json:"measured,omitempty" doc:"true if the fields 'lag' and 'sync' contain measured values"`
 	// Sync is true if the primary acknowledges no commit before the member has it.
 	Sync bool `json:"sync,omitempty"`
 	// Text describes the lag for operators.
@@ -81,12 +81,12 @@ type PlanForecast struct {
 	Cluster string `json:"cluster"`
 	// TargetLag is the replication lag of the member that would be promoted.
 	TargetLag *StandbyLag `json:"expected,omitempty"`
-	Outages   []Duration  `json:"outages,omitempty" doc:"the cluster's downtime in up to three earlier failovers (if this run is a failover) or switchovers (otherwise), newest first"`
+	Outages   []Duration  `json:"outages,omitempty" doc:"the cluster's downtime in up to three earlier events of the same type (failover or switchover), newest first"`
 }
 
 // DrillResult is the result of one drill, which is a scheduled or manual test of recovery.
 type DrillResult struct {
-	ID uint64 `json:"id" doc:"the ID of this drill result. If the drill ran, this is the ID of the run (execution ID). Otherwise, it is a Raft log index"`
+	ID uint64 `json:"id" doc:"the ID of this drill result. If the drill ran, this is also its execution ID"`
 	// Drill is the name of the drill in the configuration.
 	Drill string `json:"drill"`
 	// Kind is the type of the drill, such as dry-run, switchover or fence-test.

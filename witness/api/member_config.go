@@ -38,7 +38,7 @@ type MemberConfigReport struct {
 	Host     string          `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent that sends this report"`
 	Digest   string          `json:"digest" minLength:"1" maxLength:"64" doc:"a fingerprint of the member's configuration; it changes whenever the content of the 'sources' field changes"`
 	KeyID    string          `json:"key_id,omitempty" maxLength:"64" doc:"the ID of the key with which the agent hashes configuration values. Hashed values are compared only between members that use the same key"`
-	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The agent may omit this list if the configuration is unchanged, which means that the witness already has a report with the same 'digest'"`
+	Sources  []ConfigSource  `json:"sources,omitempty" maxItems:"64" doc:"the parts of the member's configuration, such as its database settings or a file. The agent may omit this list if nothing has changed since its last report"`
 	Postgres *PostgresReport `json:"postgres,omitempty" doc:"the logical replication slots of the member's PostgreSQL server; absent if the agent has not queried PostgreSQL successfully"`
 }
 
@@ -77,7 +77,7 @@ type ReportedSlot struct {
 // MemberConfigResponse is the response to a [MemberConfigReport].
 type MemberConfigResponse struct {
 	Meta
-	NeedsSources bool `json:"needs_sources" doc:"true if the witness ignored the report, because the witness does not have the member's full configuration. The agent must send the report again, and include the full configuration in the 'sources' field"`
+	NeedsSources bool `json:"needs_sources" doc:"true if the agent must resend its report with the member's full configuration in the 'sources' field"`
 }
 
 // These are the values of [ClusterDrift.Status].
@@ -135,7 +135,7 @@ const (
 type LogicalSlots struct {
 	Cluster string        `json:"cluster"`
 	Primary string        `json:"primary,omitempty"`
-	Unknown string        `json:"unknown,omitempty" doc:"the reason why the primary's replication slots could not be listed. If this field is present, an empty list does not mean that the primary has no slots"`
+	Unknown string        `json:"unknown,omitempty" doc:"the reason why the primary's replication slots could not be listed. The primary may then have slots that are not shown"`
 	Slots   []LogicalSlot `json:"slots"`
 }
 

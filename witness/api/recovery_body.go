@@ -59,7 +59,7 @@ type DrillHistoryBody struct {
 	Meta
 	Results []*DrillResult `json:"results" doc:"oldest first"`
 	Drills  []DrillSummary `json:"drills"`
-	Year    int            `json:"year" doc:"the year that not_tested refers to"`
+	Year    int            `json:"year" doc:"the calendar year that the list 'not_tested' covers"`
 	// NotTested describes the tests that were not run in Year, or that never passed. Dry runs do
 	// not count as tests.
 	NotTested []string `json:"not_tested"`
@@ -146,7 +146,7 @@ type ReportNoteRequest struct {
 // TasksBody lists the running steps that one agent has to perform.
 type TasksBody struct {
 	Meta
-	Tasks []Task `json:"tasks" doc:"the tasks (recovery plan steps) that this agent must run. Before the agent starts or stops a task, it must request this list with consistent=true, so that the list is up to date. The agent must run each task only once. The field 'key' lets it recognize a task that it has already run"`
+	Tasks []Task `json:"tasks" doc:"the tasks (recovery plan steps) that this agent must run. Each task has a unique 'key' and must run only once. Before starting or stopping a task, fetch the current list with consistent=true"`
 }
 
 // TaskOutcomeResponse is the response to a [TaskOutcome]. Only the first outcome of a step is

@@ -48,7 +48,7 @@ type Request struct {
 	Time    time.Time `json:"time,omitzero" doc:"when the request was recorded"`
 	// EndedAt is zero while the request is open.
 	EndedAt           time.Time `json:"ended,omitzero"`
-	ApprovalExpiresAt time.Time `json:"expires,omitzero" doc:"the deadline for approving the request. Time during which the witnesses have no Raft leader does not count, and extends the deadline"`
+	ApprovalExpiresAt time.Time `json:"expires,omitzero" doc:"the deadline for approving the request. An outage of the witness cluster extends the deadline"`
 }
 
 // Approval is a second user's approval of a request.

@@ -4,7 +4,7 @@ package api
 // how long the witnesses wait for that reset.
 type SelfFencing struct {
 	Armed   bool    `json:"armed" doc:"whether the node is known to reset itself when it loses quorum"`
-	Seconds float64 `json:"seconds,omitempty" doc:"how many seconds the witnesses wait for the node to reset itself. The wait starts when the witnesses, acting as the corosync quorum device, give their vote to a partition without this node"`
+	Seconds float64 `json:"seconds,omitempty" doc:"how many seconds the witnesses wait for the node to reset itself. The wait starts when another partition gets the quorum device's vote"`
 	Reason  string  `json:"reason" doc:"the reason in one sentence"`
 }
 

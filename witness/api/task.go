@@ -12,7 +12,7 @@ type BackupReport struct {
 
 	OldestLabel string  `json:"oldest_label,omitempty" maxLength:"100" doc:"the label of the oldest backup that can be restored"`
 	OldestAge   float64 `json:"oldest_age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the oldest backup finished, by the host's clock"`
-	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether older backups have expired. 'expired' means that older backups were made but can no longer be restored. 'complete' means that no backup has expired, so the first backup ever made can still be restored. The field is absent if this is unknown"`
+	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether the backup history goes back to the first backup ever made ('complete'), or older backups have expired ('expired'); absent if unknown"`
 }
 
 // These are the values in a [Task] that an agent has to recognize.

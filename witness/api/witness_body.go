@@ -9,8 +9,8 @@ type BackupStatus struct {
 	Dir        string `json:"dir,omitempty" doc:"the backup directory on this witness"`
 	// Copies is the number of backup files in Dir.
 	Copies  int       `json:"copies"`
-	Last    time.Time `json:"last,omitzero" doc:"the last time at which the newest backup was known to match the witnesses' current data"`
-	LastAge float64   `json:"last_age,omitempty" doc:"seconds since that time"`
+	Last    time.Time `json:"last,omitzero" doc:"when the newest backup was last known to be up to date"`
+	LastAge float64   `json:"last_age,omitempty" doc:"seconds since the newest backup was last known to be up to date"`
 	Overdue bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
 	Error   string    `json:"error,omitempty" doc:"why the last attempt failed"`
 }
@@ -51,7 +51,7 @@ type SettingsRequest struct {
 type ConfirmSettingsRequest struct {
 	// ID identifies the change to confirm.
 	ID    string `json:"id" maxLength:"64"`
-	Force bool   `json:"force,omitempty" doc:"confirm the new settings even if this witness can reach only a majority of the witnesses. By default, it must reach all of them"`
+	Force bool   `json:"force,omitempty" doc:"confirm the new settings even if some witnesses are unreachable. A majority must still be reachable"`
 }
 
 // MembershipRequest has the fields that are common to all changes of the witness cluster's

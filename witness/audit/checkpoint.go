@@ -192,10 +192,9 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 		return
 	case old == nil && tx.State.signers.Len() >= maxSigners:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"this witness cannot sign the audit log, because it cannot publish its signing key. At most %d witnesses "+
-				"can publish a key, and that limit is reached. Removing a witness does not help, because removed "+
-				"witnesses still count. The audit log is still signed as long as you keep at least one witness that "+
-				"has already published a key", maxSigners)
+			"this witness cannot sign the audit log, because the limit of %d signing witnesses is reached. Removed "+
+				"witnesses count toward this limit. Keep at least one of the witnesses that already sign the "+
+				"log", maxSigners)
 		return
 	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
@@ -259,8 +258,7 @@ func (tx Tx) applyCheckpoint(checkpoint Checkpoint) {
 	public, err := ParsePublicKey(activeKey.PublicKey)
 	if err != nil || !checkpoint.IsSignedBy(public) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"a signature of the audit log was rejected. "+
-				"It was not made with the key %s, which is the registered signing key of witness %s",
+			"a signature of the audit log was rejected. It does not match the signing key %s of witness %s",
 			activeKey.ID, checkpoint.Witness)
 		return
 	}

@@ -88,10 +88,9 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 					safeguard, c.Name, e.Kind)
 			}
 			*e = EvidenceStatus{
-				Kind:    e.Kind,
-				Enabled: e.Enabled,
-				Reason: fmt.Sprintf("%s does not accept `%s` as evidence that a failed member has stopped. "+
-					"That value is not listed in the cluster's `accepted_evidence` setting", c.Name, e.Kind),
+				Kind:      e.Kind,
+				Enabled:   e.Enabled,
+				Reason:    fmt.Sprintf("the `accepted_evidence` setting of %s does not list `%s`", c.Name, e.Kind),
 				NextSteps: []api.Remedy{{Text: fix}},
 			}
 		}
@@ -249,8 +248,8 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 		return entry.Unsafef("the failover cannot continue without fencing. The safeguard %q does not guarantee that "+
 			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafef("the failover has to wait another %s. Only then can the witnesses conclude that the "+
-			"primary of %s has stopped, based on the safeguard %q",
+		return entry.Unsafef("the failover has to wait another %s. The old primary of %s may accept writes until the "+
+			"safeguard %q takes effect",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil
@@ -305,8 +304,8 @@ func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Erro
 		}
 		if err := rules.CheckEvidenceSettings(s, c, evidence); err != nil {
 			return entry.Refusedf("config.evidence",
-				"cluster %s cannot use %s as evidence that a failed primary has stopped. "+
-					"Reason: %v. If you cannot fix that, remove `%s` from `accepted_evidence`",
+				"cluster %s cannot rely on %s to prevent split-brain. Reason: %v. If you cannot fix that, remove "+
+					"`%s` from `accepted_evidence`",
 				c.Name, DescribeEvidence(evidence), err, evidence)
 		}
 	}

@@ -312,8 +312,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case level.IsHypervisor && verified: // The hypervisor is not powered off in that case.
 	case level.IsHypervisor && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
-		assessment.Reason = fmt.Sprintf("%s would rely on an untested fence device. "+
-			"That device powers off the whole hypervisor, so Quorate never tests it with a power-off", failure)
+		assessment.Reason = fmt.Sprintf("%s would rely on an untested fence device. Quorate never tests that device, "+
+			"because the test would power off the whole hypervisor", failure)
 		assessment.NextSteps = EvidenceNextSteps(evidence)
 	case canPowerOff && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
@@ -322,8 +322,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		_, assessment.NextSteps = v.State.untestedDevices(c)
 	case !canPowerOff && hasDevice && failure.Scenario == ScenarioHost:
 		assessment.Cause = health.CauseFenceUnavailable
-		assessment.Reason = fmt.Sprintf("no witness can fence %s at the moment. "+
-			"Failover is still automatic, because the witnesses accept other evidence that a member has stopped",
+		assessment.Reason = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic, because "+
+			"another safeguard takes the place of fencing",
 			failure.Host)
 		assessment.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + failure.Host}}
 	}

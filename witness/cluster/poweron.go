@@ -174,7 +174,7 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	case state.Attempts == 0:
 		blocker.reason = fmt.Sprintf("a fenced host stays off for at least %s", minOffTime)
 	default:
-		blocker.reason = fmt.Sprintf("attempt %d of %d failed. Cause: %s",
+		blocker.reason = fmt.Sprintf("attempt %d of %d failed. Last error: %s",
 			state.Attempts, maxPowerOnAttempts, state.LastError)
 	}
 	return blocker
@@ -183,7 +183,7 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 // toFinding explains the blocker for the named host. A temporary blocker has the verdict Wait.
 func (b *powerOnBlocker) toFinding(name string) health.Finding {
 	if b.temporary {
-		text := fmt.Sprintf("%s will be powered on automatically, but not yet: %s", name, b.reason)
+		text := fmt.Sprintf("%s will be powered on automatically later: %s", name, b.reason)
 		return health.Finding{Rule: b.rule, Verdict: health.Wait, Text: text}
 	}
 	text := fmt.Sprintf("%s will not be powered on automatically: %s", name, b.reason)

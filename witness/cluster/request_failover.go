@@ -25,7 +25,7 @@ func (q *RequestEvaluator) leadsToFailover() bool {
 		return true
 	}
 	if err := q.View.checkFailoverTarget(*target, q.Request.Host); err != nil {
-		text := fmt.Sprintf("the failover was refused, and %s was not fenced. Cause: %v", q.Request.Host, err)
+		text := fmt.Sprintf("the failover was refused, and %s was not fenced: %v", q.Request.Host, err)
 		return q.Require(false, health.Finding{Rule: RuleFailoverTarget, Verdict: health.No, Text: text})
 	}
 	// A primary that calls from another host would survive the power-off of its configured host.

@@ -78,9 +78,8 @@ func (tx Tx) reserveIdempotencyKey(principal string) *entry.Error {
 	if i < 0 {
 		return &entry.Error{
 			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
-			Msg: "the request was refused, " +
-				"because you have used too many Idempotency-Key values in the last 24 hours. " +
-				"Try again later, or omit that header and set the `key` field in the request body",
+			Msg: "the request was refused, because you sent too many Idempotency-Key headers in the last 24 hours. " +
+				"Try again later, or send the key in the `key` field of the request body instead",
 		}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)

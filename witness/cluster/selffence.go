@@ -18,8 +18,7 @@ type SelfFencer interface {
 // an automatic decision and the cluster's kind finds evidence for it in the state.
 func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *PlannedAction) *entry.Error {
 	if c == nil || decision.Request != 0 || len(decision.Actions) != 1 {
-		return entry.Unsafef("internal error: the Raft leader's decision is invalid. " +
-			"It records a watchdog reset, which is allowed only as the single action of an automatic decision. " +
+		return entry.Unsafef("internal error: the Raft leader made an invalid decision about a watchdog reset. " +
 			"Report this as a bug")
 	}
 	kind, ok := c.kind.(SelfFencer)

@@ -32,9 +32,8 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		replicas := spec.ReplicaDNSPolicy
 		if replicas.WhenEmpty == "last-good" {
 			v.Add(path+".replica_dns_policy.when_empty",
-				"`last-good` is not supported for replicas. The witnesses do not record which replicas were healthy. "+
-					"Use `fixed` instead, and list only servers that clients can safely read from "+
-					"even when the data on those servers is stale")
+				"`last-good` is not supported for replicas. Use `fixed` instead, and list only servers on which "+
+					"stale reads are acceptable")
 			replicas.WhenEmpty = ""
 		}
 		v.CheckDNSPolicy(path+".replica_dns_policy", &replicas)

@@ -110,7 +110,7 @@ type machineRecord struct {
 func (r *machineRecord) needsConfirmation(current machineIdentity) (reason string, needed bool) {
 	switch changed := r.Machine.changedIdentifiers(current); {
 	case r.SupersededBy > 0:
-		return "does not vote, because an operator has confirmed that a copy on another machine replaces it", true
+		return "does not vote, because an operator has replaced it with a copy on another machine", true
 	case r.Duplicated:
 		return "does not vote, because two copies of this witness are running at the same time", true
 	case len(changed) > 0:

@@ -322,10 +322,9 @@ func (n *Node) haltDiverged(reason string) {
 	defer n.guard.mu.Unlock()
 	n.guard.record.DivergenceReason = reason
 	if err := n.guard.record.save(); err != nil {
-		n.opts.Log.Error("this witness has stopped serving, "+
-			"because its data differs from that of the other witnesses. "+
-			"It could not record this problem on disk, so after a restart it might serve the wrong data. "+
-			"Do not restart it. Remove it with `witnessctl witness remove`",
+		n.opts.Log.Error("this witness has stopped serving, because its data differs from that of the other "+
+			"witnesses. Do not restart this witness, because it might then serve the wrong data. Remove it with "+
+			"`witnessctl witness remove`",
 			"err", err)
 	}
 }

@@ -71,9 +71,8 @@ func (n *Node) featureNotEnabledError(need, current int) error {
 	return &entry.Error{
 		Code: entry.CodeRefused,
 		Rule: "upgrade.level",
-		Msg: fmt.Sprintf("this change uses a feature that the witnesses have not enabled yet. "+
-			"It needs feature level %d, but the witnesses use level %d. "+
-			"The level rises after all witnesses are upgraded. %s", need, current, advice),
+		Msg: fmt.Sprintf("this change uses a feature that the witnesses have not enabled yet. It needs feature level "+
+			"%d, but the witnesses use level %d. %s", need, current, advice),
 	}
 }
 

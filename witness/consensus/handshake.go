@@ -89,9 +89,8 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	}
 	size := binary.BigEndian.Uint16(head[1:])
 	if size > maxHandshake {
-		return 0, g, fmt.Errorf("the remote side of the connection announced a handshake message of %d bytes, "+
-			"but the limit is %d. "+
-			"Witnesses do not send such messages. Check that only witnesses use the peer address and port",
+		return 0, g, fmt.Errorf("an incoming handshake message has %d bytes, but the limit is %d. The sender is "+
+			"probably not a witness. Check that only witnesses use the peer address and port",
 			size, maxHandshake)
 	}
 	raw := make([]byte, size)

@@ -93,10 +93,9 @@ func claimDataDir(o *Options) (identity, error) {
 	if hasLog, err := raftlog.Exists(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("cannot check for a Raft log in %s: %w", o.DataDir, err)
 	} else if o.LogStore == nil && !hasLog {
-		return identity{}, fmt.Errorf("data directory %s has an identity file (%s) but no Raft log. "+
-			"Without that log, this witness could vote twice in one Raft election. "+
-			"Empty the directory and join this witness under a new name. "+
-			"If the witness has never run, it can keep its name",
+		return identity{}, fmt.Errorf("data directory %s has an identity file (%s) but no Raft log. Without that "+
+			"log, this witness could vote twice in one Raft election. Empty the directory and join this witness "+
+			"again. If the witness has ever run, use a new name",
 			o.DataDir, identityFile)
 	}
 	return id, nil

@@ -48,8 +48,7 @@ func newMetrics(n *Node) *metrics {
 			"Raft elections that this witness started before the usual timeout, "+
 				"because the Raft leader was gone.", "reason"),
 		checkpoints: counter("lease_checkpoints_total",
-			"Number of times that the remaining TTL of an unrenewed lease was saved, "+
-				"so that a new Raft leader does not reset the lease to its full TTL."),
+			"Number of times that the remaining TTL of a lease was saved in the Raft log."),
 		dropped: counter("event_batches_dropped_total",
 			"Batches of events that this witness dropped because it could not process them fast enough."),
 		pauses: counter("process_pauses_total",

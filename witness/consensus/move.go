@@ -122,8 +122,7 @@ func (n *Node) detectMove(ctx context.Context, name, processID, from, to string)
 	case oldAddrErr == nil && processID != "":
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("%s cannot be used at its new address %s, "+
-			"so its old address %s stays in use. Cause: %w",
+		return false, fmt.Errorf("%s cannot move to the address %s, and keeps its old address %s. Cause: %w",
 			name, to, from, err)
 	}
 	return true, ctx.Err()

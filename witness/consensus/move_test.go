@@ -118,7 +118,7 @@ func TestAMoveThatWasOnlyRecorded(t *testing.T) {
 
 func TestAMoveIsRefused(t *testing.T) {
 	for reason, happens := range map[string]func(l *testCluster, name, down string){
-		"at its new address nowhere": func(l *testCluster, name, _ string) {
+		"cannot move to the address nowhere": func(l *testCluster, name, _ string) {
 			l.configure = func(o *Options) { o.Advertise, o.Meta["client"] = "nowhere", "nowhere" }
 			l.moveNode(name, "new")
 		},

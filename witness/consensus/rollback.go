@@ -182,9 +182,8 @@ func (s *lastSeen) checkConsistentWith(record *bootRecord, last uint64) error {
 	// was made.
 	case s.ProcessID != record.processID && s.StartCount >= record.StartCount:
 		return fmt.Errorf(
-			"the data directory appears to be an old copy. "+
-				"Another witness has recorded %d earlier starts of this witness, "+
-				"but the directory has recorded only %d starts",
+			"the data directory appears to be an old copy. This witness has started %d times before, but the "+
+				"directory shows only %d starts",
 			s.StartCount, record.StartCount-1,
 		)
 	}

@@ -233,9 +233,8 @@ func (n *Node) checkRollback(ctx context.Context) error {
 	if neverTookPart && n.isRollbackPending() {
 		// The original may have joined and voted since this copy was made.
 		return errors.New("this witness cannot start, because its machine was cloned or restored from a snapshot. " +
-			"The clone or snapshot has no Raft log and no record of earlier votes, " +
-			"so the witness could vote twice in one Raft election. " +
-			"Empty the data directory on this machine, and join the witness under a new name")
+			"Such a copy could vote twice in one Raft election. Empty the data directory on this machine, and join " +
+			"the witness under a new name")
 	}
 	if neverTookPart {
 		return nil

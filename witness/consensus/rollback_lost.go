@@ -20,10 +20,9 @@ import (
 // at a graceful shutdown. Raft's RestoreCommittedLogs option can also keep the index, but Raft then
 // applies all entries before it starts, and has buffer space for only some of them.
 
-var errLostEntries = errors.New("this witness is stopping, " +
-	"because the other witnesses have lost committed Raft log entries that this witness still has. " +
-	"Restart this witness. It then discards those entries, so that its data matches the other witnesses. " +
-	"A copy of the entries is in the file lost-*.jsonl in the data directory")
+var errLostEntries = errors.New("this witness is stopping, because the other witnesses have lost committed Raft log " +
+	"entries. Restart this witness, so that it discards those entries too. A copy of the entries is in the file " +
+	"lost-*.jsonl in the data directory")
 
 // withCommitIndex returns the entries of one write, with the current commit index stored in the
 // Extensions field of the last entry.
@@ -158,10 +157,9 @@ func (m *bootRecord) restoreCommitIndex(st *stores) error {
 	st.log.commitIndex.Store(min(st.log.commitIndex.Load(), incident.FoundIndex))
 	m.CommitIndex = 0
 	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= incident.FirstLostIndex {
-		return fmt.Errorf("this witness cannot start, because the other witnesses have lost Raft log entries. "+
-			"This witness still has those entries in its Raft snapshot and cannot discard them, "+
-			"so its data no longer matches the other witnesses. Entries %d to %d are saved in %s. "+
-			"Remove this witness from the witness cluster, empty its data directory, and join it under a new name",
+		return fmt.Errorf("this witness cannot start, because its data no longer matches the other witnesses. They "+
+			"have lost Raft log entries that this witness still has. Entries %d to %d are saved in %s. Remove this "+
+			"witness from the witness cluster, empty its data directory, and join it under a new name",
 			incident.FirstLostIndex, incident.ExpectedIndex, incident.SavedEntriesFile)
 	}
 	return nil

@@ -150,9 +150,9 @@ func (r *rollback) formatEvent(name string) string {
 				r.FirstLostIndex, r.ExpectedIndex)
 	}
 	if r.TooFewReliablePeers {
-		return text + ". It is unknown whether entries were lost. The witnesses continue with the longest Raft log. " +
-			"If the witness machines were restored from snapshots, follow docs/guides/backup.md. If they were not, " +
-			"give each VM a fixed generation ID, because a witness treats a changed ID as a rollback"
+		return text + ". It is unknown whether entries were lost. If the witness machines were restored from " +
+			"snapshots, follow docs/guides/backup.md. If they were not, give each VM a fixed generation ID, because " +
+			"a witness treats a changed ID as a rollback"
 	}
 	return text + ". No entries are known to be lost"
 }

@@ -453,8 +453,7 @@ func (p *transport) initiateHandshake(c *trackedConn, kind byte, name string) (n
 		return nil, haltedError{*remote.Halted}
 	}
 	if remote.Halted != nil {
-		return nil, fmt.Errorf("a different witness (%q) responded at this address, "+
-			"and that witness is out of service. Check the peer addresses",
+		return nil, fmt.Errorf("a different witness (%q) responded at this address. Check the peer addresses",
 			remote.From)
 	}
 	// The addressee of a response needs no check. The identity of its sender is checked below.

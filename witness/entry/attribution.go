@@ -18,7 +18,7 @@ type Attribution struct {
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 
-	Accounts Accounts `json:"accounts,omitempty" doc:"the people who had access to the caller's credential and so could have made the request, listed as SSO accounts and as the users who issued the credential"`
+	Accounts Accounts `json:"accounts,omitempty" doc:"the people who could have made the request: the caller's SSO accounts, and the users who issued the caller's credential"`
 }
 
 // String returns the authenticated principal, followed by the unverified name if that differs.

@@ -118,9 +118,7 @@ func TestDeadLeaseThatWaitsForAFence(t *testing.T) {
 		`{"error":{"code":5,"grpc_code":5,"http_code":404,"message":"etcdserver: requested lease not found"}}`)
 	s.wantResponse("/v3/lease/timetolive", `{"ID":"11"}`, 200, `{`+headerJSON(2)+`,"ID":"11","TTL":"-1"}`)
 	s.wantResponse("/v3/lease/leases", `{}`, 200, `{`+headerJSON(2)+`}`)
-	const msg = "quorate: cannot write with this lease, because it has expired or was revoked. " +
-		"If the lease belonged to a primary, the keys attached to the lease remain until that primary is known to " +
-		"have stopped"
+	const msg = "quorate: cannot write with this lease, because it has expired or was revoked"
 	s.wantResponse("/v3/kv/put", `{"key":"Yg==","lease":"11"}`, 400,
 		fmt.Sprintf(`{"code":3,"message":%q,"error":%q}`, msg, msg))
 	if s.backend.Store().Get("a") == nil {

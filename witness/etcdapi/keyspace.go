@@ -146,9 +146,7 @@ func (k *kvService) executeWrite(ctx context.Context, txn kv.TxnRequest) (res kv
 // error it keeps the lease, tries to renew it next, and demotes itself (see
 // leaseService.renewLease).
 var errDeadLease = status.Error(codes.InvalidArgument,
-	"quorate: cannot write with this lease, because it has expired or was revoked. "+
-		"If the lease belonged to a primary, the keys attached to the lease remain until that primary is known to "+
-		"have stopped")
+	"quorate: cannot write with this lease, because it has expired or was revoked")
 
 // usesDeadLease reports whether any put in the transaction, including nested ones, refers to a dead
 // lease.

@@ -122,8 +122,7 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseEvidenceLost, Partial,
-		"synchronous replication or a watchdog used to protect failovers against split-brain, " +
-			"but is no longer available",
+		"the cluster has lost a safeguard against split-brain (synchronous replication or a watchdog)",
 		"restore synchronous replication or the watchdog. " +
 			"If you no longer use that protection, remove it from `accepted_evidence`",
 	},
@@ -144,8 +143,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseFenceUnavailable, Partial,
-		"the primary's host cannot be fenced now, but failover is still automatic, " +
-			"because another safeguard (such as synchronous replication or a watchdog) can take the place of fencing",
+		"the primary's host cannot be fenced now, but failover is still automatic. Another safeguard, such as " +
+			"synchronous replication or a watchdog, takes the place of fencing",
 		"run `witnessctl fence test HOST`",
 	},
 	{
@@ -180,8 +179,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseResidency, Partial,
-		"the primary runs in a jurisdiction that the data residency rules do not allow, " +
-			"or a member is not listed in `members`, so its jurisdiction is unknown",
+		"the data residency rules may be violated. Either the primary runs in a forbidden jurisdiction, or a member " +
+			"is missing from `members`",
 		"if the primary is in the wrong jurisdiction, switch over to a member in an allowed one. " +
 			"If a member is not listed, add it to the cluster's `members`",
 	},
@@ -227,8 +226,7 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseWrongHost, Unprotected,
-		"the primary connects from the address of a different host than the one configured for it, " +
-			"so fencing the configured host would not stop the primary",
+		"fencing would power off the wrong host, because the primary connects from another host's address",
 		"correct whichever is wrong in the configuration: the member's name, the member's `host`, " +
 			"or the `addresses` of the hosts",
 	},

@@ -135,11 +135,9 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedRolledBack:
 		return []api.Remedy{
 			{Text: "start the other witnesses. This witness rejoins automatically as soon as they respond"},
-			{Text: "if the only sign of a rollback is a changed VM generation ID, " +
-				"check whether the VM was really restored from a snapshot, " +
-				"because the ID can also change for other reasons. If you are sure that the VM was not restored, " +
-				"set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, " +
-				"and start the witness"},
+			{Text: "if the only sign of a rollback is a changed VM generation ID, this may be a false alarm. If you " +
+				"are sure that the VM was not restored from a snapshot, set `hardware: {ignore_vm_generation_id: " +
+				"true}` in witnessd.yaml, and start the witness"},
 			{
 				Text: "use this last resort only if the missing witnesses are permanently lost. " +
 					"Stop all surviving witnesses. " +

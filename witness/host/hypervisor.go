@@ -140,10 +140,9 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 				"All devices of that level must power off the same hypervisor. "+
 				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
-			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
-				"Quorate must first verify that the VM is not running on another hypervisor, "+
-				"which requires a `libvirt` or `proxmox` device. Add such a device as level 1, "+
-				"or use synchronous replication instead", h.Name, d.Name)
+			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. Quorate needs a `libvirt` or "+
+				"`proxmox` device to check where the VM runs. Add such a device as level 1, or use synchronous "+
+				"replication instead", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
 			v.Add(at, "Quorate would be unable to detect a failure of hypervisor %s. "+
 				"In the `url` setting of device %q, use the hypervisor's exact name as the host name",

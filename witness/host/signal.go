@@ -328,11 +328,10 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = host + " appears to be down. There is no sign that overloaded witnesses are causing " +
-			"a false alarm"
+		finding.Text = host + " appears to be down. Witness overload is unlikely to be the cause"
 	} else {
 		reasons := strings.Join(append(rejections, overloads...), ", ")
-		finding.Text = fmt.Sprintf("%s may still be healthy and only appear to be down. Cause: %s", host, reasons)
+		finding.Text = fmt.Sprintf("%s may only appear to be down, because %s", host, reasons)
 	}
 	return ok, finding
 }

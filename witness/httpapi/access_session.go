@@ -174,7 +174,6 @@ func (a *API) admitBrowser(c *caller, r *http.Request) error {
 		return a.denyAccess(c, access.Decision{
 			Rule: "http.host",
 			Reason: "the request was rejected, because this witness does not recognize the host name in the URL. " +
-				"A browser that is not signed in must use a known host name. " +
 				"Open the web UI with the address of the witness, or set `http.advertise` to the URL that you used",
 		})
 	}

@@ -70,12 +70,10 @@ func (a *API) renewLease(ctx context.Context, in *leaseInput[api.LeaseRequest]) 
 // both.
 func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseRequest]) (api.LeaseBody, error) {
 	m, b := a.newMemberUpdate(ctx, in.Lease, &in.Body.LeaseRequest), &in.Body
+	// The epoch keeps a delayed request from releasing a lease that the member has acquired again.
 	if b.Epoch == 0 && !b.EndSession {
 		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
-			"Set `epoch` to the number that was returned with the lease, "+
-			"or set `leave` to end the member's session. "+
-			"This requirement prevents a delayed request from releasing a lease that the member has "+
-			"since acquired again")
+			"Set `epoch` to the number that was returned with the lease, or set `leave` to end the member's session")
 	}
 	m.Release = true
 	m.Epoch = b.Epoch

@@ -36,9 +36,9 @@ func (u *uptimeTracker) checkAndRecord(m *lease.MemberUpdate) *entry.Error {
 	key := leaseMember{m.Lease, m.Member}
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
-		return entry.Refusedf(api.RuleLeaseEnded, "the lease request for member %s of cluster %s was rejected. "+
-			"The sender's uptime went backwards without a reboot, so the sender may be "+
-			"a copy of the member's machine that was resumed from a snapshot. If so, stop the copy",
+		return entry.Refusedf(api.RuleLeaseEnded, "the lease request for member %s of cluster %s was rejected. The "+
+			"sender's uptime went backwards without a reboot. If the sender is a copy that was resumed from a "+
+			"snapshot, stop the copy",
 			m.Member, m.Lease)
 	}
 	if u.latest == nil {

@@ -34,7 +34,7 @@ func (in *switchoverInput) accessTarget(*witness.State) access.Target {
 
 type requestInput struct {
 	ID   uint64 `path:"id"`
-	Wait string `query:"wait" doc:"how long to wait for the request to finish, such as 30s (at most 5m). If you also send the 'index' parameter or an If-None-Match header, the call returns as soon as the response changes, even if the request has not finished"`
+	Wait string `query:"wait" doc:"how long to wait for the request to finish, such as 30s (at most 5m). With 'index' or If-None-Match, the wait ends at the first change instead"`
 	ReadInput
 }
 

@@ -21,7 +21,7 @@ type RoleInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
 	Role    string `path:"role" enum:"primary,replica,leader,standby-leader,read-write,read-only,synchronous,asynchronous,quorum,read-only-sync,read-only-quorum" doc:"role to check for. The names are those of the health checks in Patroni's REST API. A corosync cluster has only the roles primary and replica"`
 	Lag     int64  `query:"lag" minimum:"0" doc:"maximum replication lag of a replica, in bytes of WAL; 0 means no limit"`
-	MaxAge  string `query:"max_age" doc:"how long this witness may be without quorum and still answer the check, such as 30s. After that time, its data may be outdated, so it returns status 503. The default is the cluster's max_stale"`
+	MaxAge  string `query:"max_age" doc:"return status 503 if this witness has had no quorum for longer than this duration, such as 30s. The default is the cluster's max_stale"`
 
 	member string // member is the member to check, or "" for any member.
 }

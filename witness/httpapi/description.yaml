@@ -347,8 +347,8 @@ descriptions:
     true if a fence device or an operator has confirmed that the host is off, and the host has not been seen running
     since then
   adminapi.HostView.Trust: >-
-    for each fence device, whether the power state that it reported matched the host's real state. A device is listed
-    only after the witnesses have made this comparison
+    for each fence device, whether it reported the host's power state correctly. Devices that have not been verified yet
+    are omitted
   adminapi.HostView.Warnings: >-
     single points of failure for fencing this host, and warnings from this witness's latest device check
   adminapi.Overview.RoundTrips: >-
@@ -357,8 +357,7 @@ descriptions:
     the shortest round-trip time (in seconds) between each pair of witnesses during the last 30 seconds. The outer key
     is the source witness, and the inner key is the destination witness
   adminapi.ServiceSummary.LastDrill: >-
-    the most recent drill. If that drill passed without measuring anything, an earlier drill with measurements is shown
-    instead
+    the most recent drill. If it passed but did not measure RTO or RPO, the last measured drill is shown instead
   adminapi.SessionBody.CSRF: >-
     the CSRF token. A browser must send it in the Quorate-CSRF header of every request whose method is not GET
   adminapi.SessionBody.Permissions: >-
@@ -367,9 +366,8 @@ descriptions:
     the current problems, as in GET /v1/conditions. The list has at most 100 problems about clusters, hosts and DNS
     names, and at most 100 other problems
   adminapi.StatusBody.Forecasts: >-
-    for each cluster, the predicted results of three scenarios: the primary's host fails, that host and its BMC fail
-    together, or the host's whole site fails. The list includes only the ten running clusters with the weakest
-    protection. For all clusters, use GET /v1/clusters
+    the failover forecasts for the ten running clusters with the weakest protection. Each forecast covers three
+    failures: the primary's host, that host and its BMC, and the whole site. For all clusters, use GET /v1/clusters
   adminapi.WitnessesBody.PendingWitnesses: >-
     witnesses that are allowed to join but have not joined yet; requires unrestricted read permission
   api.AbortRequest.Rollback: >-
@@ -399,9 +397,8 @@ descriptions:
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    other problems that could have caused this problem, with the most direct cause last. If any of these causes is
-    active, this problem gets no alert of its own, and is instead reported in the alert for the first active cause in
-    the list
+    the possible causes of this problem, with the root cause first. While a cause is active, this problem is reported in
+    the alert for that cause
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
@@ -420,9 +417,9 @@ descriptions:
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    the seconds until the primary is certain to have stopped. In failsafe mode, the primary runs only while its standbys
-    keep renewing a time-limited promise not to take over. A standby sends this field after it has stopped renewing its
-    promise. The value is the time until that promise expires, plus the time that the primary needs to stop
+    the seconds until the primary is certain to have stopped. In failsafe mode, a standby sends this field after it
+    stops renewing its promise not to take over. Add the time left on that promise to the time that the primary needs to
+    stop
   api.FailsafeReport.Stopped: >-
     a standby's confirmation that it has stopped renewing its failsafe promise (the promise not to take over from the
     primary). Set this field to the `generation` value from the response that told the standby to stop
@@ -433,9 +430,8 @@ descriptions:
     the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
     while all of these standbys promise not to take over. Only the primary receives this field
   api.FailsafeResponse.Stop: >-
-    true if the primary's lease has expired. A standby that receives the value true must stop renewing its failsafe
-    promise (the promise not to take over from the primary). The standby must then confirm that it has stopped, by
-    setting the field `stopped` in its report
+    true if the primary's lease has expired. The standby must then stop renewing its failsafe promise not to take over,
+    and confirm this with `stopped` in its report
   api.FencePathView.Status: >-
     the status of the host's fence device. The value `passive` means that the device is a manual procedure or a
     watchdog, so the witnesses cannot operate it. The value `wrong` means that the device reported the host as off while
@@ -447,8 +443,8 @@ descriptions:
     the primary to replace. Set this field if the power-off is meant to trigger a failover. The request is then refused
     if the host does not run this primary, if the host also runs another primary, or if no replica can be promoted
   api.FenceRequest.IdempotencyKey: >-
-    an idempotency key, which makes the request safe to retry. Unlike with the Idempotency-Key header, the key must be
-    unique among all clients of the cluster, and only the keys of the latest 500 requests are stored
+    an idempotency key, which makes the request safe to retry. The key must be unique among all clients of the cluster.
+    Only the keys of the latest 500 requests are stored
   api.FenceRequest.Requester: >-
     the cluster node on whose behalf a service account sends the request, given as a host name, an address or a member
     name. The request is refused if that node is on the losing side of a network partition
@@ -458,16 +454,16 @@ descriptions:
     the result of the drill. The value `passed` means that the RTO and RPO were measured, and that they met the
     objectives in effect at the time of the drill
   api.LeaseRequest.BootID: >-
-    identifies the current boot of the caller's machine. After a reboot, the caller cannot continue the session that it
-    started before the reboot. The caller can only release that session, and only after the session has expired
+    the boot ID of the caller's machine. A session cannot continue after a reboot. Wait until the old session has
+    expired, and then release it
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
     a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required
     to release the lease
   api.LeaseRequest.Uptime: >-
-    the uptime of the caller's machine in seconds. The witnesses use it to refuse calls that arrive out of order. A call
-    is refused if it reports a lower uptime than the latest call of the same session
+    the uptime of the caller's machine in seconds. A call is refused as out of order if its uptime is lower than in the
+    session's previous call
   api.LeaseResponse.Action: >-
     what the client must do. If the value is `serve`, run as the primary. If it is `release`, stop accepting writes and
     then release the lease. If it is `follow`, replicate from the lease holder. If it is `acquire`, try to acquire the
@@ -476,34 +472,29 @@ descriptions:
     the replication position at which the current primary was promoted. Any writes that a former primary made after this
     position are lost
   api.LeaseResponse.NextCallIn: >-
-    how many seconds the client should wait before its next call, counted from when it sent this call. The interval is
-    at most a third of `ttl`. It is shorter if the caller is a standby or if the primary may be about to change
+    the seconds to wait between sending this call and sending the next call; at most a third of `ttl`
   api.MemberReport.ApplyLag: >-
-    how long the changes that this member has received have been waiting to be applied, in seconds. Omit this field if
-    the delay is short, because any reported delay prevents a switchover to this member. Round a longer delay down, for
-    example to a power of two
+    the member's apply lag in seconds, rounded down (for example, to a power of two). Any reported lag blocks a
+    switchover to this member, so omit this field if the lag is small
   api.MemberReport.CurrentHistory: >-
-    which key of the field `position` is the current one, such as the newest Redis replication ID. Set this field only
-    if the replication history with that key is a continuation of the histories with all other keys. Omit this field if
-    the histories are independent of each other, as GTID domains are
+    the newest replication ID in `position`. Set this field only if that ID continues the history of all the other IDs,
+    as in Redis. Omit it for independent histories, such as GTID domains
   api.MemberReport.Failure: >-
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
     release was planned
   api.MemberReport.HasAllWrites: >-
-    true if this member is a restarted primary that still has every write that it sent to its replicas. After a restart,
-    the member may have more data than its field `position` shows. The member can be promoted again if no replica is
-    ahead of the reported position
+    true if this member was the primary, has restarted, and lost no replicated writes in the restart. The member can
+    then be promoted again, unless a replica is ahead of it
   api.MemberReport.LostWrites: >-
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member does not hold the lease, but its service might be accepting writes. In a cluster that has never
-    had a lease holder, the value true prevents all other members from acquiring the lease
+    true if the member might be accepting writes without holding the lease. In a new cluster, no other member can then
+    acquire the first lease
   api.MemberReport.Mode: >-
-    the primary's replication mode. Omit this field if replication is asynchronous. The value `sync` means that every
-    acknowledged write is also on another member. The value `alone` means that the primary commits without waiting for
-    replicas, so the witnesses must not promote a replica. Before the primary stops waiting for replicas, it must report
-    the value `alone` and receive a response whose field `mode` also has that value
+    the primary's replication mode; omit it for asynchronous replication. With `sync`, every acknowledged write is also
+    on another member. With `alone`, the primary has stopped waiting for replicas, so no replica may be promoted. After
+    reporting `alone`, the primary must keep waiting for replicas until a response confirms the new `mode`
   api.MemberReport.Position: >-
     the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
     that the member has received but not yet applied. Omit this field for a service without data
@@ -551,8 +542,7 @@ descriptions:
   api.RequestView.Effect: >-
     what the request has changed so far. For the values, see the field `effect` in the response to POST /v1/fences
   api.RoundTrip.RTT: >-
-    the shortest round-trip time, in seconds, that either of the two witnesses measured in the last 30 seconds. The
-    value is rounded to two significant digits, but is never more precise than 0.1 ms
+    the shortest round-trip time between the two witnesses in the last 30 seconds, in seconds (rounded)
   api.SBDStatus.WatchdogTimeout: >-
     the timeout that the kernel reports for the watchdog device that sbd uses
   api.SettingsRequest.ConfirmTimeout: >-
@@ -569,8 +559,8 @@ descriptions:
     the user who approves or denies the step. This user must not be the one who started the plan. If the caller is
     authenticated, the caller's own name is recorded instead of this value
   api.SwitchoverRequest.IdempotencyKey: >-
-    an idempotency key, which makes the request safe to retry. Unlike with the Idempotency-Key header, the key must be
-    unique among all clients of the cluster, and only the keys of the latest 500 requests are stored
+    an idempotency key, which makes the request safe to retry. The key must be unique among all clients of the cluster.
+    Only the keys of the latest 500 requests are stored
   api.SwitchoverRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.ZoneKey.Signs: >-
@@ -588,8 +578,7 @@ descriptions:
     confirms that the parent zone no longer has a DS record for the zone. The value `cancel` cancels the procedure and
     keeps the zone signed
   baseline.Report.UnreachableWitnesses: >-
-    the witnesses that did not respond. The TTL analysis may be incomplete without them, because each witness stores the
-    lease renewal delays that it measured while it was the Raft leader
+    the witnesses that did not respond. Their measurements are missing, so the TTL analysis may be incomplete
   forecast.Forecast.FailedMember: >-
     the member that is assumed to fail in this forecast. For a corosync cluster, this is the node whose failure would
     have the greatest impact
@@ -627,9 +616,8 @@ descriptions:
     the rules that the witnesses evaluated for their last decision in this failover or switchover. Empty if the
     witnesses made no decision. The rules are kept only for the last 10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
-    up to 20 clusters that are affected if this component fails. If the field `stops` has the value `service`, the list
-    also includes the clusters that depend on a stopped cluster. If `stops` has the value `decisions` (the witnesses
-    lose quorum), the list is empty, because all clusters are affected
+    up to 20 clusters that are affected, directly or through a dependency, if this component fails. No clusters are
+    listed for a loss of witness quorum, which affects every cluster
   topology.SinglePoint.Stops: >-
     the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
     means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

@@ -119,7 +119,7 @@ type Problem struct {
 type Error struct {
 	api.Meta
 	api.RequestOutcome
-	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error. The code normally determines the HTTP status, but some responses use a more specific status (405, 412, 413 or 415)" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
+	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
 	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. If the rule can be overridden, use this ID to name it in the override"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`

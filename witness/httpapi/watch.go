@@ -50,9 +50,8 @@ func watchParams(op *operation) []*huma.Param {
 			Name:   "index",
 			In:     "query",
 			Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)},
-			Description: "value of `index` from an earlier response, for long polling. " +
-				"The request then waits for a change, but may also return before anything has changed. " +
-				"With index=0, the request returns immediately",
+			Description: "value of `index` from an earlier response, for long polling. The request then waits for a " +
+				"change. It may return early, so compare the responses. With index=0, the request returns immediately",
 		},
 	}
 	if op.hasOwnWait {

@@ -206,9 +206,8 @@ func renewalObservation(clusterName string, sinceRenewal, limit time.Duration) h
 func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
-			c.unknownResult(a, "the power action was abandoned, because it is no longer needed. "+
-				"The witness that was assigned to run it did not report back in time, "+
-				"so the action may or may not have been carried out"))
+			c.unknownResult(a, "the assigned witness did not report back in time, so the result is unknown. The "+
+				"power action is no longer needed and will not be retried"))
 	}
 	return out
 }

@@ -8,8 +8,7 @@ var changeEffects = map[string]string{
 	"-sites":       "hosts and witnesses can no longer be assigned to this site",
 	"sites.region": "`region` is for information only and changes no behavior",
 	"sites.jurisdiction": "the jurisdiction is used for data residency rules. DNS pools with `routing_policy: " +
-		"network` also use it: if a client's site has no healthy target, they send the client to another site in " +
-		"the same jurisdiction",
+		"network` also use it to choose a fallback site",
 	"sites.egress_price": "this price is used only to show the cost of the replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
@@ -58,8 +57,8 @@ var changeEffects = map[string]string{
 	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
 		"The value `block` makes the failover wait. The value `lease-expiry` lets the failover continue after the " +
 		"lease has expired, which risks split-brain",
-	"clusters.self_fencing_margin": "if a failover relies on a watchdog or on lease expiry to stop the old primary, " +
-		"the witnesses wait this much longer before they promote a replica",
+	"clusters.self_fencing_margin": "this safety margin delays each failover that relies on a watchdog or on lease " +
+		"expiry",
 	"clusters.guest_watchdog": "the value `assume` allows a failover to rely on the watchdog of a VM. " +
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
@@ -79,8 +78,8 @@ var changeEffects = map[string]string{
 		"Otherwise the wrong partition can get the quorum device's vote at startup",
 	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
 		"corosync-qnetd, including the known defects of corosync-qnetd",
-	"clusters.ttl": "the primary's lease lasts this long without a renewal. The new value applies to a member only " +
-		"when that member starts a new lease session",
+	"clusters.ttl": "the primary's lease lasts this long without a renewal. Each member keeps the old value until " +
+		"its next lease session",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
 	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. If the cluster " +
 		"has `fencing: self`, only members that have this method can be promoted",

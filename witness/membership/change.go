@@ -144,8 +144,7 @@ func (j *changeEvaluator) findWitness(name string) *Witness {
 func (j *changeEvaluator) recordViolation(rule string, overridable bool, format string, args ...any) {
 	if overridable && slices.Contains(j.change.Override, rule) {
 		j.result.Warnings = append(j.result.Warnings,
-			rule+" was overridden. This rule normally forbids the change for the following "+
-				"reason: "+fmt.Sprintf(format, args...))
+			rule+" was overridden. The risk remains: "+fmt.Sprintf(format, args...))
 		return
 	}
 	if j.result.Rule == "" {
@@ -206,8 +205,8 @@ func (j *changeEvaluator) evaluateAdd(name, peer string) error {
 	}
 	if at := j.state.WitnessRemovalIndex(name); at != 0 {
 		j.recordViolation("witness.name", false,
-			"the name %q cannot be reused, because a witness with that name was removed. "+
-				"Raft log entry %d records the removal. Choose a name that was never used", name, at)
+			"the name %q cannot be reused, because a witness with that name was removed. Raft log entry %d records "+
+				"the removal. Choose a name that was never used", name, at)
 	}
 	if old == nil {
 		j.members = append(j.members, Witness{Name: name, Peer: peer})
@@ -277,9 +276,9 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 	if down < 0 || quorum.Alive > (quorum.Voters+1)/2 {
 		return nil
 	}
-	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. "+
-		"If %[2]s became a voter now, the witnesses would lose their quorum as soon as %[2]s failed. "+
-		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
+	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. Adding a voter now would put the "+
+		"quorum at risk. Start %[1]s first, or remove it with `witnessctl witness remove "+
+		"%[1]s`", j.members[down].Name, name)
 }
 
 // evaluateRemoveOrDemote simulates demoting a witness for OpDemote, and removing it for any other

@@ -148,9 +148,8 @@ func (tx Tx) applyNodeKey(c NodeKey) {
 	case known == c.PublicKey:
 	case known != "":
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"witness %s cannot register a new key for encrypting secrets, because it already has one. "+
-				"The witness has probably lost its data directory, which held the original key. If so, "+
-				"add it to the witness cluster again under a new name",
+			"witness %s has probably lost its data directory, because its encryption key has changed. The new key "+
+				"was refused. If the directory was lost, add the witness again under a new name",
 			c.Node)
 	default:
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.PublicKey)

@@ -33,8 +33,7 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"check", "driver", "cluster",
 		),
 		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
-			"The real lag may be higher. If the cluster's kind is 'lease', "+
-			"the unit is not bytes but whatever the members use for their replication position.",
+			"The real lag may be higher. Clusters of kind 'lease' use their own unit.",
 			"cluster", "member"),
 		"replication_lag_seconds": newGauge("Replication lag of the replica, "+
 			"measured as the age of the oldest write that it is missing. "+

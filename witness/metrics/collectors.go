@@ -71,9 +71,8 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 // connections of each limiter. The key of limiters is the name of the port.
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"quota_used_ratio": newGauge("Highest quota usage for this resource, from 0 to 1 (exhausted). "+
-			"Each client has its own quota, and all clients share a total quota. The value shows whichever quota is "+
-			"closest to its limit.", "port", "resource"),
+		"quota_used_ratio": newGauge("Highest quota usage for this resource, from 0 to 1 (exhausted). Covers both "+
+			"the per-client quotas and the total quota.", "port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
 		"connections_authenticated": newGauge("Number of open connections whose client has been identified.", "port"),
@@ -97,8 +96,8 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of problems that this witness found when it checked all witnesses. "+
-			"A problem is a difference between the witnesses, or a certificate that expires soon.", "id"),
+		"drift_findings": newGauge("Number of problems found across all witnesses: differences between them, and "+
+			"expiring certificates.", "id"),
 	}, func(put sink) {
 		count := map[string]float64{}
 		for _, f := range found() {

@@ -13,8 +13,8 @@ var routingMetrics = map[string]metric{
 		"router", "address"),
 	"bgp_session_announced_routes": newGauge("Number of routes that this witness has sent to the router.",
 		"router", "address"),
-	"bgp_route_current": newGauge("1 if this witness announces a route for the service address to at least one "+
-		"router, and that route is the newest one that the witness knows.", "address", "cluster"),
+	"bgp_route_current": newGauge("1 if this witness announces its latest route for the service address to at least "+
+		"one router.", "address", "cluster"),
 	"dns_anycast_member": newGauge("1 if this witness serves DNS queries at the anycast address.", "address"),
 	"service_address_check": newGauge("Result of this witness's last check of the service address. "+
 		"The series with the value 1 has the current result in its label: passed, not-verified, failed or unknown.",

@@ -18,9 +18,8 @@ var stateMetrics = map[string]metric{
 	"witness_cluster_health": newGauge(
 		"Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause",
 	),
-	"witness_healthy": newGauge("1 if the witness named in the label responds and stores the Raft log, as seen by "+
-		"the witness that exports this metric. If the value is 0, "+
-		"the cause label gives the reason.", "witness", "cause"),
+	"witness_healthy": newGauge("1 if the witness named in the label responds to this witness and stores the Raft "+
+		"log. If the value is 0, the cause label gives the reason.", "witness", "cause"),
 	"cluster_health": newGauge("Health status of the cluster: 0 protected, 1 partial, "+
 		"2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
 	"cluster_quota_used_ratio": newGauge(
@@ -67,13 +66,13 @@ var stateMetrics = map[string]metric{
 		"Expiry time of the newest certificate of a witness or a client, as a Unix timestamp.", "kind", "name",
 	),
 	"drill_failed": newGauge(
-		"1 while the last run of the drill did not pass and no operator has accepted that result.", "drill", "result",
+		"1 if the last run of the drill did not pass. Returns to 0 when an operator accepts the "+
+			"result.", "drill", "result",
 	),
 	"drill_last_success_timestamp_seconds": newGauge("Time at which the drill last passed, as a Unix timestamp. "+
 		"0 if it has never passed.", "drill", "kind"),
-	"drill_deadline_timestamp_seconds": newGauge("Time after which the next scheduled run of the drill counts as "+
-		"missed, as a Unix timestamp. "+
-		"The value is not updated while there is no Raft leader, so it can be in the past.",
+	"drill_deadline_timestamp_seconds": newGauge("Deadline for the next scheduled run of the drill, as a Unix "+
+		"timestamp. After this time, the run counts as missed.",
 		"drill"),
 	"power_actions_pending": newGauge(
 		"Number of fencing actions, such as a power-off or power-on, that are waiting or in progress.",
@@ -94,19 +93,16 @@ var stateMetrics = map[string]metric{
 		"outcome label is 'manual' or 'unknown'.",
 		"cluster", "scenario", "outcome"),
 	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover after the failure "+
-		"that the scenario label names. The evidence label shows how Quorate would confirm that the old primary "+
-		"has stopped. With thousands of clusters, each scrape recalculates only some of the estimates.",
+		"that the scenario label names. The evidence label shows how Quorate would confirm that the old primary has "+
+		"stopped.",
 		"cluster", "scenario", "evidence"),
-	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover after the failure "+
-		"that the scenario label names, in "+
-		"bytes of WAL. If the cluster's kind is 'lease', the unit is not bytes but whatever the members use for "+
-		"their replication position. "+
-		"Unless replication is synchronous, the real loss can be higher.", "cluster", "scenario", "replication"),
+	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover after the failure that "+
+		"the scenario label names, in bytes of WAL. With asynchronous replication, the real loss can be higher. "+
+		"Clusters of kind 'lease' use their own unit.", "cluster", "scenario", "replication"),
 	"cluster_residency_violations": newGauge("Number of members located where data residency rules do not allow them. "+
 		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),
-	"cluster_evidence_lost": newGauge("1 if a change to the cluster's settings has removed one of the methods that "+
-		"confirm that a failed primary has stopped. The evidence label names the method that is no longer "+
-		"available.", "cluster", "evidence"),
+	"cluster_evidence_lost": newGauge("1 if a settings change has disabled one of the cluster's protections against "+
+		"split-brain. The evidence label names that protection.", "cluster", "evidence"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
 		"cluster"),
 }

@@ -212,7 +212,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
-		return best, fmt.Sprintf(" (priority %d). No healthy target has a lower priority number", best)
+		return best, fmt.Sprintf(" (priority %d). This is the best priority among the healthy targets", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:

@@ -132,9 +132,8 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"a direct switchover of %s is refused, because the cluster has the rule %s. "+
-						"Quorate can check that rule only while it runs a recovery plan. "+
-						"Use `witnessctl switchover %s`, which runs a recovery plan", c.Name, rule.Name, name))
+					"a switchover of %s requires a recovery plan, so that rule %s can be checked. Use `witnessctl "+
+						"switchover %s`, which runs a recovery plan", c.Name, rule.Name, name))
 			}
 		}
 	}

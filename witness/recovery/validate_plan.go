@@ -188,8 +188,8 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
-			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting. A check of the type `agent` "+
-				"queries Pacemaker through witness-agent, not through an endpoint")
+			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting, because it uses the check "+
+				"`agent`")
 		}
 	case StepVerify:
 		c.checkVerifyStep(path, step, spec)

@@ -30,11 +30,8 @@ const (
 var reservedAS = []uint32{23456, math.MaxUint16, math.MaxUint32}
 
 // OneASAdvice explains why an AS number for each witness is not supported.
-const OneASAdvice = "all witnesses must use the same AS number. " +
-	"Routers use the MED to select the route to the current primary, " +
-	"but they compare MEDs only between routes from the same AS. " +
-	"If the witnesses had different AS numbers, " +
-	"a witness with outdated data could keep sending clients to the old primary. Set `bgp.local_as` to one number"
+const OneASAdvice = "all witnesses must use the same AS number. Otherwise, routers would ignore the route priority " +
+	"(MED) and could send clients to the old primary. Set `bgp.local_as` to one number"
 
 // Config has the parts of the configuration that concern routing.
 type Config struct {
@@ -206,10 +203,9 @@ func Warnings(config Config) (warnings []host.ValidationError) {
 		}
 		warnings = append(warnings, host.ValidationError{
 			Path: fmt.Sprintf("routers[%d].witnesses", i),
-			Msg: fmt.Sprintf("router %q can miss a failover, because it has no session with %s. "+
-				"If the witnesses that connect to the router lose contact with the other witnesses, "+
-				"the router keeps the route to the old primary. "+
-				"Remove the router's `witnesses` setting, so that all witnesses connect to the router",
+			Msg: fmt.Sprintf("router %q can miss a failover, because it has no session with %s. During a network "+
+				"partition, the router could keep the route to the old primary. Remove the router's `witnesses` "+
+				"setting, so that all witnesses connect to the router",
 				router.Name, strings.Join(omitted, ", ")),
 		})
 	}

@@ -267,9 +267,8 @@ func (c *residencyValidator) checkColocationGroups(residencies map[string]*clust
 		}
 		if len(hosts) == 0 {
 			c.Add(fmt.Sprintf("clusters[%d].colocation_group", i),
-				"the data residency rules allow no host to run all primaries of colocation group %q. "+
-					"The primaries of a group must share one host. "+
-					"Cluster %q needs a host in %s, but the other clusters of the group can use only these hosts: %s",
+				"the primaries of colocation group %q must share a host, but data residency prevents that. Cluster "+
+					"%q needs a host in %s, but the other clusters of the group can use only these hosts: %s",
 				spec.ColocationGroup, spec.Name, strings.Join(r.Allowed, " or "), textutil.JoinFirst(earlier, 5))
 			continue
 		}

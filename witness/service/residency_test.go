@@ -66,7 +66,7 @@ services: [{name: s, depends_on: [cluster:billing], residency: {primary: [IE, FR
 clusters: [{name: x, kind: corosync, members: [{name: a, host: x1, node_id: 1}, {name: b, host: x2, node_id: 2}]}]`,
 		`prefers site "berlin"`: ownCluster + `
 clusters: [{name: x, kind: lease, fencing: none, preferred_site: berlin, ` + members + `}]`,
-		`all primaries of colocation group "g"`: `
+		`the primaries of colocation group "g"`: `
 services:
   - {name: s, depends_on: [cluster:x], residency: {primary: [IE]}}
   - {name: t, depends_on: [cluster:y], residency: {primary: [DE]}}

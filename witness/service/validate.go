@@ -172,9 +172,8 @@ func (c *validator) checkEscalation(path string, steps []EscalationStep) {
 		case step.After < 0:
 			c.Add(stepPath+".after", "`after` must not be negative")
 		case i > 0 && step.After < steps[i-1].After:
-			c.Add(stepPath+".after", "this escalation step has a smaller `after` value than the previous step. "+
-				"The setting `after` is the time since the start of the outage. "+
-				"Sort the steps by this time, shortest first")
+			c.Add(stepPath+".after", "this escalation step has a smaller `after` value than the previous step. Sort "+
+				"the steps by `after` (time since the outage began), shortest first")
 		}
 	}
 }

@@ -244,8 +244,7 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	key := &keys[at]
 	if tx.State.Now < key.Until {
 		tx.Err = entry.Refusedf("dns.key-time", "the next rollover step for DNSSEC key %s of zone %s is not allowed "+
-			"yet. The key must stay in stage %q for another %s. "+
-			"This wait lets the zone's older records expire from the caches of DNS resolvers",
+			"yet. The key must stay in stage %q for another %s, until older records have expired from resolver caches",
 			key.ID, key.Zone, key.Stage, key.Until.Sub(tx.State.Now))
 		return
 	}

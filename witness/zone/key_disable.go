@@ -74,9 +74,8 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 		text = message.New("dnssec.kept",
 			"zone", c.Zone, "by", by, "wait_seconds", delay, "key", keys[last].ID)
 	case c.Stage == KeyLeaving && !isDisabling:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the DS record of zone %s cannot be marked as removed. "+
-			"That step is only possible while DNSSEC is being disabled for the zone. "+
-			"To start disabling DNSSEC, run `witnessctl dns key remove %s` first",
+		tx.Err = entry.Errorf(entry.CodeConflict, "the DS record of zone %s cannot be marked as removed yet. First "+
+			"start disabling DNSSEC with `witnessctl dns key remove %s`",
 			c.Zone, c.Zone)
 	case c.Stage == KeyLeaving && from == KeyEnding:
 		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", boundedDSTTL(c))

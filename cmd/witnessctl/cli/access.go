@@ -118,7 +118,7 @@ of the listed users and service accounts.`,
 				long: `If a cluster existed before access control was enabled, its clients (such as Patroni and
 fence agents) can still use the witnesses without credentials. This command makes the
 witnesses require credentials from them. Give the clients credentials first, because a
-Patroni primary without credentials can no longer renew its leader key and loses it.`,
+Patroni primary without credentials loses its leader key.`,
 				example: "  witnessctl access enforce demo --reason 'Patroni now has a token'",
 			},
 			a.tokenCommand(),
@@ -323,8 +323,8 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"restrict the account to sending fencing requests on behalf of this host (only for the role fencer; see "+
-			"'witnessctl fence off --requester')")
+		"host that uses this account. The account can request fencing only in that host's name (only for the role "+
+			"fencer; see 'witnessctl fence off --requester')")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
 		"cannot act as another node (only for the role cluster:NAME)")
 }

@@ -239,7 +239,7 @@ func (a *app) reviewNonPrincipalAccess(
 	}
 	if accessState.AccessControlDisabled {
 		out = append(out, newNonPrincipalRow(access.AnonymousName, "any client", access.RoleAdmin, "-",
-			"is an admin on the witnesses' ports without TLS, until you create the first user or service account"))
+			"has admin access on unencrypted ports until you create the first user or service account"))
 	}
 	for _, name := range accessState.UnenforcedClusters {
 		out = append(out, newNonPrincipalRow(access.AnonymousName, "any client", "cluster:"+name, "-",

@@ -399,7 +399,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 			kind = "VM platform"
 		}
 		errs = append(errs,
-			fmt.Errorf("the witnesses cannot use the %s of %s for fencing. Cause: %s", kind, h.Name, cause))
+			fmt.Errorf("the witnesses cannot use the %s of %s for fencing: %s", kind, h.Name, cause))
 	}
 	if len(errs) > 0 {
 		return &exitError{

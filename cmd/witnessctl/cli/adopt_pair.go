@@ -232,10 +232,9 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 		p.report.Hosts = append(p.report.Hosts, &p.hosts[i].report)
 	}
 	if o.vm.platformFile != "" {
-		p.report.Warnf("The witnesses do not rely on a VM's watchdog to stop a failed primary, " +
-			"unless you set `guest_watchdog: assume` for the cluster. " +
-			"That setting risks split-brain if the VM is paused and later resumed " +
-			"(docs/guides/virtual-machines.md).")
+		p.report.Warnf("By default, a failover does not rely on a VM's watchdog to stop the old primary. Pausing a " +
+			"VM also pauses its watchdog, which risks split-brain. To accept that risk, set `guest_watchdog: assume` " +
+			"for the cluster (docs/guides/virtual-machines.md).")
 	}
 	return p, nil
 }
@@ -347,9 +346,8 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 		return err
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
-		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. Choose another --name. "+
-			"The witnesses still have a record of the removed cluster's primary, "+
-			"and that record would cause the agent to demote your running primary.", name)
+		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. Reusing the name would "+
+			"demote your running primary. Choose another --name.", name)
 	}
 	return p.app.requireCA(ctx)
 }

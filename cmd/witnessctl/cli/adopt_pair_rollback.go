@@ -26,7 +26,7 @@ const rollbackTimeout = 20 * time.Minute
 // rollBackAfterFailure rolls back an adoption that failed with cause. It returns an error that
 // describes the state of the pair and has the exit code of cause.
 func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) error {
-	p.app.printProgress("The adoption failed. Cause: %s\nRolling back.", escape.Lines(cause.Error()))
+	p.app.printProgress("The adoption failed: %s\nRolling back.", escape.Lines(cause.Error()))
 	code := ExitError
 	if exit, ok := errors.AsType[*exitError](cause); ok {
 		code = exit.code
@@ -115,9 +115,8 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 			return h.isPrepared && h.report.Name == m.Name
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
-			return fmt.Errorf("cannot roll back %s, because the cluster is in use on %s. Nothing was changed. "+
-				"--rollback can undo only an unfinished adoption, "+
-				"but that host has no record of an unfinished adoption",
+			return fmt.Errorf("cannot roll back %s, because the cluster is in use on %s. Nothing was changed. Use "+
+				"--rollback only to undo an unfinished adoption",
 				name, m.Name)
 		}
 	}
@@ -170,7 +169,7 @@ func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 	view, err := p.queryCluster(ctx)
 	if err != nil {
 		return fmt.Errorf("the witnesses cannot confirm which server is the primary.\nA rollback could cause "+
-			"split-brain, so the Quorate agents were left running.\nCause: %w",
+			"split-brain, so the Quorate agents were left running.\nError: %w",
 			withoutServerAdvice(err))
 	}
 	isFirstPrimary := view.Epoch == 1 && cmp.Or(view.Primary, view.LastPrimary) == p.primary.report.Name

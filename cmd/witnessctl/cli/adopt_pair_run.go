@@ -171,7 +171,7 @@ func findMemberView(view *adminapi.ClusterView, name string) api.MemberView {
 func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := findMemberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
-		return fmt.Errorf("replica %s has not yet reported how much data it has replicated. Cause: %s",
+		return fmt.Errorf("replica %s has not reported its replication position yet. Current state: %s",
 			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	}
 	return nil
@@ -187,7 +187,7 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 		return fmt.Errorf("the witnesses have not registered %s as the initial primary. Current state: %s",
 			primary, view.Health.Reason)
 	case !replica.Ready:
-		return fmt.Errorf("replica %s is not ready to take over as the primary. Cause: %s",
+		return fmt.Errorf("replica %s is not ready to take over as the primary: %s",
 			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	case !isSteady(view.Health):
 		return fmt.Errorf("%s (health status %q)", view.Health.Reason, view.Health.Status)

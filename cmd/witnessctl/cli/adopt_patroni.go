@@ -27,10 +27,9 @@ type patroniAdoptionReport struct {
 	Notes        []string           `json:"notes,omitempty"`
 }
 
-const citusAdvice = "this command cannot move a Citus cluster to the witnesses. " +
-	"Each Citus group is a separate Patroni cluster, and all groups must use the same DCS. " +
-	"This command can move only one group at a time. " +
-	"Use --dry-run to print the configuration of each group, and follow docs/guides/patroni.md"
+const citusAdvice = "this command cannot move a Citus cluster to the witnesses. All Citus groups must change their " +
+	"DCS together, but this command handles only one group. Use --dry-run to print the configuration of each group, " +
+	"and follow docs/guides/patroni.md"
 
 // adoptPatroni configures a Patroni cluster with its sites and BMCs, and writes the script that
 // makes its hosts use the witnesses.
@@ -108,10 +107,9 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return nil, err
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
-		return nil, errors.New("nothing was changed, because no failover would be automatic. " +
-			"With --fencing self, the witnesses cannot power off a failed primary, " +
-			"so they need another way to be sure that the primary has stopped accepting writes. " +
-			"Set --site-failover to `sync`, `watchdog` or `lease-expiry`")
+		return nil, errors.New("nothing was changed, because the cluster could not fail over automatically. With " +
+			"--fencing self, the witnesses cannot power off a failed primary, so they need another way to prevent " +
+			"split-brain. Set --site-failover to `sync`, `watchdog` or `lease-expiry`")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
 		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use BMCs. To use --bmc, also "+
@@ -188,8 +186,7 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 		o.Cluster, o.Script)
 	fmt.Fprintf(w, "Failover after the loss of the primary's site will be "+
 		"%s.\n\n", siteFailoverOutcomes[o.SiteFailover])
-	fmt.Fprintln(w, "If the cluster is running, programs that read its old DCS will stop working "+
-		"once Patroni uses the witnesses.")
+	fmt.Fprintln(w, "Programs that read the cluster's old DCS will stop working once Patroni uses the witnesses.")
 	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
 	fmt.Fprintln(w, "- Stop any such programs on other machines (for example, confd on a load balancer).")
 	fmt.Fprintln(w, "- Stop these programs on the database hosts too, or the script will refuse to run.")

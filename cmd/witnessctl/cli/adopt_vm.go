@@ -99,7 +99,7 @@ func (a *app) assignVMs(ctx context.Context, found *adopt.Cluster, o *adoptOptio
 	}
 	// The VMs that were found are tested in any case, so that one run reports all problems.
 	if errs = append(errs, a.testVMDevices(ctx, devices)...); len(errs) > 0 {
-		return fmt.Errorf("nothing was changed, because not every host has a VM that the witnesses can fence.\n%w",
+		return fmt.Errorf("nothing was changed, because a host's VM was not identified or cannot be fenced.\n%w",
 			errors.Join(errs...))
 	}
 	for i, m := range matches {

@@ -36,9 +36,9 @@ logarithmic scale). A dot means that there is no data yet.
 
 The output also helps you choose a cluster's lease TTL (its failover timeout). If the
 primary does not renew its lease with the witnesses within that time, the cluster fails
-over. If the TTL is too short, a brief delay causes an unnecessary failover. The output
-lists several possible TTLs. For each TTL, it shows how many of the delays measured so far
-would have caused an unnecessary failover.`,
+over. If the TTL is too short, a brief delay causes an unnecessary failover. For several
+possible TTLs, the output shows how many unnecessary failovers the measured delays would
+have caused.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
 			params := buildQuery("name", strings.Join(args, ""))

@@ -75,8 +75,8 @@ from ~/.config/quorate/client.yaml, or from the file in QUORATE_CONFIG.
 	flags.StringSliceVar(&a.servers, "server", strings.Split(server, ","),
 		"URLs of the witnesses, tried in order (environment: QUORATE_SERVER)")
 	flags.StringVarP(&a.format, "output", "o", formatTable, "output format: table, json or yaml")
-	flags.BoolVar(&a.consistent, "consistent", false, "guarantee that the returned data is up to date, "+
-		"which requires a quorum of witnesses (without this flag, the data may be outdated)")
+	flags.BoolVar(&a.consistent, "consistent", false, "return only up-to-date data, and fail if the witnesses have "+
+		"no quorum")
 	a.identity.addFlags(flags)
 	root.SetFlagErrorFunc(addFlagHelpHint)
 	for _, group := range commandGroups(a) {

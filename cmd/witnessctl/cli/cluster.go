@@ -162,8 +162,7 @@ device, such as two_node.
 				short:    "Remove a cluster, and the hosts and fence devices that only this cluster uses",
 				long: `Remove a cluster from the configuration. Its hosts and their fence devices are removed too,
 unless another cluster uses them. The failover history is kept, so "witnessctl cluster history"
-still works. If you configure the cluster again, its epoch (the number that increases
-with every promotion) continues from the last value.
+still works.
 
 ` + confirmHelp + "\n" + exitHelp,
 				example: "  witnessctl cluster remove demo --dry-run\n" +

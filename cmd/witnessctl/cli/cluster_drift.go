@@ -32,7 +32,7 @@ lists the status of all clusters. The status is one of:
   unknown   no unexpected difference was found, but the comparison is incomplete
   disabled  the comparison is not turned on (the cluster's setting drift.enabled)
 
-A difference is unexpected unless the Quorate configuration marks it as expected.
+You can mark intentional differences as expected in the Quorate configuration.
 
 If a value may contain a secret, the output shows its hash instead, with the prefix "hmac:".
 See docs/guides/drift.md for the setup.`,

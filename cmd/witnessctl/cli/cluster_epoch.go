@@ -37,8 +37,8 @@ func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
 		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
-		"file in which the command records the highest epoch (promotion counter) that it has seen for each cluster. "+
-			"The command uses this file to reject the tokens of former primaries")
+		"file that stores each cluster's latest known epoch (promotion counter), so that tokens of former primaries "+
+			"are rejected")
 }
 
 // tokenPath returns the path of the token file for a cluster.
@@ -105,9 +105,9 @@ commands and hooks on the primary, in the environment variable QUORATE_EPOCH_TOK
 those commands and hooks send the token with each write.
 
 Each token contains an epoch, a number that increases with every promotion. This command
-remembers the highest epoch that it has accepted, and rejects tokens with a lower epoch. A
-former primary is therefore rejected as soon as the new primary's token has been accepted
-once. The command does not contact the witnesses.
+remembers the highest epoch that it has accepted, and rejects tokens with a lower epoch.
+After the command has accepted a token from the new primary, it rejects the former
+primary. The command does not contact the witnesses.
 
 Exit codes of this command:
   0  accept the write: the token is valid, and this machine has seen no newer primary
@@ -232,8 +232,7 @@ func (a *app) admitEpoch(c *cobra.Command) action {
 		}
 		return a.print(t, func(w io.Writer) {
 			fmt.Fprintf(w, "%s is admitted as the primary of %s, so you can accept its write. Its token is for epoch "+
-				"%d (the epoch counts promotions), and this machine has seen no token from a later "+
-				"promotion\n", t.Primary, t.Cluster, t.Epoch)
+				"%d, and this machine has seen no newer primary\n", t.Primary, t.Cluster, t.Epoch)
 		})
 	}
 }

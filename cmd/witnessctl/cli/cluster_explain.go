@@ -100,7 +100,7 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 		}
 		note := ""
 		if len(changed) < len(p.Findings) {
-			note = ". The list omits rules whose result has not changed since an earlier phase"
+			note = ". Only new or changed results are listed"
 		}
 		fmt.Fprintf(w, "Safety rules checked in the %q phase. The rule %q determined the outcome%s:\n",
 			p.Name, p.Rule, note)

@@ -46,11 +46,9 @@ primary. The audit log records the override. The command treats the host as off 
 a fence device confirms the power-off. If no device can confirm it, check the host
 yourself and then run "witnessctl fence confirm-off".
 
-A fence device is untested until a real power-off has shown that it controls the right
-host. The witnesses might not trust an untested device when it reports that the host is
-off. In that case, the command also waits until the primary's lease (its time-limited
-right to be the primary) expires. The command fails if the primary keeps renewing its
-lease, or if the failover is blocked.
+If the fence device has never been tested with a real power-off, the failover may also
+wait for the primary's lease to expire. The command fails if the primary keeps renewing
+its lease, or if the failover is blocked.
 
 To choose the new primary, or to fail over a corosync cluster, use
 "witnessctl plan run CLUSTER --failover --to TARGET".
@@ -241,9 +239,9 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended",
 			c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
-		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's "+
-			"host. The cluster has `fencing: %s`, so the witnesses do not power off its hosts. If the primary fails, "+
-			"a replica can take over only after the primary's lease has ended",
+		return switchover, failoverRefusal("cannot fail over %s with this command. The command must power off the "+
+			"primary's host, but the cluster's setting `fencing: %s` does not allow that. If the primary fails, a "+
+			"replica can take over only after the primary's lease has ended",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
 		check := api.Remedy{
@@ -348,7 +346,7 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.leaseDeadline = time.Now().Add(2 * ttl) // A new Raft leader restarts the TTL, so allow for one election.
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
-			fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
+			fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Message))
 		fmt.Fprintf(w, "If the host %s is really off, the primary %s stops renewing its lease, and the failover "+
 			"continues when the lease expires (TTL %s).\n"+
 			"If %[2]s keeps renewing its lease, it is still running and remains the primary.\n",
@@ -498,9 +496,8 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 		if time.Now().Before(f.leaseDeadline) {
 			return false, nil
 		}
-		return true, f.unconfirmedError(fmt.Sprintf("The primary %s still has its lease, which would have expired "+
-			"after a power-off, so the host %s is probably running. Check that the fence device works and controls "+
-			"this host", c.Primary, r.Host))
+		return true, f.unconfirmedError(fmt.Sprintf("The primary %s is still renewing its lease, so the host %s is "+
+			"probably running. Check that the fence device works and controls this host", c.Primary, r.Host))
 	case !hasActivePrimary(c) || !isReady:
 		return false, nil
 	case c.Primary == r.PreviousPrimary && c.Epoch == r.Epoch:

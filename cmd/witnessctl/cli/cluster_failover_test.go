@@ -219,7 +219,7 @@ func TestFailoverEndsIfThePrimaryKeepsItsLease(t *testing.T) {
 	isOver, err := f.checkOutcome(&must.Get(f.fetchOverview(t.Context()))(t).Cluster)
 	must.Equal(t, isOver, true)
 	must.Equal(t, exitCode(err), ExitUnconfirmed)
-	must.Contain(t, err.Error(), "pg1 still has its lease")
+	must.Contain(t, err.Error(), "pg1 is still renewing its lease")
 }
 
 func TestFailoverOfASuspectPrimaryNeedsNoForce(t *testing.T) {

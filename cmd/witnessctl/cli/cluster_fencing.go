@@ -285,9 +285,9 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 		h.Result = fencingFailed
 		return &exitError{
 			ExitUnconfirmed,
-			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw it go down. The "+
-				"fence device %[1]s may have powered off a different machine instead. Check that the witnesses can "+
-				"reach %[2]s, and that the fence device is set up for the right machine. Then repeat this command",
+			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw the host go down. "+
+				"The fence device %[1]s may have powered off a different machine instead. Check that the witnesses "+
+				"can reach %[2]s, and that the fence device is set up for the right machine. Then repeat this command",
 				strings.Join(h.Devices, ", "), h.Host),
 		}
 	}

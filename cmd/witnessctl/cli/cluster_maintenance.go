@@ -104,8 +104,8 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 			a.printProgress("waiting for the agents of %s to confirm the change of maintenance mode", names)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePollInterval) {
-			return fmt.Errorf("the maintenance mode of %s was changed, but the agents have not all confirmed it. "+
-				"Check that witness-agent is running on %s, and repeat the command", change.Cluster, names)
+			return fmt.Errorf("the maintenance mode of %s was changed, but some agents have not confirmed the "+
+				"change. Check that witness-agent is running on %s, and repeat the command", change.Cluster, names)
 		}
 	}
 }

@@ -118,9 +118,9 @@ that are not in the files are kept, unless you pass --prune.
 
 ` + confirmHelp + `
 All errors are reported at once, with file and line. If there is an error, nothing is
-applied. You can edit and apply the output of "witnessctl config show". That output shows
-each secret as asterisks. To keep a device's stored secret, leave the asterisks in place.
-If you change any other setting of that device, you must enter the secret again.
+applied. You can edit and apply the output of "witnessctl config show", which masks
+secrets with asterisks. To keep a device's stored secret, leave the asterisks in place. If
+you change any other setting of that device, you must enter the secret again.
 
 ` + exitHelp,
 		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'

@@ -108,8 +108,7 @@ func (a *app) validateCommand() command {
 		short: "Check configuration files for errors without applying them",
 		long: `Check the syntax of configuration files, the settings of fence devices and DNS providers,
 and the DNS records. All errors are printed as file:line: message. By default, no witness
-is contacted, so the command cannot look up the hosts, clusters and other objects that you
-applied earlier. The files must therefore contain the whole configuration.
+is contacted, so the files must contain the whole configuration.
 
 With --online, a witness also checks the files against the current configuration and the
 running clusters. The witness queries the fence devices without powering anything on or

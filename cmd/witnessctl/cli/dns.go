@@ -74,7 +74,7 @@ numbers, and imports nothing.
 An override takes precedence over health checks until it expires or is cleared.
 
   up, down  Treat the target as healthy or as down.
-  primary   Return only this target, as long as it is healthy.
+  primary   Return only this target while it is healthy.
   prepare   Lower the pool's TTL before a planned change. Before you make the
             change, wait until responses cached with the old TTL have expired.
   hold      Freeze the pool's DNS responses. Health checks and other overrides have no
@@ -119,12 +119,10 @@ primary, the test also reports resolvers that still return an outdated address w
 test ends.
 
 With --local, the command resolves the name as applications do (with getent), so nscd and
-/etc/hosts affect the result. The command also looks for connections to cluster members
-other than the primary, and lists those that stay open for the whole test. If you run the
-test on a former primary, the listed connections come from clients that have not moved to
-the new primary. On a client or a proxy, a listed connection is not always a problem,
-because an application may read from a replica on purpose. Run the command as root to see
-which process owns each connection.
+/etc/hosts affect the result. The command also lists connections to a replica or former
+primary that stay open for the whole test. Such a connection may belong to a client that
+missed a failover, or to an application that reads from a replica on purpose. Run the
+command as root to see which process owns each connection.
 
 The command exits with 1 unless all tests pass.`,
 				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n" +

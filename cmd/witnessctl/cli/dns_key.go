@@ -68,9 +68,9 @@ remove the old DNSSEC key after the old key's DS record has expired from resolve
 				short:   "Disable DNSSEC for a zone without causing validation failures",
 				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
 					"records. If the parent ignores CDS and CDNSKEY, delete the DS records yourself. The\n" +
-					"witnesses query the parent's name servers to detect the deletion. They keep signing the\n" +
-					"zone until the deleted DS records have expired from resolver caches, but for at least one\n" +
-					"day. While the zone is still signed, you can undo the removal with\n" +
+					"witnesses query the parent's name servers to detect the deletion. The zone then stays\n" +
+					"signed for at least one day, and longer if resolvers may still cache the DS\n" +
+					"records. While the zone is still signed, you can undo the removal with\n" +
 					"`witnessctl dns key cancel-removal`.\n\n" +
 					"If the zone has already been removed from the Quorate configuration, the command deletes\n" +
 					"the zone's keys immediately.",

@@ -195,7 +195,7 @@ func testResolver(
 		return resolverReport{Resolver: resolver, HonorsTTL: ok, Result: result}
 	case ok:
 		result = "the resolver honors the TTL, so caching is not the cause. Check whether the resolver or its " +
-			"upstream server has a local record for this name, which would override the record that the witnesses serve"
+			"upstream server overrides this name with a local record"
 	}
 	return resolverReport{Resolver: resolver, Result: answer.describeStale(stale) + "; " + result, Stale: stale}
 }

@@ -180,7 +180,7 @@ func formatAttributionSuffix(ev *api.Event) string {
 	// An event's text contains the reason without its final period.
 	if why := ev.Attribution.Reason; why != "" && !strings.Contains(ev.Text, strings.TrimSuffix(why, ".")) {
 		if ev.Kind == "refused" {
-			out += " (the caller's comment on the command: " + why + ")"
+			out += " (the requester's comment: " + why + ")"
 		} else {
 			out += formatReasonSuffix(why)
 		}

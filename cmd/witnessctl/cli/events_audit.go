@@ -53,10 +53,9 @@ signatures with the keys in the exported file itself, which a forger could have 
 In that case, the command exits with 5 (not fully verified) even if all signatures match.
 
 The command also verifies the HTML or JSON report of an execution (one run of a recovery
-plan or drill). A report is valid if two witnesses have signed it and the text that it
-displays matches the signed data that is embedded in the same file. You can verify a
-service level report in the same way. To also verify the CSV version of a service level
-report, pass the CSV file with --csv.
+plan or drill). A report is valid if two witnesses have signed it and it has not been
+modified. You can verify a service level report in the same way. To also verify the CSV
+version of a service level report, pass the CSV file with --csv.
 
 Exit codes of this command:
   0  the whole file is verified
@@ -247,8 +246,8 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 			return a.verifyReport(file, keys, csvFile)
 		}
 		if csvFile != "" {
-			return errors.New("nothing was verified, because --csv works only when the file to verify is a report. " +
-				"Pass the HTML or JSON file of the service level report as the command's argument")
+			return errors.New("nothing was verified, because --csv requires a service level report. Pass the HTML or " +
+				"JSON file of the service level report as the command's argument")
 		}
 		r, err := archive.Verify(file, keys)
 		if err != nil {
@@ -275,9 +274,9 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		case !r.Trusted:
 			return &exitError{
 				ExitUnconfirmed,
-				errors.New("the file is consistent, but its origin is not verified. Its signatures were checked only " +
-					"against keys stored in the same file, and a forger could have replaced those keys. Save the " +
-					"witnesses' public keys with `witnessctl audit keys -o json`, and pass them with --keys"),
+				errors.New("the file is consistent, but its origin is not verified. Without --keys, a forged file " +
+					"cannot be detected. Save the witnesses' public keys with `witnessctl audit keys -o json`, and " +
+					"pass them with --keys"),
 			}
 		}
 		return nil

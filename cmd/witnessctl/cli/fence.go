@@ -70,8 +70,8 @@ this host is off.
 				long: `Power off a host, confirm that it is off, and power it on again. The reset function of the
 fence device is never used, because a reset cannot be verified. The command is refused in
 the same cases as "witnessctl fence off", for example if the host runs an active primary.
-If the power-off is confirmed but the power-on fails, the command prints the failure but
-still exits with 0. Exit code 0 therefore does not prove that the host is on again.
+Exit code 0 confirms only the power-off. Check the output to see whether the host was
+powered on again.
 
 ` + exitHelp,
 				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
@@ -142,9 +142,8 @@ The outcome "unconfirmed" means that the host may be on or off. The words "not c
 out" mean that no fence device has executed the power command, for example because the
 devices were unreachable or the request was canceled.
 
-In JSON and YAML output, these outcomes have different names. An action that was not
-carried out has the outcome "refused". Any other unconfirmed action has the outcome
-"unknown".`,
+JSON and YAML output use "refused" for "not carried out", and "unknown" for any other
+unconfirmed action.`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{

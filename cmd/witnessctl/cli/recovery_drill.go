@@ -196,7 +196,7 @@ func (a *app) abortDrill(c *cobra.Command) action {
 		i := slices.IndexFunc(all.Drills, func(d api.DrillView) bool { return d.Running != 0 })
 		if i < 0 {
 			return errors.New("no running drill was found on witness " + all.Node +
-				". The command searched only the drills that you are permitted to view")
+				". If a drill is running, you may lack permission to view it")
 		}
 		target := apiPath("executions", fmt.Sprint(all.Drills[i].Running), "abort")
 		request := postCall(target, api.AbortRequest{Rollback: true, By: a.by, Reason: a.reason})

@@ -68,9 +68,9 @@ func (a *app) executionCommand() command {
 				short:   "Pause a running recovery plan or drill for up to one hour",
 				long: executionHelp + `
 
-Running steps finish, but no new steps start. There is one exception. If the execution has
-already started a switchover, or has made a proxy hold client connections, its steps
-continue until clients can reach the primary again. The pause then takes effect.
+Running steps finish, but no new steps start. If a switchover is in progress or a proxy is
+holding client connections, the pause is delayed until clients can reach the primary
+again.
 
 The execution is aborted if it has been paused for a total of one hour. It is also aborted
 if one of its clusters fails over during the pause.`,
@@ -96,7 +96,7 @@ if one of its clusters fails over during the pause.`,
 A switchover or failover that has already started is allowed to finish. If the execution
 has paused client connections at a proxy or lowered DNS TTLs, Quorate then resumes the
 connections and restores the TTLs. The connections are resumed even if the witnesses have
-no quorum. In that case, the abort is recorded once the quorum is back.`,
+no quorum.`,
 				example: "  witnessctl execution abort 412 --rollback --reason 'errors in Dublin'",
 			},
 			{

@@ -44,8 +44,7 @@ and time. KIND is "scenario", "assumption", "third-party", "observation", "actio
 (--owner) and a due date (--due). A note of kind "done" records the outcome of such a
 task.
 
-You cannot use a note to add an RTO or RPO objective to a report. A report compares the
-results only with the objectives that were configured before the drill or plan ran.`,
+Notes do not change the report's RTO and RPO objectives.`,
 				example: "  witnessctl report note 812 action 'raise the timeout of the pooler' --owner bob --due " +
 					"2027-03-31",
 			},
@@ -53,7 +52,7 @@ results only with the objectives that were configured before the drill or plan r
 				use:     "accept ID",
 				args:    cobra.ExactArgs(1),
 				changes: reasonRequired,
-				short:   "Accept the result of a drill or plan run, which closes a failed drill's alert",
+				short:   "Sign off a drill or plan run, and close the alert if the drill failed",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
 					return a.sendReportNote(ctx, args[0], api.ReportNoteRequest{
@@ -167,9 +166,8 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 		return &exitError{ExitRefused, errors.New(result.Error)}
 	case keys == nil:
 		return &exitError{ExitUnconfirmed, errors.New("the report matches its signatures, but its origin is not " +
-			"verified. The signatures were checked only against the public keys in the report itself, and those keys " +
-			"could be forged. Save the witnesses' public keys with `witnessctl audit keys -o json`, and pass them " +
-			"with --keys")}
+			"verified. Without --keys, a forged report cannot be detected. Save the witnesses' public keys with " +
+			"`witnessctl audit keys -o json`, and pass them with --keys")}
 	case len(result.UnknownKeys) > 0:
 		return &exitError{
 			ExitUnconfirmed,

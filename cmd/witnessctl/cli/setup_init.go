@@ -62,10 +62,9 @@ Once witnessd is running, add more witnesses with
 To prepare all witnesses at once, give --witness once for each of them. The command then
 writes one directory per witness. Copy each directory to /etc/quorate on its machine.
 
-The command writes the CA's private key to a file. When the first witness becomes the Raft
-leader, it stores an encrypted copy of the key in the witnesses' replicated data, and
-deletes the file. Use --ca-key-out to keep a copy of the key, so that you can recover if all
-witnesses are lost.`,
+The witnesses store the CA's private key in encrypted form, and delete the original key
+file. Use --ca-key-out to keep a copy of the key, so that you can recover if all witnesses
+are lost.`,
 		example: `  witnessctl init --name w1 --address 10.0.1.11 --site north
   witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --dir out`,
 	}

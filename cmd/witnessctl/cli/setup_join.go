@@ -42,9 +42,8 @@ func (a *app) joinCommand() command {
 		short: "Set up this machine as an additional witness and start it",
 		long: `Gets a certificate from the witness cluster, and writes the configuration of the new
 witness. TOKEN is the invitation token that "witnessctl witness invite" prints. The new
-witness's private key is generated on this machine and never leaves it. The command sends
-no secret until the server has proven that it is a witness of the cluster that issued the
-token.
+witness's private key is generated on this machine and never leaves it. The command
+verifies the identity of the witness cluster before sending the token.
 
 With systemd, the command enables and starts the witness, and waits until it is a voting
 member of the witness cluster. You must start witnessd yourself if the machine has no
@@ -211,7 +210,7 @@ func requestJoin(ctx context.Context, token *pki.JoinToken, request enroll.JoinR
 			return nil, &exitError{
 				ExitRefused,
 				fmt.Errorf("cannot join through %s, because that server cannot be trusted. The server returned a CA "+
-					"certificate that differs from the CA that signed the server's TLS certificate", server),
+					"certificate that does not match the invitation token", server),
 			}
 		case err == nil:
 			return got, nil

@@ -83,9 +83,8 @@ func (a *app) connectToWitness(ctx context.Context, name string) (*app, error) {
 		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
 	if body.Witnesses[i].API == "" {
-		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have not learned it, because "+
-			"they have had no contact with %[1]s since their last restart. Use --server to give the address of "+
-			"%[1]s", name)
+		return nil, fmt.Errorf("the API address of %s is unknown, because the other witnesses have not reached it "+
+			"since they started. Use --server to give the address of %[1]s", name)
 	}
 	return a.withServer(body.Witnesses[i].API), nil
 }

@@ -54,11 +54,10 @@ default, each witness also writes a daily backup to its own disk.`,
 				args:  cobra.ExactArgs(1),
 				flags: a.verifyBackup,
 				short: "Verify a backup by restoring it in memory",
-				long: `Decrypts a backup, restores the state in memory, and checks that the hash of the restored
-state matches the hash that the witness recorded when it created the backup. The command
-also checks the signature and decrypts every secret. If you pass your witnesses' public
-keys with --keys, the command also verifies that one of those witnesses created the
-backup.
+				long: `Decrypts a backup, restores it in memory, and verifies the checksum of the restored data.
+The command also checks the signature and decrypts every secret. If you pass your
+witnesses' public keys with --keys, the command also verifies that one of those witnesses
+created the backup.
 
 Run this on another machine every few months, to be sure that you can restore.`,
 				example: "  witnessctl backup verify quorate-20261217T050000Z.backup --key backup.key --keys keys.json",

@@ -62,9 +62,8 @@ quorum are marked with "!!", and cause the command to exit with 2.`,
 once it has copied the Raft log. You can safely repeat the command while the log is being
 copied.
 
-If another witness is down, the new witness may remain a non-voter. An extra voter can
-raise the number of votes that a quorum needs, and Quorate avoids making the quorum depend
-on the vote of a new, untested witness.
+While another witness is down, the new witness may remain a non-voter to protect the
+quorum.
 
 A witness that has lost its disk must join under a new name. It no longer knows how it has
 voted, so under its old name it could vote twice in the same Raft election.`,
@@ -81,10 +80,8 @@ voted, so under its old name it could vote twice in the same Raft election.`,
 witness, and makes it a voter once it has copied the Raft log. The command then removes
 the old witness. The new witness needs a name that has never been used.
 
-The steps run in a different order in two cases. If the old witness is down, it is removed
-before the new witness becomes a voter. This keeps the quorum from depending on the new
-witness. If the new witness has the same address as the old one, the old witness is
-removed before the new one is added.
+The old witness is removed earlier if it is down, or if the new witness reuses its
+address.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
@@ -110,9 +107,8 @@ witnessd.yaml, the other witnesses learn it automatically.`,
 				long: `Removes a witness from the witness cluster. If that witness is the Raft leader, it first
 hands over the leadership. The name of a removed witness can never be used again.
 
-The removal is refused if it would break the quorum. It is also refused if the witness
-cluster would lose its ability to survive the failure of one witness. To remove the
-witness in this second case anyway, add --override witness.spare.`,
+The removal is refused if it would break the quorum. If the remaining witnesses could no
+longer tolerate the failure of one witness, you must add --override witness.spare.`,
 				example: "  witnessctl witness remove w3 --reason 'moved to another site'",
 			},
 			{
@@ -223,7 +219,7 @@ func (a *app) replaceWitness(c *cobra.Command) action {
 			if apiErrorCode(err) != api.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
-			fmt.Fprintln(a.err, "The replacement is not finished yet, so the command tries again. Cause:", err)
+			fmt.Fprintln(a.err, "Waiting for the replacement to finish:", err)
 			if !retry.Sleep(ctx, 2*time.Second) {
 				return err
 			}

@@ -97,16 +97,15 @@ exits, and does not vote or serve clients again until the Raft log entry is skip
 run skip-entry --cancel.
 
 The entry is skipped only after you have run the command on all witnesses, and only if no
-witness has ever applied the entry. This keeps the data on all witnesses identical, and
-ensures that no client has seen a result of the entry.`,
+witness has ever applied the entry. This keeps the data on all witnesses identical.`,
 		Example: "  witnessd skip-entry --index 18234 --term 7\n  witnessd skip-entry --cancel",
 	}
 	var request consensus.SkipRequest
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"names of permanently lost witnesses. The Raft log entry is then skipped without their agreement. This is "+
-			"safe only if the lost witnesses always ran the same Quorate version as the other witnesses")
+		"names of permanently lost witnesses, on which you cannot run skip-entry. Use this flag only if they always "+
+			"ran the same Quorate version as the other witnesses")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command (possible only until the witnesses have agreed to skip the entry)")
 	force := c.Flags().Bool("force", false,

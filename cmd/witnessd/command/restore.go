@@ -27,8 +27,8 @@ Use this command only if all witnesses are lost. The old witnesses must never ru
 The new witness cluster rejects them, but a quorum of old witnesses could still serve
 clients and cause split-brain.
 
-After the restore, the witnesses treat each database cluster as having no primary until that
-cluster's primary reconnects. Pending requests are discarded.
+After the restore, each database cluster is shown without a primary until its primary
+reconnects. Pending requests are discarded.
 
 Make sure that this machine's clock is correct. Epochs (promotion numbers), etcd revisions
 and DNS serials must never decrease, and the restore calculates their new values from the
@@ -83,8 +83,8 @@ If they were started, they could form a quorum of the old witness cluster and ca
 split-brain.
 
 All changes stored on this witness take effect, including changes that the other witnesses
-never confirmed. After the recovery, the witness treats each database cluster as having no
-primary until that cluster's primary reconnects.`,
+never confirmed. After the recovery, each database cluster is shown without a primary
+until its primary reconnects.`,
 		Example: "  witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost w2,w3",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -89,10 +89,10 @@ func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
 		return
 	}
 	readiness.Unverified = append(readiness.Unverified, fmt.Sprintf(
-		"the privileges to stop and start the VM were not verified, so fencing may be denied. libvirt checks these "+
-			"privileges only during a real stop or start. If the hypervisors restrict libvirt with polkit, allow "+
-			"the actions `stop`, `start` and `hibernate` (org.libvirt.api.domain.*) for the VM %s on every "+
-			"hypervisor. Then test a real power-off with `witnessctl cluster test-fencing`", d.vmName))
+		"the privileges to stop and start the VM were not verified, so fencing may be denied. If the hypervisors "+
+			"restrict libvirt with polkit, allow the actions `stop`, `start` and `hibernate` "+
+			"(org.libvirt.api.domain.*) for the VM %s on every hypervisor. Then test a real power-off with "+
+			"`witnessctl cluster test-fencing`", d.vmName))
 }
 
 // findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,
@@ -175,10 +175,9 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 				name, h.Label)
 		}
 		if status.isActive() && !details[i].persistent {
-			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. After "+
-				"fencing, Quorate would be unable to start the VM there again. If a power-off is interrupted, "+
-				"Quorate may also be unable to confirm that the VM is off. Make %s persistent on %s with `virsh "+
-				"define`, and use `--persistent` whenever you migrate it", name, h.Label)
+			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. Quorate then "+
+				"cannot restart the VM there, and may be unable to confirm the power-off. Make %s persistent on %s "+
+				"with `virsh define`, and use `--persistent` whenever you migrate it", name, h.Label)
 		}
 	}
 	if len(runningOn) > 1 {

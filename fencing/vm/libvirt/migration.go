@@ -55,10 +55,10 @@ func (d *Device) checkMigration(ctx context.Context, s survey) error {
 			return err
 		}
 	}
-	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. It has migrated "+
-		"away from %s, and no listed hypervisor is known to have received it. Add the hypervisor that now runs the "+
-		"VM to `url`. If the VM is not running anywhere, either start it with `virsh start %s`, or confirm that it "+
-		"is off with `witnessctl fence confirm-off`", d.hypervisors[source].Label, d.vmName)
+	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. The VM has migrated "+
+		"away from %s to an unknown destination. Add the hypervisor that now runs the VM to `url`. If the VM is not "+
+		"running anywhere, either start it with `virsh start %s`, or confirm that it is off with `witnessctl fence "+
+		"confirm-off`", d.hypervisors[source].Label, d.vmName)
 }
 
 // wasLastSeenOnTarget reports whether a device check has last found the VM on a listed hypervisor

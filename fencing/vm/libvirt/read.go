@@ -247,8 +247,8 @@ func (d *Device) explainPartialStop(s survey, err error) error {
 	if len(stoppedOn) == 0 {
 		return err
 	}
-	return fmt.Errorf("the VM has been stopped on %s, but it is not confirmed off until %s responds. The VM could "+
-		"also be running on a hypervisor that does not respond.\n%w",
+	return fmt.Errorf("the VM has been stopped on %s, but it is not confirmed off until %s responds. A second "+
+		"instance of the VM could be running there.\n%w",
 		strings.Join(stoppedOn, " and "), strings.Join(failed, " and "), err)
 }
 

@@ -106,8 +106,8 @@ func (d *Device) On(ctx context.Context) error {
 	if err := d.switchPower(ctx, current.ref, poweredOff); err != nil && !errors.Is(err, fencing.ErrAlreadyInState) {
 		return err
 	}
-	return errors.New("the VM is not powered on yet. The VM was suspended, so Quorate first had to discard its " +
-		"saved memory. The next attempt will power the VM on")
+	return errors.New("the VM is not powered on yet. Quorate first had to discard the saved memory of the suspended " +
+		"VM. The next attempt will power the VM on")
 }
 
 // prepareCommand returns the status of a VM to which a command can be sent.

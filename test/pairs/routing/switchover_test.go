@@ -152,7 +152,7 @@ func (r *fixture) checkDNSTest(t *testing.T, routes []route) {
 			args: primaryName + " --local --resolver 10.0.9.5",
 			code: 1,
 			says: []string{
-				"has a local record", ipA + ":5433 (haproxy)", ipA + ":5433 (pgbouncer)", ipA + ":5433 (python3)",
+				"with a local record", ipA + ":5433 (haproxy)", ipA + ":5433 (pgbouncer)", ipA + ":5433 (python3)",
 			},
 		},
 		{on: "a", args: primaryName + " --local", code: 1, says: []string{"  10.0.9.1:", "  10.0.9.3:"}},

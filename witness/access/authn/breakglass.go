@@ -147,8 +147,8 @@ func (g *Authenticator) recordBreakGlassUses(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			g.opts.Log.Warn("a break-glass session was ended, because the witness cluster rejected its code. "+
-				"The session began during a loss of quorum, when the code could not be fully checked", "err", err)
+			g.opts.Log.Warn("a break-glass session was ended, because the witness cluster rejected its code. The "+
+				"code had been accepted provisionally while the witnesses had no quorum", "err", err)
 		}
 		g.mu.Lock()
 		g.unrecordedCodeUses = slices.DeleteFunc(g.unrecordedCodeUses, func(u access.UseBreakGlassCode) bool {

@@ -199,8 +199,7 @@ func (c *Core) checkReadyToAcquire(now time.Duration) error {
 	case c.status.Role != driver.RoleReplica:
 		return errors.New("the service is " + string(c.status.Role))
 	case now < c.cooldownUntil:
-		return errors.New("the member failed recently, so it must wait before it can become the primary. Cause of " +
-			"the failure: " + c.cooldownReason)
+		return errors.New("the member cannot become the primary yet, because it failed recently: " + c.cooldownReason)
 	case c.status.IneligibleReason != "":
 		return errors.New(c.status.IneligibleReason)
 	}

@@ -92,10 +92,9 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
-				"This host holds the lease, but the agent must first confirm that no other member can take over. "+
-				"The agent did not write that confirmation to %[1]s in time. "+
-				"If I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd "+
-				"(see docs/guides/storage.md)", markerPath, h.Resource)
+				"The agent did not confirm in time that the peer is blocked from taking over (marker file %[1]s). If "+
+				"I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd (see "+
+				"docs/guides/storage.md)", markerPath, h.Resource)
 		}
 	}
 }

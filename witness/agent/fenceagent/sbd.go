@@ -118,8 +118,8 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	case processes["watcher: Pacemaker"] == "" || processes["watcher: Cluster"] == "":
 		return errors.New("sbd does not watch Pacemaker and corosync. Set SBD_PACEMAKER=yes")
 	case len(processes) > 3 || sbdDisk.MatchString(config):
-		return errors.New("sbd uses a shared disk, so a node that loses quorum might not be reset. SBD lets such a " +
-			"node keep running as long as the node can access that disk")
+		return errors.New("sbd uses a shared disk, so a node that loses quorum might not be reset. The node keeps " +
+			"running while it can access that disk")
 	case sbdDebugMode.MatchString(config):
 		return errors.New("sbd runs in debug mode. Remove -Z from SBD_OPTS")
 	}

@@ -89,8 +89,7 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	}
 	if selffence.InContainer() {
 		config.Reset = "none"
-		p.Warnf("This host is a container, so the agent cannot reboot it. On other hosts, the agent uses a reboot " +
-			"(sysrq) as a last resort if the database server fails to stop.")
+		p.Warnf("This host is a container, so the agent cannot reboot it if the database server fails to stop.")
 	}
 	p.driver["start"] = []string{"systemctl", "start", server.name}
 	sections := map[string]map[string]any{string(request.Engine): p.driver}

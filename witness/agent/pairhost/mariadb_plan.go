@@ -358,8 +358,7 @@ func (s *mariadbServer) planDriver(p *plan) {
 	}
 	if r.Self.IsPrimary() && r.Peer.Settings["Master_SSL_Verify_Server_Cert"] == "Yes" {
 		p.Warnf("If this server becomes a replica after a failover, it will not verify the primary's TLS " +
-			"certificate. The current replica does verify the certificate. To make this server verify it too, set " +
-			"`replication.ca` in agent.yaml on this host.")
+			"certificate. To turn verification on, set `replication.ca` in agent.yaml on this host.")
 	}
 	if r.Login.User != "" {
 		p.driver["user"] = r.Login.User

@@ -97,8 +97,8 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 	}
 	if len(found) == 0 {
 		f.Problemf("Cannot remove this pair from its Sentinels. Sentinels are connected to this server from %s, but "+
-			"the adoption could not find the addresses and ports on which they accept commands. Run SENTINEL REMOVE "+
-			"on each Sentinel yourself.", strings.Join(clients, ", "))
+			"their listening addresses are unknown. Run SENTINEL REMOVE on each Sentinel "+
+			"yourself.", strings.Join(clients, ", "))
 	}
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])

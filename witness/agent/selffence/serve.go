@@ -242,8 +242,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	}
 	switch {
 	case request.Term != term.Term:
-		w.sendReply(request.ID, "the self-fencing process rejected the request. The process is monitoring one "+
-			"promotion of this service, but the request refers to a different promotion")
+		w.sendReply(request.ID, "the self-fencing process rejected a request that does not belong to the current "+
+			"promotion")
 		return
 	case request.Disarm:
 		term.ended = true

@@ -183,7 +183,7 @@ func (c *Config) runCommand(ctx context.Context, task api.Task) (api.TaskOutcome
 	if _, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
 		return api.TaskOutcome{}, failure(name+" exited with 0, but its `confirm` check", err)
 	}
-	return api.TaskOutcome{Text: text + ", and its `confirm` check confirmed the effect"}, nil
+	return api.TaskOutcome{Text: text + ", and its `confirm` check passed"}, nil
 }
 
 // runRestoreTest restores the latest backup into the scratch directory and checks the copy. It

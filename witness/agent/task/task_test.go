@@ -147,7 +147,7 @@ func TestCommandWithoutEffect(t *testing.T) {
 	m := newTestAgent(t)
 	m.confirm = map[string][]string{"job": {"/bin/sh", "-c", "echo hunter2 >&2; test -e " + m.dir + "/$QUORATE_KEY"}}
 	m.startWorker(`test -e ignore || touch $QUORATE_KEY`)
-	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Done, "check confirmed the effect")
+	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Done, "check passed")
 	must.WriteFile(t, m.dir+"/ignore", "")
 	m.expectStepEnds(m.startHookExecution("job", time.Hour), recovery.Failed,
 		"its `confirm` check failed with exit code 1")

@@ -116,7 +116,7 @@ func AnalyzeTTLs(
 type Report struct {
 	Series      []SeriesSummary `json:"series" doc:"usual values (baselines) of each measurement, as recorded by the witness that sent this response; measurements that are currently abnormal come first"`
 	Omitted     int             `json:"omitted,omitempty" doc:"number of measurements that were left out because the list is too long; request a measurement by name to see it"`
-	TTLAnalyses []TTLAnalysis   `json:"timeouts" doc:"for each cluster that uses a lease, how many unnecessary failovers different lease TTLs would have caused"`
+	TTLAnalyses []TTLAnalysis   `json:"timeouts" doc:"candidate lease TTLs for each cluster that uses a lease, with the number of unnecessary failovers that each TTL would have caused"`
 	// UnreachableWitnesses lists witnesses that did not respond; the TTL analysis lacks the periods
 	// in which they were the Raft leader.
 	UnreachableWitnesses []string `json:"unreachable_witnesses,omitempty"`

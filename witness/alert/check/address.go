@@ -63,8 +63,8 @@ func (c *Checker) CheckAddress(
 	ownAddress, err := p.findOwnAddress(ctx)
 	if err != nil {
 		return newAddressResult(api.AddressUnknown, err,
-			"the check was skipped, because the witness cannot reach the primary %s directly. The check needs a "+
-				"direct connection to the primary's host for comparison", member)
+			"the check was skipped, because the witness cannot reach the primary %s directly at its host's own IP "+
+				"address", member)
 	}
 	if err := p.tryConnect(ctx, address.String()); err != nil {
 		return p.describeConnectFailure(err)
@@ -181,9 +181,9 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 	}
 	if errors.Is(lastErr, errNoCredentials) {
 		return newAddressResult(api.AddressNotVerified, nil,
-			"the address responds at port %s, but no credentials are configured. The witness needs the Redis "+
-				"password to identify the server. Under `endpoints`, add an entry with `driver: redis`, `cluster: "+
-				"%s` and the password (see docs/guides/measuring.md)", p.port, p.cluster.Name)
+			"the address responds at port %s, but the witness needs the Redis password to identify the server. Under "+
+				"`endpoints`, add an entry with `driver: redis`, `cluster: %s` and the password (see "+
+				"docs/guides/measuring.md)", p.port, p.cluster.Name)
 	}
 	fix := "To let the witness identify the server, configure an endpoint or a health check with the database's " +
 		"credentials"

@@ -41,6 +41,6 @@ func TestRedisWithPasswordIsNotReportedAsBroken(t *testing.T) {
 	result := p.compareIdentities(t.Context(), "10.0.1.21",
 		p.listIdentifiers(&databaseLogin{driver: recovery.DriverRedis}))
 	must.Equal(t, result.Result, api.AddressNotVerified)
-	must.Contain(t, result.Text, "the address responds", "no credentials are configured", "`cluster: cache`")
+	must.Contain(t, result.Text, "the address responds", "needs the Redis password", "`cluster: cache`")
 	must.Equal(t, result.Error, "")
 }

@@ -67,10 +67,8 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 			want = c.Resolver.Addresses(name)
 		}
 		if len(want) == 0 {
-			return fmt.Errorf("the DNS check has no expected address for %s. By default, the check expects the "+
-				"addresses that Quorate's DNS server returns, but that server has no address for this name. Correct "+
-				"the name, or set "+
-				"`expect` in the check's settings to the expected addresses",
+			return fmt.Errorf("the DNS check has no expected address for %s. Quorate's own DNS server has no address "+
+				"for this name. Correct the name, or set `expect` in the check's settings to the expected addresses",
 				strings.TrimSuffix(name, "."))
 		}
 		if len(resolvers) == 0 {

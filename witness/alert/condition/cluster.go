@@ -305,7 +305,7 @@ func fenceDeviceConditions(v witness.View, name string) []alert.Condition {
 			}
 		}
 		c = withSteps(alert.NewCondition(alert.Unfenceable, name,
-			"%s cannot be fenced. Every witness that checked its fence devices found that they do not work. Cause: %s",
+			"%s cannot be fenced. Its fence devices failed the check on every witness that tried them. Cause: %s",
 			name, strings.Join(failures, "; ")),
 			api.Remedy{
 				Text:    "fix the fence device or its configuration, and test it again:",

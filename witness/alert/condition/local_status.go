@@ -229,8 +229,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "keys":
-			c.Text += " used. When the quota is full, etcd writes are rejected, except writes from the clusters that " +
-				"are defined in the Quorate configuration"
+			c.Text += " used. When the quota is full, only clusters in the Quorate configuration can still write " +
+				"etcd keys"
 			c.NextSteps = []api.Remedy{
 				{
 					Text:    "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:",

@@ -27,9 +27,8 @@ func protectionConditions(
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
 				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind),
-					"failover may be blocked if the primary fails and the witnesses cannot power it off. In that "+
-						"case, Quorate would rely on %s to prevent split-brain, but this protection is no longer "+
-						"available. Cause: %s",
+					"failover may be blocked if the primary fails and the witnesses cannot power it off. Quorate can "+
+						"no longer fall back on %s, because %s",
 					cluster.DescribeEvidence(e.Kind), e.Reason)
 				out = append(out, withSteps(lost, e.NextSteps...))
 			}

@@ -52,8 +52,8 @@ func NewMetrics(reg prometheus.Registerer) Metrics {
 			"Number of alert notifications that the receiver accepted. "+
 				"Each notification is counted on only one witness."),
 		counter("notifications_failed_total",
-			"Number of failed attempts to deliver an alert notification. "+
-				"An attempt does not count as failed if another witness delivered the notification instead."),
+			"Number of failed attempts to deliver an alert notification. Excludes notifications that another witness "+
+				"delivered instead."),
 	}
 }
 

@@ -47,9 +47,8 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
-			return nil, fmt.Errorf("the file was edited or is damaged. "+
-				"This line records a gap in the archive from event %d to event %d, but that range is invalid. "+
-				"A gap at this position must start at event %d, and cannot end before it starts",
+			return nil, fmt.Errorf("the file was edited or is damaged. This line gives an invalid range of missing "+
+				"events (%d to %d). The next expected event is %d",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To

@@ -204,8 +204,8 @@ func (v *verifier) verifyLine(raw []byte) {
 		return
 	}
 	if line.Header != nil && line.Header.FirstSeq == 1 && line.Header.PrevHash != initialHash(line.Header.ClusterID) {
-		v.recordError("the file was edited or is damaged. It starts at event 1, but its starting hash is not the "+
-			"one with which the audit log of witness cluster %s begins",
+		v.recordError("the file was edited or is damaged. Its starting hash does not match the audit log of witness "+
+			"cluster %s",
 			line.Header.ClusterID)
 	}
 	if line.Checkpoint != nil {

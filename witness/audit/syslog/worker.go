@@ -38,8 +38,7 @@ func (w *worker) run(ctx context.Context) {
 			w.failingSince = time.Now()
 			pause = w.timing.retry
 			w.Log.Warn(
-				"cannot send events to an audit collector. The witness will retry as long as the collector "+
-					"is configured",
+				"cannot send events to an audit collector. The witness will keep retrying",
 				"collector", w.spec.Name, "err", err,
 			)
 		}

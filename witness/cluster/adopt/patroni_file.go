@@ -156,9 +156,8 @@ func SourcesFromPatroniDir(name string, files []Source) ([]Source, error) {
 		return files, nil
 	}
 	if len(members) > 1 {
-		return nil, fmt.Errorf("cannot tell which files in %s belong to which member. The directory contains the "+
-			"configuration files of several members, and it also contains other YAML files. Pass one file or "+
-			"directory for each member",
+		return nil, fmt.Errorf("cannot tell which files in %s belong to which member. Pass one file or directory for "+
+			"each member",
 			name)
 	}
 	data, err := yaml.Marshal(merged)

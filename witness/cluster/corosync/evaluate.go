@@ -171,8 +171,7 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 			why = fmt.Sprintf("%s has not yet confirmed that it has stopped using the vote", name)
 		case node.Session != nil: // The node has neither won nor lost yet.
 			why = fmt.Sprintf(
-				"%s may still be using the vote. It does not yet agree with the other nodes on which nodes are in "+
-					"the cluster", name,
+				"%s may still be using the vote. The nodes do not agree on the cluster membership yet", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
 			why = fmt.Sprintf("%[1]s is disconnected and may still be using an earlier vote. "+
@@ -180,12 +179,9 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
-			why = fmt.Sprintf("%s is disconnected but keeps the vote. "+
-				"A vote never expires when the algorithm is `%s` and `wait_for_all` is on. "+
-				"The node may still be running, so it must be confirmed off before the vote can move. "+
-				"Run `witnessctl fence off %s`. "+
-				"If wait_for_all is actually off in corosync.conf, set `wait_for_all: no` in Quorate instead, "+
-				"so that the vote can expire",
+			why = fmt.Sprintf("%s is disconnected but keeps the vote. With the algorithm `%s` and `wait_for_all`, "+
+				"the vote can move only after that node is confirmed off. Run `witnessctl fence off %s`. Or, if "+
+				"corosync.conf has `wait_for_all: 0`, set `wait_for_all: no` in Quorate to match",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected (%s)", name,

@@ -152,8 +152,7 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 	}
 	if !quorum.isQuorate() {
 		return 0, fmt.Errorf("the witnesses cannot rely on SBD to reset %[2]s, because that node might still have "+
-			"quorum. Its loss of quorum would be certain if the other partition (%[1]s) had quorum, "+
-			"but that partition has no quorum, even with the quorum device's vote",
+			"quorum. The other partition (%[1]s) has too few votes to take over",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
@@ -223,8 +222,8 @@ func evaluateSelfFencing(eval *cluster.Evaluator) {
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || !QuorumOf(c).awaitsSelfFencing(n) {
-		return entry.Unsafef("%s does not count as self-fenced. Only a node that left cluster %s while its watchdog "+
-			"(SBD) was armed can count as self-fenced",
+		return entry.Unsafef("%s does not count as self-fenced. It is not known to have left cluster %s with its "+
+			"watchdog (SBD) armed",
 			member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)

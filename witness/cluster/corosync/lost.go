@@ -47,9 +47,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 		left, err := selfFencingLeft(v.State, c, n, v.Now)
 		if err == nil {
 			return health.New(c.Name, health.CauseSelfFencing, "",
-				"%s has lost quorum. Its watchdog (SBD) will reset it within %s. "+
-					"Pacemaker then recovers the node's resources. Recovery starts sooner if a power-off of the node "+
-					"is confirmed before then",
+				"%s has lost quorum. Its watchdog (SBD) will reset it within %s. Pacemaker recovers the node's "+
+					"resources once the node is reset or confirmed off",
 				member.Name, textutil.FormatAge(max(left, 0))), true
 		}
 		noSBD = err.Error()
@@ -57,8 +56,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 	switch {
 	case failed:
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "",
-			"failover of %s is blocked. Node %s could not be fenced and may still be running. "+
-				"The witnesses cannot confirm that its watchdog (SBD) has reset it. Details: %s",
+			"failover of %s is blocked. Node %s could not be fenced and may still be running. A reset by its "+
+				"watchdog (SBD) is also unconfirmed: %s",
 			c.Name, member.Name, noSBD), true
 	case awaited:
 		return health.New(c.Name, health.CauseFencing, "",

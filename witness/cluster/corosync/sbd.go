@@ -197,9 +197,8 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 	case node.SBD.Problem != message.None:
 		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, node.SBD.Problem)
 	case node.SBD.ageAt(state, at) > SBDReportLifetime:
-		return fmt.Errorf("the last SBD status from %s is older than %s. "+
-			"The monitor operation of the fence_witness resource sends that status. "+
-			"Check that the monitor operation runs on that node, and that the node is not in maintenance mode",
+		return fmt.Errorf("the last SBD status from %s is older than %s. Check that Pacemaker runs the monitor "+
+			"operation of fence_witness on that node, and that the node is not in maintenance mode",
 			name, textutil.FormatAge(SBDReportLifetime))
 	case ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm):
 		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+

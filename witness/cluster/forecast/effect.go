@@ -94,7 +94,7 @@ type DataLoss struct {
 	Lag     *int64   `json:"lag,omitempty" doc:"the current replication lag. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 	// IsolatedSeconds is included in Seconds and in MaxSeconds.
 	IsolatedSeconds float64 `json:"isolated_seconds,omitempty" doc:"the longest time, in seconds, for which the primary would keep accepting writes after being cut off from the network. Those writes would be lost in the failover"`
-	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the worst-case data loss, in seconds of writes. The value is derived from the maximum lag that is allowed for a promotion. The field is absent if there is no such maximum"`
+	MaxSeconds      float64 `json:"max_seconds,omitempty" doc:"the worst-case data loss, in seconds of writes. It is based on the cluster's replication lag limit, and is absent if there is no limit"`
 }
 
 // These are the values of [DataLoss.Kind], from best to worst.

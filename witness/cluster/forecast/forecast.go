@@ -167,8 +167,8 @@ func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
 		duration, basis := f.estimateTime(t)
 		prediction = takeover + " in " + duration + ". " + f.estimateLoss(t, standbys) + t.describeWait() + ". " + basis
 		if len(t.original.Members) > 2 && len(t.State.ColocationGroup(t.original)) > 1 && t.model.hasData(t) {
-			prediction += ". This cluster fails over together with the other clusters in its colocation group. " +
-				"The failover needs a single host that has the newest data for each of these clusters"
+			prediction += ". This cluster fails over together with the other clusters in its colocation group. One " +
+				"host must have the newest data of all these clusters"
 		}
 		if t.waitsForDeviceTest() {
 			_, _, steps := t.before.State.UntestedHosts(t.original.Name)
@@ -260,8 +260,8 @@ func (t *trial) describeWait() string {
 		return "The failover would not wait for fencing, because " + t.member +
 			" cannot commit without its synchronous standby"
 	case t.evidence == host.EvidenceSyncReplication:
-		return "Primary " + t.member + " cannot commit without its synchronous standby, " +
-			"so the failover would not wait for fencing. However, " + lease +
+		return "Primary " + t.member + " cannot commit without its synchronous standby, so the failover would not " +
+			"wait for fencing. Only " + lease +
 			" would have to expire first"
 	case t.evidence == host.EvidenceSelfFenced:
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"

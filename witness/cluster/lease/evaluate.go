@@ -103,8 +103,8 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false,
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
 				" may still be running. " +
-				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), " +
-				"but this primary was running without the required kind of self-fencing"})
+				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), but this primary did not meet " +
+				"that requirement"})
 		recordBlockingRule(eval)
 	}
 }

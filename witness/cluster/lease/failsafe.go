@@ -217,15 +217,12 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("the witnesses cannot rely on %[1]s to stop when its lease expires. "+
-			"In failsafe mode, a primary keeps accepting writes while it can reach its replicas. "+
-			"All replicas of the cluster were replaced, but %[1]s may still be in contact with the old replicas, "+
-			"which the witnesses cannot check",
+		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. Its former replicas were removed "+
+			"from the cluster, but could still keep %[1]s running in failsafe mode",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
-		return fmt.Errorf("%s may be running in failsafe mode. In that mode, "+
-			"a primary keeps accepting writes while it can reach its replicas. "+
-			"No replica is connected to the witnesses, so they cannot find out whether the primary has stopped",
+		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+
+			"it can reach its replicas. The witnesses cannot check this, because they have no contact with any replica",
 			c.Primary)
 	}
 	return nil
@@ -245,8 +242,8 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes as long as its replicas give "+
-			"it permission. The failover waits until replica %s reports that it has stopped giving this permission",
+		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes while its replicas "+
+			"acknowledge it. The failover waits until replica %s has stopped acknowledging the old primary",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
 		e.Reason += ". The failover waits longer than usual, because the primary may have kept running in failsafe mode"

@@ -175,7 +175,7 @@ func ruleCandidateReachable(v cluster.View, c *cluster.Cluster) (bool, health.Fi
 	return false, health.Finding{
 		Rule:    "candidate.connected",
 		Verdict: health.No,
-		Text: "no replica of " + c.Name + " has been reliably reachable either. The primary may be healthy, " +
-			"and the problem may be the witnesses' own network",
+		Text: "no replica of " + c.Name + " has been reliably reachable either. The problem may be the witnesses' " +
+			"network rather than the primary",
 	}
 }

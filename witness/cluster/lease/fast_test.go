@@ -117,13 +117,13 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 			why:    "no replica of db can take over",
 			events: with(func(env *testEnv) { env.expireSessions("db/b") }),
 		},
-		"the host was turned away": {why: "may still be healthy", events: with(func(env *testEnv) {
+		"the host was turned away": {why: "may only appear to be down", events: with(func(env *testEnv) {
 			env.reportDown("a", host.SignalRejected, "w2")
 		})},
-		"the standby is unreachable too": {why: "witnesses' own network", events: with(func(env *testEnv) {
+		"the standby is unreachable too": {why: "witnesses' network", events: with(func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 		})},
-		"the standby was never reachable": {why: "witnesses' own network", events: func(env *testEnv) {
+		"the standby was never reachable": {why: "witnesses' network", events: func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 			env.advanceTime(time.Minute)
 			silent(env)

@@ -240,7 +240,7 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 	// Rule 4: In ModeAlone, an acknowledged write may exist only on the latest primary. Any other
 	// member must therefore have reached that primary's final position.
 	if latest.Mode == api.ModeAlone && !isLatestPrimary && !state.hasFinalPosition(candidate) {
-		return errors.New(latest.Member + " acknowledged writes without a replica")
+		return errors.New(latest.Member + " acknowledged writes without waiting for a replica")
 	}
 
 	// Rule 5: If max_lag is set, the member is at most that far behind the latest primary.
@@ -412,11 +412,9 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 
 	// Rule 1: The member has read its own position after the epoch ended.
 	if candidate.Report.After != c.Epoch {
-		return fmt.Errorf("its replication position may be outdated. "+
-			"The position was read before the last primary (epoch %d) lost its role, "+
-			"so more writes may have arrived since then. "+
-			"A running agent reports a new position automatically. "+
-			"A custom client must read the position again and send it with `after: %[1]d`",
+		return fmt.Errorf("its replication position may be outdated. The position was read before the last primary "+
+			"(epoch %d) lost its role. The agent updates the position automatically. A custom client must read the "+
+			"position again and send it with `after: %[1]d`",
 			c.Epoch)
 	}
 

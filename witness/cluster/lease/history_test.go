@@ -66,7 +66,7 @@ func TestOnlyTheReplicaThatIsAheadHasDroppedAHistory(t *testing.T) {
 func TestAPrimaryDropsAHistoryInItsRelease(t *testing.T) {
 	env := newDatabaseWithBothHistories(t, "ab", api.ModeAlone)
 	env.MustApply(env.newRelease("db/a", withNewHistory(replicaReport(0, 0, 0), 22)))
-	env.expectAcquire("db/b", withBothHistories(replicaReport(0, 0, 1), 21), "without a replica")
+	env.expectAcquire("db/b", withBothHistories(replicaReport(0, 0, 1), 21), "without waiting for a replica")
 	env.expectAcquire("db/b", withNewHistory(replicaReport(0, 0, 1), 22), "holds")
 }
 

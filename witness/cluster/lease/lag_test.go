@@ -184,7 +184,7 @@ func TestTheOverrideNamesTheNewestData(t *testing.T) {
 		snapshot := replicaReport(restored, 0, 1)
 		snapshot.Seq = 10
 		env.expectAcquire("db/a", snapshot, "it was h:1000 before")
-		env.expectAcquire("db/b", replicaReport(10, 0, 1), "without a replica")
+		env.expectAcquire("db/b", replicaReport(10, 0, 1), "without waiting for a replica")
 		env.advanceTime(3 * ttl)
 		env.expectPrimary("db", "", want)
 	}

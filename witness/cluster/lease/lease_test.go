@@ -216,7 +216,7 @@ func TestModeAloneNeedsAnApprovedOverride(t *testing.T) {
 	env.expectRenewal("db/a", primaryReport(10, api.ModeSync, 1), api.LeaseActionServe)
 	env.expectRenewal("db/a", primaryReport(10, "", 3), api.LeaseActionServe)
 	env.expireAndFence("db/a")
-	env.expectPrimary("db", "a", "a acknowledged writes without a replica")
+	env.expectPrimary("db", "a", "a acknowledged writes without waiting for a replica")
 	r := env.submitRequest(cluster.Request{
 		Kind:     cluster.RequestSwitchover,
 		Cluster:  "db",

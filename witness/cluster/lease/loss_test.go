@@ -42,7 +42,7 @@ func TestAMemberOnAnotherHostIsANewReplica(t *testing.T) {
 		Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" })),
 	})
 	env.expectAcquire("db/a", replicaReport(5, 0, 1), "it has not yet replicated from")
-	env.expectAcquire("db/b", replicaReport(10, 0, 1), "without a replica")
+	env.expectAcquire("db/b", replicaReport(10, 0, 1), "without waiting for a replica")
 }
 
 func TestACrashedPrimaryWaitsForItsReplicas(t *testing.T) {
@@ -79,7 +79,7 @@ func TestAFailedRequestAcceptsNoLoss(t *testing.T) {
 	env := newDatabase(t, "ab", api.ModeAlone)
 	r := env.submitRequest(acceptLossRequest("b"))
 	env.expireAndFence("db/a")
-	if env.expectPrimary("db", "a", "without a replica"); env.State().Request(r.ID).Status != cluster.StatusFailed {
+	if env.expectPrimary("db", "a", "without waiting"); env.State().Request(r.ID).Status != cluster.StatusFailed {
 		t.Errorf("%+v", env.State().Request(r.ID))
 	}
 }

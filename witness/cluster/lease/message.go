@@ -37,10 +37,8 @@ func ValidateReport(r *MemberReport) *entry.Error {
 	for history := range r.Position {
 		if len(history) > maxHistory {
 			return entry.Errorf(entry.CodeInvalid,
-				"the agent's status report was rejected. "+
-					"The name of a replication stream is too long (%d bytes, limit %d). Use a shorter name. "+
-					"In a script, the name is the HISTORY part of its HISTORY:NUMBER output. "+
-					"In an API client, it is a key of the `position` field",
+				"the agent's status report was rejected. The name of a replication stream is too long (%d bytes, "+
+					"limit %d). Shorten the name in the `position` that your script or API client reports",
 				len(history), maxHistory)
 		}
 	}

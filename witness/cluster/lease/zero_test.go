@@ -18,6 +18,6 @@ func TestAPositionOfZeroIsNotFinal(t *testing.T) {
 	down := replicaReport(0, 0, 1)
 	down.Seq = 3
 	env.MustApply(env.newRelease("db/a", down))
-	env.expectAcquire("db/b", replicaReport(0, 0, 1), "a acknowledged writes without a replica")
+	env.expectAcquire("db/b", replicaReport(0, 0, 1), "a acknowledged writes without waiting for a replica")
 	env.expectAcquire("db/a", down, "holds")
 }

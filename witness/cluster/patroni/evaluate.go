@@ -128,14 +128,10 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 	hostDown, sessionsLost := evaluateFailureSignals(eval)
 	if !hostDown {
 		eval.AddFinding("fast.agree", health.No, "",
-			"fast failover requires two independent signals that the primary is down. "+
-				"First, its host must be unreachable from a majority of the witnesses. "+
-				"Second, its lease renewal must be overdue. "+
-				"If no witness can reach the host, the loss of Patroni's connections to the witnesses also counts as "+
-				"the second signal")
+			"fast failover requires two independent signals that the primary is down. For example, a majority of the "+
+				"witnesses cannot reach the host, and the lease renewal is overdue")
 		eval.Conclude("fast.agree",
-			"no failover is needed. Primary %s of %s has a valid lease. "+
-				"A failover before the lease expires would require two independent signals that the primary is down",
+			"no failover is needed. Primary %s of %s has a valid lease",
 			c.Primary, c.Name)
 		return
 	}
@@ -229,9 +225,8 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 			c.PrimaryHost, c.Name)
 	default:
 		eval.Conclude(options.testedFinding.Rule,
-			"%s appears to be down. The failover waits for the primary's lease to expire, "+
-				"because `fast_failover` is set to `observe`. "+
-				"Setting it to `on` would not make this failover faster, because %s",
+			"%s appears to be down. The failover waits for the primary's lease to expire. Even `fast_failover: on` "+
+				"would not shorten the wait, because %s",
 			c.PrimaryHost, options.testedFinding.Text)
 	}
 	// DryRunEntry is set once this is in the log.
@@ -265,8 +260,8 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	case options.synchronous:
 		eval.Conclude("fast.agree",
-			"the primary's lease on %s is being revoked early. A synchronous standby can then take over. "+
-				"A majority of the witnesses cannot reach the host, and %s",
+			"the primary's lease on %s is being revoked early, so that a synchronous standby can take over. A "+
+				"majority of the witnesses cannot reach the host, and %s",
 			hostName, secondSignal)
 		eval.Propose("fast.agree", eval.Verdict.Summary, cluster.PlannedAction{
 			Kind:   cluster.ActionRevoke,

@@ -35,8 +35,8 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 	status := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
 	case c.Spec.OnUnconfirmedFencing != cluster.UnconfirmedLeaseExpiry:
-		status.Reason = "the witnesses do not assume that the primary stopped when its lease expired, because " +
-			"`on_unconfirmed_fencing` is set to `block`"
+		status.Reason = "lease expiry alone does not allow a failover, because `on_unconfirmed_fencing` is set to " +
+			"`block`"
 		status.NextSteps = []api.Remedy{
 			{Text: "to rely on lease expiry alone, set `on_unconfirmed_fencing: lease-expiry`. " +
 				"This risks split-brain if Patroni hangs during a network partition"},

@@ -94,8 +94,8 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", " +
 		"so the problem is not the witnesses' own network"
 	if !ok {
-		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. "+
-			"The problem may be the witnesses' own network and not the primary",
+		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. The witnesses' own network "+
+			"may have failed, rather than the primary",
 			c.Name)
 	}
 	return ok, health.Finding{

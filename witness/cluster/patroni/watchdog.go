@@ -104,7 +104,7 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 		return status
 	}
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
-		status.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed. Reason: %v", c.Primary, err)
+		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed, because %v", c.Primary, err)
 		status.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
 		status.NextSteps = []api.Remedy{{Text: "to rely on a watchdog, check that each host has a watchdog device. " +
 			"Only on hosts that have one, set `watchdog: &watchdog {mode: required}` and the tag `" +
@@ -115,14 +115,13 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 	case c.Settings.Pause:
 		status.Reason = "Patroni disarms its watchdog while the cluster is paused"
 	case StateOf(c).Watchdog == nil || !StateOf(c).Watchdog.Confirmed:
-		status.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed yet. "+
-			"The member's role or watchdog settings changed, and Patroni has not renewed its lease since then",
+		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed yet. Patroni has not renewed its lease "+
+			"since the member's role or watchdog settings changed",
 			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
-		status.Reason = "the watchdog may not reset an isolated primary. " +
-			"Patroni's failsafe_mode is on, and its /failsafe key lists no standby yet. " +
-			"The primary would therefore keep running even if it could reach no other machine"
+		status.Reason = "the watchdog may not reset an isolated primary. Patroni's failsafe_mode would keep the " +
+			"primary running, because the /failsafe key lists no standby yet"
 	default:
 		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)

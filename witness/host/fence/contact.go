@@ -84,13 +84,13 @@ func (g *hypervisorGuard) awaitLostContacts(ctx context.Context, hypervisor stri
 func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 	v := g.fencer.View()
 	if len(v.Alive) <= len(v.Voters)/2 {
-		return fmt.Errorf("witness %s is cut off from the other witnesses, so it cannot verify that "+
-			"hypervisor %s is unreachable for them too",
+		return fmt.Errorf("witness %s is cut off from the other witnesses, so it cannot verify that hypervisor %s is "+
+			"down",
 			v.Self(), hypervisor)
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
-		return fmt.Errorf("hypervisor %s may still be reachable from witness %s. "+
-			"The whole hypervisor is not powered off while that witness might be able to stop just the VM %s",
+		return fmt.Errorf("hypervisor %s may still be reachable from witness %s. The hypervisor was left on, because "+
+			"that witness may be able to stop just the VM %s",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}
 	return nil

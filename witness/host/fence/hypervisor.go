@@ -99,11 +99,10 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("the virtualization platform has not confirmed both that hypervisor %s is down and that "+
-			"the VM %s cannot be running elsewhere",
+		return fmt.Errorf("hypervisor %s may still be up, or the VM %s may be running on another hypervisor",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
-		return fmt.Errorf("the virtualization platform reports that the VM's unreachable hypervisor is %s, not %s",
+		return fmt.Errorf("the virtualization platform reports that the VM is on hypervisor %s, not %s",
 			reported, hypervisor)
 	}
 	return nil

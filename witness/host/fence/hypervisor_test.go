@@ -195,7 +195,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 		{"the VM has migrated since the last check", func(_ *testing.T, p *platform) {
 			p.move("h1", "kvm3")
 			p.crash("kvm3")
-		}, "", "unreachable hypervisor is kvm3, not kvm1"},
+		}, "", "the VM is on hypervisor kvm3, not kvm1"},
 		{"the unreachable hypervisor has never run the VM", func(_ *testing.T, p *platform) {
 			p.move("h1", "kvm2") // A libvirt driver reports the same after it has stopped the VM on kvm1.
 			p.crash("kvm2")
@@ -390,14 +390,14 @@ func TestLocationIsDroppedWithItsSource(t *testing.T) {
 
 func TestInvalidHypervisorLevels(t *testing.T) {
 	for want, edit := range map[string]func(*witness.Config){
-		"requires a `libvirt` or `proxmox` device": func(c *witness.Config) { c.Devices[0].Driver = "ec2" },
-		"use the hypervisor's exact name":          func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
-		"Give this device a higher `level`":        func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 9 },
-		"Give each hypervisor its own level":       func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
-		"cannot power off a hypervisor":            func(c *witness.Config) { c.Devices[1].Driver = "manual" },
-		"are both fenced through machine":          func(c *witness.Config) { c.Devices[1].Hypervisor = "" },
-		"are both powered off through":             func(c *witness.Config) { c.Devices[3].Settings["url"] = "kvm1" },
-		"are both fenced through VM h1":            func(c *witness.Config) { c.Devices[2].Settings["uuid"] = "H1" },
+		"needs a `libvirt` or `proxmox` device": func(c *witness.Config) { c.Devices[0].Driver = "ec2" },
+		"use the hypervisor's exact name":       func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
+		"Give this device a higher `level`":     func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 9 },
+		"Give each hypervisor its own level":    func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
+		"cannot power off a hypervisor":         func(c *witness.Config) { c.Devices[1].Driver = "manual" },
+		"are both fenced through machine":       func(c *witness.Config) { c.Devices[1].Hypervisor = "" },
+		"are both powered off through":          func(c *witness.Config) { c.Devices[3].Settings["url"] = "kvm1" },
+		"are both fenced through VM h1":         func(c *witness.Config) { c.Devices[2].Settings["uuid"] = "H1" },
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 			newPlatform(t, node)

@@ -83,8 +83,7 @@ func (k *CertManager) Run(ctx context.Context) error {
 				changed = nil // The retry waits for the timer, even if the state changes.
 				wait = time.Second
 				if !isTransient(err) {
-					k.Log.Warn("the routine check and renewal of this witness's certificates failed. "+
-						"It will be retried", "err", err)
+					k.Log.Warn("certificate maintenance failed and will be retried", "err", err)
 					wait = checkInterval
 				}
 			}
@@ -319,7 +318,7 @@ func (k *CertManager) renewCertificate(context.Context) error {
 			return nil
 		}
 		k.lastRenewalErrorAt = now
-		return fmt.Errorf("cannot renew the certificate of this witness, which expires on %s: %w",
+		return fmt.Errorf("this witness's certificate expires on %s and was not renewed: %w",
 			current.Leaf.NotAfter.UTC().Format("2006-01-02 15:04:05 UTC"), err)
 	}
 	k.Log.Info("renewed the certificate of this witness", "until", cert.NotAfter)

@@ -121,7 +121,7 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 	}
 	if h := v.Witnesses(); !h.Status.OK() || len(v.Available()) < len(v.Voters) {
 		return entry.Refusedf(RuleUnhealthy, "the drill cannot start, because it requires all witnesses to be "+
-			"healthy. Run `witnessctl status` to find the unhealthy witness. Cause: %s",
+			"healthy. Run `witnessctl status` to find the unhealthy witness. Current status: %s",
 			h.Reason)
 	}
 	for name, c := range v.DrillState.clusters.Clusters() {

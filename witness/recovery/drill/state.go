@@ -75,7 +75,7 @@ type Run struct {
 
 // Result is the summary of one drill run, which is kept for years.
 type Result struct {
-	ID          uint64          `json:"id" doc:"ID of the drill's execution; if the drill did not run, the Raft log index at which this result was recorded"`
+	ID          uint64          `json:"id" doc:"ID of this result; if the drill ran, this is also the ID of its execution"`
 	Drill       string          `json:"drill"`
 	Kind        string          `json:"kind"`
 	Clusters    []string        `json:"clusters,omitempty"`

@@ -51,7 +51,6 @@ func (v View) superviseRunningDrill() entry.Command {
 		if step != nil && run.Kind == KindWitnessLoss {
 			// The absence of the witness must not affect any cluster, so the drill has failed.
 			return newEndStep(e, step, false, "a cluster was disrupted while witness %s was offline. Details: %s. "+
-				"Clusters must keep running when one witness is offline. "+
 				"Find the cause with `witnessctl events` before you repeat the drill", run.Subject, err)
 		}
 		return recovery.Abort{

@@ -155,12 +155,9 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "some clients could stay connected to the former primary. " +
-	"This endpoint uses HAProxy's stats socket, " +
-	"which cannot close sessions that were opened before an HAProxy reload. " +
-	"The connection poolers behind HAProxy would not close those sessions either. " +
-	"Configure a pgbouncer endpoint for the poolers, or set this endpoint's `address` to HAProxy's master CLI. " +
-	"See docs/guides/connection-draining.md"
+const oldSessionsWarning = "some clients could stay connected to the former primary. HAProxy's stats socket cannot " +
+	"close sessions that were opened before an HAProxy reload. Configure a pgbouncer endpoint for the poolers behind " +
+	"HAProxy, or set this endpoint's `address` to HAProxy's master CLI. See docs/guides/connection-draining.md"
 
 // mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process
 // on a member. PostgreSQL ends its own sessions when it is demoted, but a pooler keeps its clients.

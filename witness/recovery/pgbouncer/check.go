@@ -141,12 +141,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	}
 	if j.isBehindFloatingAddress(ctx, p, db) {
 		return drain.PermanentError(fmt.Sprintf(
-			"Quorate might pause one pooler, but then resume a different pooler. "+
-				"Each pooler seems to serve one member, "+
-				"because database %s connects to PostgreSQL on the pooler's own host. "+
-				"However, Quorate reaches the pooler at %s, which is not the address of a member. "+
-				"If this is a virtual IP, it can move to another pooler during the switchover. "+
-				"Set the endpoint's `address` to the members' own addresses", name, p.remoteHost,
+			"Quorate might pause one pooler, but then resume a different pooler. Each member seems to have its own "+
+				"pooler for database %s, and %s may be a virtual IP that moves between them. Set the endpoint's "+
+				"`address` to the members' own addresses", name, p.remoteHost,
 		))
 	}
 	hosts := hostsOf(db)

@@ -121,9 +121,8 @@ func (in *instance) discoverProcesses(ctx context.Context, maxAge time.Duration,
 		}
 		logins += size
 		if logins > maxLogins {
-			return drain.PermanentError("cannot count the PgBouncer processes at this address. " +
-				"Quorate must find and pause every process. " +
-				"Set the endpoint's `address` to PgBouncer itself, not to a load balancer")
+			return drain.PermanentError("cannot count the PgBouncer processes at this address, so some might not be " +
+				"paused. Set the endpoint's `address` to PgBouncer itself, not to a load balancer")
 		}
 		if err := in.addSessions(ctx, size, spares); err != nil {
 			return err
@@ -188,5 +187,5 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 }
 
 const errUnlisted = drain.PermanentError("cannot pause all PgBouncer processes, because Quorate cannot tell them " +
-	"apart. It needs to find its own connection in SHOW CLIENTS, but that connection is not listed. " +
-	"Upgrade to PgBouncer 1.18 or later. If there is NAT between the witnesses and PgBouncer, remove it")
+	"apart. SHOW CLIENTS does not list Quorate's connection. Upgrade to PgBouncer 1.18 or later. If there is NAT " +
+	"between the witnesses and PgBouncer, remove it")

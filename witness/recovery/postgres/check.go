@@ -70,9 +70,8 @@ func (j *job) runCheck(ctx context.Context) {
 			j.client.Node.Name(), j.client.Cluster, cmp.Or(members.primaryErr, errNoPrimary))
 		return
 	case !members.primaryAlive:
-		j.addFinding(rulePrimary, failVerdict, "%s is not responding as primary. "+
-			"It was last seen %[3]s ago. Quorate cannot tell whether it has committed writes since then. "+
-			"Cause: %[2]v", members.primary.Member,
+		j.addFinding(rulePrimary, failVerdict, "%s is not responding as primary. It was last seen %[3]s ago, and may "+
+			"have committed writes since then. Error: %[2]v", members.primary.Member,
 			cmp.Or(members.primaryErr, errNoPrimary), synthetic.FormatSeconds(members.at-members.primary.At))
 	}
 
@@ -217,8 +216,7 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 	case lag.Sync:
 		riskText = "It is synchronous, so no acknowledged commit would be lost"
 	case planned:
-		riskText = "It is asynchronous. Even so, " +
-			"a switchover loses no data unless the primary fails during the switchover"
+		riskText = "It is asynchronous, but data can be lost only if the primary fails during the switchover"
 	default:
 		riskText = "It may be asynchronous, so a promotion would lose any writes that it has not received"
 	}

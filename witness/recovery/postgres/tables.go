@@ -139,18 +139,16 @@ func (j *job) compareWithStandby(
 	})
 	if standby == nil {
 		j.addFinding(ruleTables, health.Wait,
-			"table %s was not verified, because there is nothing to compare it with. "+
-				"Clients may have written to the table since the change of primary, and no replica has caught up. "+
-				"The table now has %s", first.Name, formatTableStats(
+			"table %s was not verified, because no replica has caught up for a comparison. On the primary, the table "+
+				"has %s", first.Name, formatTableStats(
 				first,
 			))
 		return
 	}
 	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
 	if err == nil && same(first, onStandby) {
-		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. "+
-			"The table was not compared with its contents before the change of primary, "+
-			"because clients may have changed it since then",
+		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. Only the current "+
+			"contents were compared",
 			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return
 	}

@@ -77,17 +77,15 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	}
 	if old == nil {
 		j.addSummaryFinding(ruleTimeline, health.Wait,
-			"cannot verify that timeline %d continues the previous primary's timeline. "+
-				"Witness %s never connected to the previous primary, "+
-				"and therefore does not know its timeline", current.Timeline, j.client.Node.Name())
+			"cannot verify that timeline %d continues the previous primary's timeline. Witness %s never connected to "+
+				"the previous primary", current.Timeline, j.client.Node.Name())
 		return
 	}
 	forkPosition, ok := findPromotionPoint(current, old)
 	if !ok {
 		j.addSummaryFinding(ruleTimeline, health.No,
-			"the new primary %s has none of the writes that %s made on timeline %d. "+
-				"The new primary's timeline %d does not continue timeline %[3]d. "+
-				"Stop the clients, and preserve the data of %[2]s",
+			"the new primary %s is missing data from the old primary %s. Timeline %d is not in the history of the "+
+				"new timeline %d. Stop the clients, and back up the data directory of %[2]s",
 			current.Member, old.Member, old.Timeline, current.Timeline)
 		return
 	}

@@ -243,8 +243,7 @@ func listLimitations(r *availability.ServiceMonth) (out []string) {
 		"These clusters have no endpoint through which Quorate can test them: %s.", strings.Join(p.Unmeasured, ", "))
 	addIf(len(p.ThirdParties) > 0, "The figures do not include outages of these third parties: %s.",
 		strings.Join(p.ThirdParties, ", "))
-	addIf(r.ConnectsOnly, "The real downtime may be longer, because an endpoint of type tcp is tested "+
-		"only by connecting to it. Failing writes are not detected.")
+	addIf(r.ConnectsOnly, "The real downtime may be longer, because a tcp endpoint tests only connections, not writes.")
 	addIf(r.HiddenDowntime() > 0, "Each incident may have lasted up to %s longer than shown, "+
 		"because that is the time between two tests.",
 		formatSeconds(toSeconds(r.HiddenDowntime())))

@@ -30,10 +30,10 @@ var methods = []Method{
 	},
 	{
 		Figure: "Unobserved time",
-		Method: "Unobserved time is any time in which half of the witnesses or fewer were testing the service. " +
-			"This includes time before the service was configured, and time in which no endpoint was configured. " +
-			"Time in which the witnesses have no quorum does not count as available, even if writes succeed. " +
-			"To decide whether an availability target was met, all unobserved time is counted as downtime.",
+		Method: "Time counts as observed only while most witnesses are testing the service. Time before the service " +
+			"and its endpoints were configured is unobserved. Time in which the witnesses have no quorum does not " +
+			"count as available, even if writes succeed. To decide whether an availability target was met, all " +
+			"unobserved time is counted as downtime.",
 		Resolution: "If an endpoint changes or most witnesses stop, up to 35 seconds of test results are lost.",
 	},
 	{

@@ -163,8 +163,7 @@ func (p *page) addYearReport(r *Report) {
 	}
 	p.addTable("Component|Drill kinds that have not passed this year", rows,
 		"There are no gaps. Every cluster has passed each kind of drill that applies to it.")
-	p.addNote("This section is based on the clusters that were configured when this report was generated. " +
-		"In a report for a past year, these may differ from the clusters that existed in that year.")
+	p.addNote("This section covers the clusters that were configured when this report was generated.")
 	p.addHeading("Trend")
 	rows = nil
 	for _, d := range r.Drills {
@@ -262,9 +261,8 @@ func (p *page) addTopology(m *topology.Map) {
 		return s.Stops == topology.StopsFencing
 	}) {
 		p.addParagraph(
-			"The table includes components whose failure would prevent fencing. " +
-				"Such a failure does not always block a failover, " +
-				"because a cluster with synchronous replication or a watchdog can fail over without fencing.",
+			"The table includes components that fencing depends on. Clusters with synchronous replication or a " +
+				"watchdog can fail over without fencing.",
 		)
 	}
 	p.addTable("Single point of failure|Affects|Details and recommendation", rows, "")

@@ -17,8 +17,8 @@ func (p *page) addMonthReport(m *Month) {
 	p.addParagraph("The report covers the period from %s to %s.",
 		m.From.Format(time.DateTime), m.Until.Format(time.DateTime))
 	if m.Partial {
-		p.addParagraph("This report is partial, because the month has not been recorded to its end. " +
-			"All results refer to the period above, and can still change.")
+		p.addParagraph("This report is partial, because it does not cover the end of the month. All results refer to " +
+			"the period above, and can still change.")
 	}
 	p.addAvailability(m)
 	p.addRecoveryObjectives(m)

@@ -58,9 +58,8 @@ func (c Check) RunStep(ctx context.Context, input recovery.StepInput) recovery.O
 			"Clients could cache the old primary's address for longer than planned. Details: " + text}
 	}
 	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(input.Step.Duration)))) {
-		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. " +
-			"The wait took longer than planned, because a DNS secondary received the lowered TTL late. " +
-			"Raise the step's timeout"}
+		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. A DNS " +
+			"secondary received the lowered TTL late. Raise the step's timeout"}
 	}
 	return recovery.Outcome{OK: true, Text: "the DNS TTL is lowered, and cached responses have expired; " + text}
 }

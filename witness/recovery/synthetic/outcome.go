@@ -116,8 +116,8 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		explanation = fmt.Sprintf("Of the lost transactions, %d had been acknowledged by a synchronous standby, "+
-			"but the new primary lacks them, so the wrong replica was promoted", o.LostSynchronous)
+		explanation = fmt.Sprintf("A synchronous standby had acknowledged %d of the lost transactions, so the wrong "+
+			"replica was promoted", o.LostSynchronous)
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
 		explanation = "A switchover must not lose data"

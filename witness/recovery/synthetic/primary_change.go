@@ -182,8 +182,8 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 		case err == nil:
 			outage.Witness = c.Node.Name()
 			outage.Method = fmt.Sprintf("A synthetic client on %s %s through %s every %s while the primary changes. "+
-				"The recovery time starts at the client's last successful attempt before the outage. "+
-				"It ends when attempts succeed again, at the first of %d consecutive successful attempts",
+				"The recovery time starts at the client's last successful attempt before the outage. It ends at the "+
+				"first of %d consecutive successful attempts",
 				outage.Witness, c.Description, c.DescribeTarget(), FastInterval, steadyWrites)
 			latest := LastPrimaryChange(c.Node.State(), recovery.StepInput{Execution: change.Execution.ID}, c.Cluster)
 			if latest.Transition != nil {
@@ -202,10 +202,8 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			c.includeDrains(latest, &outage)
 			return outage, nil
 		case errors.Is(err, ErrNoPriorWrite):
-			return outage, fmt.Errorf("cannot measure how long the outage lasted. "+
-				"This does not mean that the service is still down. "+
-				"The measurement needs successful test writes from before the outage, but %w. "+
-				"Run `witnessctl cluster history %s` to see the times that the witnesses recorded", err, c.Cluster)
+			return outage, fmt.Errorf("cannot measure how long the outage lasted. Cause: %w. Run `witnessctl cluster "+
+				"history %s` to see when the primary changed", err, c.Cluster)
 		case !SleepFastInterval(ctx):
 			cause := lastErr
 			if cause == nil {

@@ -105,10 +105,9 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 	case published == "":
 		return membership.NodeKey{Node: k.node.Name(), PublicKey: k.keyPair.encodedPublicKey()}, nil
 	case published != k.keyPair.encodedPublicKey():
-		return nil, fmt.Errorf("witness %s cannot decrypt secrets. "+
-			"The file secret.key in its data directory does not match the key that this witness registered with the "+
-			"other witnesses. Restore the file. "+
-			"If you cannot, empty the data directory and add the witness again under a new name",
+		return nil, fmt.Errorf("witness %s cannot decrypt secrets. The file secret.key in its data directory does "+
+			"not contain the witness's original key. Restore the file. If you cannot, empty the data directory and "+
+			"add the witness again under a new name",
 			k.node.Name())
 	}
 	version := s.DataKeyVersion()
@@ -245,8 +244,8 @@ func (k *KeyManager) dataKey(s *witness.State, version uint64) (*key, error) {
 	}
 	text := s.WrappedKey(version, k.node.Name())
 	if text == "" {
-		return nil, fmt.Errorf("witness %s has not received the key that decrypts the secrets yet (data key %d). "+
-			"It receives the key within seconds after it connects to another witness", k.node.Name(), version)
+		return nil, fmt.Errorf("witness %s has not received the key that decrypts the secrets yet (data key %d). The "+
+			"key arrives within seconds once another witness is reachable", k.node.Name(), version)
 	}
 	dataKey, err := k.keyPair.unwrapDataKey(text)
 	if err != nil {

@@ -272,7 +272,7 @@ func TestKeyFile(t *testing.T) {
 	k := c.newKeyManager(t, "w1")
 	c.Must(t, membership.NodeKey{Node: "w1", PublicKey: first.encodedPublicKey()})
 	if _, err := k.nextCommand(c.State()); err == nil ||
-		!strings.Contains(err.Error(), "does not match the key that this witness registered") {
+		!strings.Contains(err.Error(), "does not contain the witness's original key") {
 		t.Errorf("a replaced key: %v", err)
 	}
 }

@@ -47,8 +47,7 @@ func (b *builder) addManualSteps() {
 		b.addText("Use this procedure if a command reports that a request is waiting for approval. " +
 			"Replace REQUEST with the number that the command printed.")
 		b.addDangerousStep("Ask a second user with the approver role to run this command.",
-			"Before approving, the second user must find the runbook step that created the request, and must "+
-				"independently check the precondition of that step.",
+			"The second user must independently check the precondition of the step that needs approval.",
 			newCommand("fence approve", "REQUEST", "--reason", "checked the precondition independently"))
 	}
 }

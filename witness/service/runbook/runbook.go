@@ -35,7 +35,7 @@ type Section struct {
 	Heading    string  `json:"heading"`
 	Subsection bool    `json:"subsection,omitempty" doc:"true if this is a subsection; it belongs to the nearest top-level section before it"`
 	Blocks     []Block `json:"blocks,omitempty"`
-	Steps      []Step  `json:"steps,omitempty" doc:"the manual steps of this section. To display the section, number the steps from 1 and put them after the content of the 'blocks' field"`
+	Steps      []Step  `json:"steps,omitempty" doc:"the manual steps of this section, displayed as a numbered list after 'blocks'"`
 }
 
 // Block is one element of a section. Exactly one field is set.

@@ -30,7 +30,7 @@ type View struct {
 type Drill struct {
 	Status   string       `json:"status" enum:"current,overdue,not-required" doc:"whether drills run on the service's clusters as often as the service's tier requires. The value is 'not-required' if the tier has no drill interval, or if the service depends on no cluster"`
 	Interval api.Duration `json:"interval,omitempty" doc:"the longest time that the tier allows between two drills"`
-	Last     time.Time    `json:"last,omitzero" doc:"the time of the last drill. If the service has several clusters, this is the last drill of the cluster that has gone longest without one. Absent if any of the clusters has never had a drill"`
+	Last     time.Time    `json:"last,omitzero" doc:"the time of the last drill on the service's least recently tested cluster. Absent if any of the clusters has never had a drill"`
 	Overdue  []string     `json:"overdue_clusters,omitempty" doc:"the clusters that are overdue for a drill"`
 }
 

@@ -26,7 +26,7 @@ type Impact struct {
 	Component service.Component `json:"component" doc:"the service or cluster, as KIND:NAME"`
 	forecast.Effect
 	// Source is the component to which Cause and Reason refer.
-	Source service.Component `json:"source,omitempty" doc:"the component that causes the impact, as KIND:NAME. It is either this service or cluster itself, or one of its dependencies. The 'cause' and 'reason' fields explain what happens to that component. Absent if there is no impact"`
+	Source service.Component `json:"source,omitempty" doc:"the component that causes the impact, such as a failed dependency, as KIND:NAME. The 'cause' and 'reason' fields describe that component. Absent if there is no impact"`
 	// Order is set only in a [Result].
 	Order int       `json:"order,omitempty" doc:"the place of this service or cluster in the recovery order, where 1 is first. Absent if it would have no outage"`
 	RTO   Objective `json:"rto"`
@@ -195,8 +195,8 @@ func (s *Scenario) addHostDependencies(impact *Impact, c *cluster.Cluster) {
 	if worst.Outcome == forecast.OutcomeStops && hasWorkingHost {
 		worst.Outcome = forecast.OutcomeUnknown
 		worst.Cause = CauseUnknownHost
-		worst.Reason += ". The effect on " + c.Name + " depends on which host is the primary, " +
-			"because the failure would stop only some of the cluster's hosts"
+		worst.Reason += ". The effect on " + c.Name + " depends on whether the primary runs on one of the affected " +
+			"hosts"
 		worst.outage = outage{end: endsInUnknownTime}
 	}
 	impact.addDependency(&worst)

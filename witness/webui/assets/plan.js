@@ -47,7 +47,7 @@ export function executionActions(execution, clusters) {
       simpleOperation(
         'Pause',
         'Running steps finish, but no new steps start. ' +
-          'However, if a switchover has already paused client connections at a proxy, that switchover continues. To stop it, use Abort. ' +
+          'A switchover that is already draining clients still completes. To stop it, use Abort. ' +
           'If the plan stays paused for a total of one hour, it is aborted automatically.',
       ),
     ),

@@ -97,7 +97,7 @@ func (z *KeyManager) SigningKeys(s *witness.State, name string) (keys []dnsfailo
 		}
 		private, openErr := z.Sealer.OpenText(secretScope(name), k.Private)
 		if openErr != nil {
-			err = errors.Join(err, fmt.Errorf("cannot decrypt DNSSEC key %s of zone %s: %w", k.ID, name, openErr))
+			err = errors.Join(err, fmt.Errorf("DNSSEC key %s of zone %s: %w", k.ID, name, openErr))
 		}
 		key := dnsfailover.SigningKey{Private: private, SEP: !k.ZSK}
 		isInTransition := k.Stage == zone.KeyIncoming || k.Stage == zone.KeyLeaving

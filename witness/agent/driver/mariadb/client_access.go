@@ -208,8 +208,8 @@ func (s *server) forgetPromotion() {
 func (s *server) unblockClients(st serverState) error {
 	if err := s.clientFirewall().removeRules(parseListener(st.vars)); err != nil {
 		return fmt.Errorf(
-			"clients may be unable to connect, because the agent could not remove its nftables rules. The agent had "+
-				"added these rules to block client connections while the server was a replica. Cause: %w", err,
+			"clients may be unable to connect, because the agent could not remove its nftables rules. These rules "+
+				"are meant to block clients only while the server is a replica. Cause: %w", err,
 		)
 	}
 	// An agent that may not change the mode has not restricted it either.

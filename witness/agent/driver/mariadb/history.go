@@ -174,8 +174,8 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 		reason = saved.BinlogGapReason
 	}
 	if reason == "" && err != nil {
-		return statusError("The replicas may lack writes, so failover is blocked. A reset of the primary's binary " +
-			"log can keep writes from the replicas, and the agent's check for a reset failed: " + err.Error())
+		return statusError("The replicas may lack writes, so failover is blocked. The agent could not check whether " +
+			"the primary's binary log was reset: " + err.Error())
 	}
 	if reason == "" {
 		return nil

@@ -157,10 +157,9 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// Pacemaker starts nothing before it has fenced an unreachable node, and only the lease
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
-			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. This node needs the "+
-				"lease before it can fence a failed node with the STONITH resource %s. However, Pacemaker waits for "+
-				"that fencing before it starts the resource that acquires the lease. Set `pacemaker.ticket` in "+
-				"agent.yaml on every node, so that the agent acquires the lease without waiting for Pacemaker",
+			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. The STONITH resource "+
+				"%s needs the lease to fence a node, but Pacemaker starts the lease resource only after fencing. Set "+
+				"`pacemaker.ticket` in agent.yaml on every node",
 				resource.ID)
 		}
 	}
@@ -168,8 +167,8 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
 		if constraint.Ticket == ticket && !isOnLeaseResource {
 			return fmt.Errorf("a resource could keep running after the lease expires. Pacemaker's rsc_ticket "+
-				"constraint %s ties that resource to the ticket instead of the lease resource. Replace that "+
-				"constraint with order and colocation constraints on %s",
+				"constraint %s makes that resource depend on the ticket, but it must depend on the lease resource. "+
+				"Replace that constraint with order and colocation constraints on %s",
 				constraint.ID, leaseGroup.ID)
 		}
 	}

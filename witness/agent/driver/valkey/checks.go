@@ -146,8 +146,7 @@ func (st serverState) cannotAppend() bool {
 func (s *server) checkSettings(st serverState, findings *report) {
 	if st.settings["replica-read-only"] == "no" {
 		findings.addWarning("replica-read-only is set to `no`, so the server can accept writes while it is a " +
-			"replica. Set replica-read-only yes, both at run time and in the configuration file. The agent corrects " +
-			"only the run-time value, and only while the server is a replica")
+			"replica. Set replica-read-only yes, both at run time and in the configuration file")
 	}
 	if st.settings["requirepass"] != "" && st.settings["masterauth"] == "" {
 		findings.addWarning("requirepass is set but masterauth is not, so the server probably cannot replicate. " +

@@ -113,10 +113,9 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. This server "+
-				"may have writes that the primary %s does not have. Replication would erase them, so the agent must "+
-				"save a snapshot first. Either fix the snapshot error, or allow the agent to discard those writes by "+
-				"setting `discard_diverged_data: true` in agent.yaml",
+			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. Without a "+
+				"snapshot, replication would erase any writes on this server that the primary %s lacks. Fix the "+
+				"snapshot error. To discard those writes instead, set `discard_diverged_data: true` in agent.yaml",
 				err, holder.Member)
 		}
 		lost += ". The member's previous data is saved in " + file

@@ -30,9 +30,9 @@ const (
 	listenTimeout = 15 * time.Second
 )
 
-var errStartsAsPrimary = errors.New("the server is configured to start as a primary. After a restart, it would " +
-	"accept writes even if another member is the primary. If it restarted without its data, its replica would resync " +
-	"from it and lose all data too. " + startAdvice + ", then restart the agent")
+var errStartsAsPrimary = errors.New("the server is configured to start as a primary. A restart could cause " +
+	"split-brain. If the server restarted empty, replication would also erase the replica's " +
+	"data. " + startAdvice + ", then restart the agent")
 
 // dialLocal connects to the server on this machine, through its Unix socket if one is configured.
 func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {

@@ -81,7 +81,7 @@ func (s *server) adoptPrimary(ctx context.Context, st serverState) error {
 	restarted := s.knownRunID != "" && s.knownRunID != st.runID()
 	s.mu.Unlock()
 	if restarted {
-		return fmt.Errorf("%w. It came back as a primary, which is unsafe because it may have lost its data. %s",
+		return fmt.Errorf("%w. The server came back as a primary, but may have lost its data. %s",
 			errRestarted, startAdvice)
 	}
 	s.recordPromotion(st)

@@ -150,8 +150,8 @@ func (s *server) checkReplica(ctx context.Context, st serverState, r *report) er
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {
-		r.addWarning("the agent cannot write %s. The agent records the server's replication position in that file. "+
-			"Without the file, the server may appear to have lost writes after a restart",
+		r.addWarning("the agent cannot write %s. Without this file, the server may report an outdated replication "+
+			"position after a restart",
 			st.resolvePath(CheckpointFile))
 	}
 	s.keepWriterOpen(ctx)

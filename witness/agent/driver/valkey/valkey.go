@@ -70,9 +70,8 @@ func (c *Config) validate() error {
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {
-			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. An empty name means that the "+
-				"command is disabled, and the agent cannot use a disabled command. Specify the command's new name, "+
-				"or remove the command from `rename_commands`", name))
+			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. Specify the command's new name, or "+
+				"remove the command from `rename_commands`", name))
 		}
 	}
 	return errors.Join(errs...)

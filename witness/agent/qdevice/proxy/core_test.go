@@ -214,7 +214,7 @@ func TestWitnessWithoutHoldOption(t *testing.T) {
 		t.Errorf("others are tried: %v", r.dialedLinks())
 	}
 	r.step(UpstreamClosed{id, "reset"})
-	if !r.c.Done() || !strings.Contains(r.closeCause(), "does not reserve the vote") {
+	if !r.c.Done() || !strings.Contains(r.closeCause(), "may already have given the vote") {
 		t.Errorf("%+v", r.out)
 	}
 }

@@ -153,9 +153,8 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// up, and may give it to another partition at once. This node must therefore stop using the
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
-		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). The proxy cannot switch to another "+
-			"witness, so this node gives up the quorum device's vote. Switching would be unsafe, because the "+
-			"disconnected witness does not reserve the vote for this node and may already have given it to another "+
+		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). This node gives up the quorum device's "+
+			"vote, because that witness may already have given the vote to another "+
 			"partition", c.witnessName(l.witness), reason))
 		return
 	}
@@ -228,10 +227,8 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("the proxy cannot switch to another witness if witness %s fails. A switch requires the quorum "+
-			"device's vote to stay reserved for this node while the proxy reconnects, and that witness does not "+
-			"support this. If the connection breaks, the proxy disconnects corosync-qdevice, and this node loses the "+
-			"vote",
+		c.logWarning("the proxy cannot switch to another witness if witness %s fails. This node would then lose the "+
+			"quorum device's vote. That witness does not support reserving the vote while the proxy reconnects",
 			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))

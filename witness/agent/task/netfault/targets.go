@@ -85,8 +85,8 @@ func checkAllRemote(targets []target) error {
 			return ok && network.IP.Equal(t.address.Addr().AsSlice())
 		}
 		if t.address.Addr().IsLoopback() || slices.ContainsFunc(local, isTarget) {
-			return fmt.Errorf("the network fault was not applied, because %s runs on this host. A network drill can "+
-				"target only a host that runs no witness and no second member of the cluster", t)
+			return fmt.Errorf("the network fault was not applied, because %s runs on this host. Choose a member that "+
+				"does not share its host with a witness or another member", t)
 		}
 	}
 	return nil
@@ -161,8 +161,8 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 		}
 	}
 	if len(measured) == 0 {
-		return "", errors.New("the effect of the fault could not be measured, because no witness and no other member " +
-			"responded even before the fault started")
+		return "", errors.New("the effect of the fault could not be measured. The witnesses and the other members " +
+			"were already unreachable before the fault started")
 	}
 	text := "the simulated partition is in effect. As intended, these addresses no longer respond: "
 	if f.delay > 0 {

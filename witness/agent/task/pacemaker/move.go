@@ -207,9 +207,8 @@ func (c *Config) checkResourcesStay(ctx context.Context, cib, localNode string) 
 	}
 	if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
 		//nolint:staticcheck // The message starts with a proper name.
-		return fmt.Errorf("Pacemaker would not keep %s on %s after the move. The agent moves resources with a "+
-			"temporary location constraint. When that constraint is removed, Pacemaker would move the resources away "+
-			"again. Set resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)",
+		return fmt.Errorf("Pacemaker would not keep %s on %s after the move, because it prefers another node. Set "+
+			"resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)",
 			strings.Join(misplaced, ", "), localNode)
 	}
 	return nil

@@ -21,14 +21,11 @@ const minSafetyMargin = 5
 func (t Tags) WatchdogMargin() (int64, error) {
 	section, ok := t[WatchdogTag].(map[string]any)
 	if !ok {
-		return 0, errors.New("the witnesses cannot see its watchdog settings. " +
-			"If its host has a watchdog device, copy the `watchdog` section of its patroni.yml into `tags`, " +
-			"under the name " + WatchdogTag)
+		return 0, errors.New("the Patroni tag " + WatchdogTag + " has no watchdog settings")
 	}
 	// Patroni accepts both spellings (watchdog/base.py, parse_mode).
 	if mode := strings.ToLower(looseValue{section["mode"]}.asText()); mode != "required" && mode != "require" {
-		return 0, errors.New("`watchdog.mode` is not set to `required`, so Patroni can become primary " +
-			"without a watchdog")
+		return 0, errors.New("`watchdog.mode` is not set to `required`")
 	}
 	value, set := section["safety_margin"]
 	if !set {
@@ -37,8 +34,8 @@ func (t Tags) WatchdogMargin() (int64, error) {
 	margin, ok := looseValue{value}.parseInt()
 	longEnough := margin == -1 || margin >= minSafetyMargin
 	if !ok || !longEnough || margin > 3600 {
-		return 0, fmt.Errorf("its safety margin in patroni.yml is too small or invalid. "+
-			"`watchdog.safety_margin` must be between %d and 3600 seconds, or -1 for half of the TTL", minSafetyMargin)
+		return 0, fmt.Errorf("`watchdog.safety_margin` is too small or invalid. In patroni.yml, the margin must be "+
+			"between %d and 3600 seconds, or -1 for half of the TTL", minSafetyMargin)
 	}
 	return margin, nil
 }
