@@ -18,11 +18,11 @@
   text: A file with an access token, as an alternative to `cert` and `key`.
   example: /etc/quorate/agent.token
 - key: state_dir
-  text: The directory for the agent's state, on persistent storage. Do not copy the directory, because it identifies this machine to the witnesses. Stop the agent before you move it.
+  text: The directory for the agent's state, on persistent storage. Do not copy the directory, because it identifies this machine to the witnesses. Stop the agent before you move the directory.
   default: /var/lib/witness-agent
   example: /srv/witness-agent
 - key: watchdog
-  text: The watchdog device for self-fencing. No other process may use this device. A hardware watchdog allows a safe failover when no fence device is reachable.
+  text: The watchdog device for self-fencing. No other process may use this device. With a hardware watchdog, a failover is safe even if no fence device is reachable.
   example: /dev/watchdog0
 - key: watchdog_timeout
   text: The timeout that the agent sets on the watchdog, from 1s to 10m. It must be at least `stop_timeout`. A failover that relies on the watchdog waits for twice this timeout.
@@ -62,7 +62,7 @@
   default: 10m
   example: 30m
 - key: leases[].busy_timeout
-  text: How long a primary can be too busy to respond, for example during a long Redis script, before another member can take over. The minimum is 1s.
+  text: How long the agent waits for a busy primary to respond, for example during a long Redis script. After this time, another member can take over. The minimum is 1s.
   default: 1m
   example: 5m
 - key: leases[].hooks
@@ -105,7 +105,7 @@
   text: Makes each commit wait for a replica. Without it, a failover can lose acknowledged commits. Use the same value on all members.
   example: true
 - key: leases[].mariadb.synchronous_timeout
-  text: How long commits wait for an unresponsive replica before the primary asks the witnesses for permission to commit without a replica. The minimum is 100ms.
+  text: How long commits wait for an unresponsive replica. The primary then asks the witnesses for permission to commit alone. The minimum is 100ms.
   default: 3s
   example: 10s
 - key: leases[].mariadb.event_scheduler
@@ -144,11 +144,11 @@
   text: The local IP address and port of a server that has no Unix socket.
   example: "127.0.0.1:6379"
 - key: leases[].valkey.start
-  text: A command, with its arguments, that starts the server and then exits. The server must start with `--replicaof 127.0.0.1 0`, so that it never starts as a primary.
+  text: A command, with its arguments, that starts the server and then exits. Give the server the option `--replicaof 127.0.0.1 0`, so that it never starts as a primary.
   required: true
   example: [systemctl, start, valkey-server]
 - key: leases[].valkey.user
-  text: The ACL user of the agent, which must be valid on all members. It requires `password_file`.
+  text: The ACL user with which the agent logs in. Create this user on all members. This key requires `password_file`.
   default_text: the user `default`
   example: quorate
 - key: leases[].valkey.password_file
@@ -156,10 +156,10 @@
   default_text: no login
   example: /etc/quorate/cache.password
 - key: leases[].valkey.rename_commands
-  text: The new names of commands that `rename-command` has changed. Use the same names on all members.
+  text: The new name of each command that you renamed with `rename-command`. Use the same names on all members.
   example: {CONFIG: ADMINCONFIG}
 - key: leases[].valkey.synchronous
-  text: Makes the primary refuse writes when it loses its last replica. The primary accepts writes again once the witnesses have recorded that it has no replica.
+  text: Makes the primary temporarily refuse writes when its last replica disconnects. Writes resume once the witnesses know that the primary is running alone.
   example: true
 - key: leases[].valkey.discard_diverged_data
   text: Lets a former primary rejoin as a replica without saving its unreplicated writes. Those writes are lost, so use this setting only for caches.
@@ -198,7 +198,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: virtual_ips
-  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. The cluster must be an entry of `leases`, a Patroni cluster or a corosync cluster. An agent without `leases` needs no watchdog, and needs only the role `viewer`.
+  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. The cluster must be an entry of `leases`, a Patroni cluster or a corosync cluster. If this file has no `leases`, the agent needs only the role `viewer` and no watchdog.
 - key: virtual_ips[].cluster
   text: The name of the cluster.
   required: true
@@ -212,11 +212,11 @@
   required: true
   example: [10.0.1.100, "2001:db8:1::100"]
 - key: virtual_ips[].interface
-  text: The network interface for the addresses. The host must have a route to the clients, because the agent adds none.
+  text: The network interface for the addresses. The agent adds no routes, so the host must already have a route to the clients.
   default_text: the interface that has another address in the same subnet
   example: bond0
 - key: virtual_ips[].patroni
-  text: The REST API of the Patroni on this host. A Patroni cluster requires this section, and Patroni's `ttl` must exceed the sum of `loop_wait` and `retry_timeout` by at least 5 seconds.
+  text: The REST API of the Patroni on this host. A Patroni cluster requires this section. Patroni's `ttl` must exceed the sum of `loop_wait` and `retry_timeout` by at least 5 seconds.
 - key: virtual_ips[].patroni.url
   text: The URL of the REST API, without a path.
   required: true
@@ -233,7 +233,7 @@
   example: /etc/patroni/client.key
 
 - key: tasks
-  text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines, because the witnesses send only a command's name. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman`, `network_drills` and `drift`.
+  text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman`, `network_drills` and `drift`.
 - key: tasks[].cluster
   text: The name of the cluster. Each cluster can have only one entry.
   required: true
@@ -243,7 +243,7 @@
   default_text: the host name up to the first dot
   example: db1
 - key: tasks[].commands
-  text: The commands that a recovery plan's `hook` steps can run. Each entry maps a name to an absolute path and arguments. Commands named `backup` and `restore` replace the built-in pgBackRest backup and restore test.
+  text: The commands that a recovery plan's `hook` steps can run. Each entry maps a name to an absolute path and arguments. A command named `backup` replaces the built-in pgBackRest backup, and one named `restore` replaces the restore test.
   typical: true
   example: {flush-cache: [/usr/local/bin/flush-cache, --all]}
 - key: tasks[].confirm
@@ -305,7 +305,7 @@
   default_text: Barman's default
   example: /etc/barman/shop.conf
 - key: tasks[].drift
-  text: The parts of this host's configuration that the witnesses compare with the other members. Use the same sources on all members. At least one source is required.
+  text: The parts of this host's configuration that the witnesses compare with the other members. Select at least one part, and use the same selection on all members.
   example: {nftables: true}
 - key: tasks[].drift.key_file
   text: A file with at least 32 random characters, with which the agent hashes secrets. All members need the same key, and the file must be accessible only to its owner.
@@ -319,7 +319,7 @@
   default: /var/run/postgresql
   example: /tmp
 - key: tasks[].drift.postgresql.port
-  text: The server's port, which is part of the socket's name.
+  text: The server's port.
   default: 5432
   example: 5433
 - key: tasks[].drift.postgresql.user
@@ -360,10 +360,10 @@
   default_text: no authentication
   example: /etc/quorate/redis.password
 - key: tasks[].drift.redis.rename_commands
-  text: The new name of each command that `rename-command` has renamed.
+  text: The new name of each command that you renamed with `rename-command`.
   example: {CONFIG: ADMIN-CONFIG}
 - key: tasks[].drift.corosync
-  text: The path of `corosync.conf`, whose keys the agent reports.
+  text: The path of `corosync.conf`, whose settings are compared.
   example: /etc/corosync/corosync.conf
 - key: tasks[].drift.nftables
   text: Reports the nftables ruleset. The agent runs `nft`, which requires root privileges.

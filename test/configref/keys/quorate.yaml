@@ -14,7 +14,7 @@
   text: A label for the region of the site. It is informational only.
   example: eu-west
 - key: sites[].jurisdiction
-  text: "The legal jurisdiction of the site. The `residency` setting of a service refers to this label. DNS pools with `routing_policy: network` use it too. If no server at a client's site is healthy, the pool returns servers at other sites with the same label."
+  text: "The legal jurisdiction of the site. The `residency` setting of a service refers to this label. If a client's site has no healthy server, DNS pools with `routing_policy: network` fall back to sites in the same jurisdiction."
   example: EU
 - key: sites[].egress_price
   text: The price of the data that this site sends to other sites. `witnessctl cluster traffic` uses it to show the cost of replication.
@@ -27,7 +27,7 @@
   required: true
   example: EUR
 - key: sites[].networks
-  text: "The networks of the clients at this site. DNS pools with `routing_policy: network` send these clients to the targets at this site."
+  text: "The networks of the clients at this site. DNS pools with `routing_policy: network` send these clients to the servers at this site."
   example: [10.0.1.0/24]
 
 - key: witnesses
@@ -48,7 +48,7 @@
   text: A label for the network link or provider that connects this witness to the other witnesses.
   example: carrier-a
 - key: witnesses[].hypervisor
-  text: A label for the physical machine, if the witness is a VM. Each witness also searches the platforms of the fence devices for its own VM. If a platform reports the hypervisor, that name overrides this label.
+  text: A label for the physical machine, if the witness is a VM. If Quorate detects the hypervisor through a fence device, it uses the detected name instead.
   example: esx1
 - key: witnesses[].power_feed
   text: A label for the power feed of the witness.
@@ -81,7 +81,7 @@
   text: Labels for the redundant network links of the host. Quorate uses these labels only to find single points of failure.
   example: [switch-a, switch-b]
 - key: hosts[].hypervisor
-  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure. Use the same label for a witness on that machine. If the host's fence device reports the hypervisor, that name overrides this label. A failover relies on the watchdog of a VM only if the cluster sets `guest_watchdog` to `assume`.
+  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure. Use the same label for a witness on that machine. If the host's fence device reports a hypervisor name, Quorate uses that name instead. Failovers ignore a VM's watchdog unless the cluster sets `guest_watchdog` to `assume`.
   example: esx1
 - key: hosts[].depends_on
   text: What the host needs in order to work, such as a DNS resolver. Each entry is `third-party:NAME`, `service:NAME` or `cluster:NAME`.
@@ -90,7 +90,7 @@
   text: The fence devices (STONITH devices) that can power the host off. The devices are grouped into numbered fencing levels. Quorate tries the levels in ascending order, until one level confirms that the host is off.
   typical: true
 - key: hosts[].fence[].level
-  text: The fencing level, from 1 to 9. The host counts as off only if all devices of one level succeed, so put the PDUs for all of its power supplies into the same level.
+  text: The fencing level, from 1 to 9. A level succeeds only if all its devices succeed. If several PDUs power the host, put them all in the same level.
   required: true
   example: 1
 - key: hosts[].fence[].device
@@ -109,11 +109,11 @@
   required: true
   example: redfish
 - key: devices[].site
-  text: The site whose network must be up for the device to be reachable. Quorate uses this key only to predict the effect of a site failure.
+  text: The site through whose network the device is reached. Quorate uses this key only to predict the effect of a site failure.
   default_text: the site of the host
   example: north
 - key: devices[].hypervisor
-  text: The hypervisor that this device powers off, with all its VMs. Use the name that the platform reports. VMs that are fenced with the driver `libvirt` or `proxmox` can share the device as a later fencing level. The device is used only if the hypervisor is unreachable.
+  text: The hypervisor that this device powers off, with all its VMs. Use the name that libvirt or Proxmox VE reports. Each of those VMs can list this device as a fallback, at a fencing level after its own `libvirt` or `proxmox` device. The device is used only if the hypervisor is unreachable.
   example: pve1
 - key: devices[].power_feed
   text: A label for the power feed of the device itself. It is used only to warn about single points of failure.
@@ -269,7 +269,7 @@
 - key: devices[].settings(libvirt)
   text: Powers off a QEMU/KVM virtual machine through libvirt.
 - key: devices[].settings(libvirt).url
-  text: The libvirt URI of every hypervisor on which the VM can run, separated by commas. All must use the same transport, which is `qemu+ssh`, `qemu+tls`, `qemu+tcp` or `qemu+unix`. With SSH and Unix sockets, `?socket=PATH` selects another socket than `/run/libvirt/libvirt-sock`.
+  text: The libvirt URI of every hypervisor on which the VM can run, separated by commas. All must use the same transport, which is `qemu+ssh`, `qemu+tls`, `qemu+tcp` or `qemu+unix`. With SSH and Unix sockets, `?socket=PATH` selects a socket other than `/run/libvirt/libvirt-sock`.
   required: true
   example: qemu+ssh://kvm1.example.org/system
 - key: devices[].settings(libvirt).uuid
@@ -295,7 +295,7 @@
   text: The TLS client certificate in PEM format. It is required for `qemu+tls`.
   example: "-----BEGIN CERTIFICATE----- …"
 - key: devices[].settings(libvirt).ca
-  text: The certificate of the CA that has signed the certificates of the hypervisors, in PEM format. It is required for `qemu+tls`.
+  text: The CA certificate that verifies the hypervisors, in PEM format. It is required for `qemu+tls`.
   example: "-----BEGIN CERTIFICATE----- …"
 - key: devices[].settings(libvirt).insecure
   text: Allows `qemu+tcp`, which is neither encrypted nor authenticated. An attacker on the network path can then falsely report that the VM is off.
@@ -491,7 +491,7 @@
   typical: true
   example: db1
 - key: devices[].settings(agent).option.NAME
-  text: An option for the fence agent, such as `option.ip`, `option.username` or `option.password`. Options that delay fencing, name a program, pass arguments to a program or write a file are rejected. Most values must be one word without quotes or special characters of the shell. Passwords are exempt from that rule.
+  text: An option for the fence agent, such as `option.ip`, `option.username` or `option.password`. Quorate rejects any option that delays fencing, specifies a program or its arguments, or writes a file. Except for passwords, most values must be one word without quotes or shell metacharacters.
   example: hypervisor.example.org
 - key: devices[].settings(agent).evidence
   text: What the status `off` from the fence agent means. Use `observed-off` if the fence agent reports the state of the machine itself, and `feeds-off` if it reports the state of power outlets.
@@ -511,7 +511,7 @@
   default: 30s
   example: 1m
 - key: devices[].settings(agent).attempt_timeout
-  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. If a later fencing level can also power the host off, this device gets at most 50 s. If the timeout is above 75 s, the witnesses repeat a power-off that an operator has requested. They stop when the timeout expires, or after 10 minutes at most.
+  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. One attempt is limited to 75 s, or to 50 s if a later fencing level can also power the host off. For a slower device, set a value between `2m` and `10m`. The witnesses then keep retrying an operator's power-off request for that long.
   default: 45s
   example: 55s
 - key: devices[].settings(agent).name
@@ -573,7 +573,7 @@
   text: Allows the driver to stop an instance whose type has local disks (an instance store). Every power-off, including a test, erases those disks.
   example: true
 - key: devices[].settings(ec2).url
-  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use the compatible API of another cloud, because it may really stop the instance when Quorate requests only a dry run.
+  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use another cloud's EC2-compatible API. Such an API may ignore Quorate's dry-run flag and really stop the instance.
   default_text: the standard endpoint of `region`
   example: https://ec2.eu-west-1.api.aws
 - key: devices[].settings(ec2).ca_file
@@ -608,7 +608,7 @@
 - key: devices[].settings(vsphere).insecure
   like: devices[].settings(redfish).insecure
 - key: devices[].settings(vsphere).call_timeout
-  text: How long one query of the power state may take, including the login. The same limit applies to one power command, including its vSphere task. A power-off attempt may last three times as long.
+  text: The timeout for one status query or power command. A whole power-off attempt may last three times as long.
   default: 10s
   example: 15s
 - key: devices[].settings(vsphere).name
@@ -635,7 +635,7 @@
   required: true
   example: 15s
 - key: devices[].settings(watchdog).feed_interval
-  text: How long the host can keep restarting (feeding) its watchdog timer after its last lease renewal.
+  text: The longest time from the host's last lease renewal until it stops feeding its watchdog.
   default: 0s
   example: 5s
 - key: devices[].settings(watchdog).margin
@@ -671,13 +671,13 @@
   example: db.example.org
 - key: clusters[].tier
   text: The entry in `tiers` that sets the RTO, the RPO, the approval policy, the alert severity and the maximum backup age.
-  default_text: the strictest settings of the services that list the cluster in `depends_on`
+  default_text: the strictest settings among the services that depend directly on the cluster
   example: gold
 - key: clusters[].depends_on
   text: The clusters that this cluster needs. Recovery plans switch over or fail over those clusters first.
   example: [billing]
 - key: clusters[].drift
-  text: The comparison of the members' configuration. The `drift` section in each member's `agent.yaml` selects what is compared.
+  text: Detects configuration differences between members. The `drift` section in each member's `agent.yaml` selects what is compared.
   example: {enabled: true}
 - key: clusters[].drift.enabled
   text: Compares the members, and raises an alert if they differ or cannot be compared.
@@ -698,12 +698,12 @@
   required: true
   example: db2 has less memory
 - key: clusters[].fencing
-  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as it loses the quorum device's vote to other nodes. With `off`, Quorate fences no node.
+  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as the quorum device chooses a partition without that node. With `off`, Quorate fences no node.
   values: [required, self, none, on-request, proactive, "off"]
   default_text: "`required`, or `on-request` for corosync"
   example: required
 - key: clusters[].fast_failover
-  text: For Patroni and lease clusters, whether a failover can start before the primary's lease expires. With `on`, it starts after two independent signs of failure, such as failed probes and lost connections. With `off`, it waits for the lease to expire. With `observe`, it also waits, but the witnesses record when it could have started.
+  text: For Patroni and lease clusters, whether a failover can start before the primary's lease expires. With `on`, the failover starts after two independent signs of failure, such as failed probes and lost connections. With `off`, it waits for the lease to expire. `observe` works like `off`, but records when a fast failover would have started.
   values: ["on", observe, "off"]
   default_text: "`on`, unless `fencing` is `none`"
   example: observe
@@ -770,7 +770,7 @@
   default_text: the cluster's `name`
   example: hacluster
 - key: clusters[].wait_for_all
-  text: For corosync clusters with the quorum device algorithm `lms`, whether `wait_for_all` is on in `corosync.conf`. Set `no` only if it is off there. Otherwise, two partitions can both get quorum, which causes split-brain.
+  text: For corosync clusters with the quorum device algorithm `lms`, whether `wait_for_all` is on in `corosync.conf`. Set `no` only if the corosync option is off. Otherwise, two partitions can both get quorum, which causes split-brain.
   values: ["yes", "no"]
   default: "yes"
   example: "no"
@@ -780,14 +780,14 @@
   default: "no"
   example: "yes"
 - key: clusters[].ttl
-  text: For lease clusters, how long the primary's lease lasts without a renewal, in whole seconds from 2s to 10m. Below 5s, a Raft leader election among the witnesses can outlast the lease and cause a failover.
+  text: For lease clusters, how long the primary's lease lasts without a renewal, in whole seconds from 2s to 10m. A lease shorter than 5s can expire while the witnesses elect a Raft leader, which causes a failover.
   example: 15s
 - key: clusters[].grace_period
   text: For lease clusters, how long Quorate waits after the lease expires before it fences the primary. A primary that steps down in this time is not fenced. A grace period turns `fast_failover` off. The maximum is 1h.
   default: 0s
   example: 10s
 - key: clusters[].self_fencing
-  text: "For lease clusters, what Quorate trusts to stop a primary that has lost its lease. With `watchdog`, it trusts only a hardware watchdog. With `software`, it also trusts `witness-agent` alone, which risks split-brain if the primary's kernel hangs. With `fencing: self`, only members that have this protection are promoted."
+  text: "For lease clusters, the kind of self-fencing that a failover may rely on instead of a power-off. `watchdog` accepts only a hardware watchdog. `software` also accepts `witness-agent` without a watchdog, and risks split-brain if the primary's kernel hangs. With `fencing: self`, only members with an accepted kind of self-fencing are promoted."
   values: [watchdog, software]
   default: watchdog
   example: software
@@ -813,7 +813,7 @@
   text: For lease clusters, the service name in SRV records. It requires `zone`, and a `port` for every member.
   example: mysql
 - key: clusters[].sentinel_name
-  text: For lease clusters, the master name under which Sentinel clients find the cluster. Each cluster needs its own name, and a `port` for every member. Without this key, the Sentinel port does not publish the cluster.
+  text: For lease clusters, the master name under which Sentinel clients find the cluster. The name must be unique, and every member needs a `port`. Without this key, the Sentinel port does not publish the cluster.
   example: mymaster
 - key: clusters[].service_addresses
   text: Up to 8 IP addresses at which clients reach the primary. An address must not appear elsewhere in the configuration, for example as a host's address.
@@ -822,7 +822,7 @@
   required: true
   example: 192.0.2.10
 - key: clusters[].service_addresses[].method
-  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The next hop is the first address of the primary's host in `hosts` that has the same IP version and is not link-local. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` holds the address, which must also be configured in `agent.yaml`.
+  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The next hop is the primary host's first address of the same IP version. Link-local addresses are skipped. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` adds the address to the primary's host, and you must also list the address in `agent.yaml`.
   required: true
   values: [bgp, vip]
   example: bgp
@@ -933,7 +933,7 @@
   default_text: no requirement
   example: 35d
 - key: tiers[].max_commit_delay
-  text: The longest acceptable round-trip time between the sites of a primary and its synchronous standby. `witnessctl risk` reports a slower link. This key does not affect failovers.
+  text: The longest acceptable round-trip time between the sites of a primary and its synchronous standby. `witnessctl risk` reports links that exceed it. This key does not affect failovers.
   default_text: "`10ms`"
   example: 30ms
 - key: tiers[].fence_roles
@@ -981,7 +981,7 @@
   default_text: the tier's value
   example: 0s
 - key: services[].availability_target
-  text: The availability that the service must reach in each month. The target must allow at least one outage as long as the RTO in a 31-day month.
+  text: The availability that the service must reach in each month. The RTO must not exceed the downtime that this target allows in a 31-day month.
   unit: percent
   default_text: no target
   example: 99.95
@@ -1027,9 +1027,9 @@
   default: 0s
   example: 15m
 - key: services[].residency
-  text: The jurisdictions in which the data of the service may be. It applies to all clusters that the service depends on, directly or indirectly. Each member of those clusters must be at a site that has a `jurisdiction`. See [Data residency](../guides/data-residency.md).
+  text: The jurisdictions in which the service's data may be stored. This limit applies to all clusters that the service depends on, directly or indirectly. Each member of those clusters must be at a site that has a `jurisdiction`. See [Data residency](../guides/data-residency.md).
 - key: services[].residency.primary
-  text: The jurisdictions in which a member may be promoted to primary. A primary that is already running elsewhere is reported, but not stopped.
+  text: The jurisdictions in which a member may be promoted to primary. If the primary already runs elsewhere, Quorate reports it but does not stop it.
   typical: true
   default_text: those of `replicas`
   example: [IE]
@@ -1040,7 +1040,7 @@
   example: [IE, DE]
 
 - key: third_parties
-  text: The dependencies of services and hosts that Quorate does not manage, such as an identity provider or a payment gateway.
+  text: External systems on which your services and hosts depend, such as an identity provider or a payment gateway.
 - key: third_parties[].name
   text: The name of the third party.
   required: true
@@ -1114,12 +1114,12 @@
   default_text: the pool's `name`
   example: shop
 - key: pools[].routing_policy
-  text: Which healthy targets a DNS response contains. With `ordered`, it contains the targets with the lowest `priority` number. With `all`, it contains all healthy targets. With `weighted`, it contains one target, and client networks are spread across the targets by `weight`. With `network`, a client gets the targets whose `networks` contain its address.
+  text: Which healthy targets a DNS response contains. With `ordered`, it contains the targets with the lowest `priority` number. With `all`, it contains all healthy targets. With `weighted`, each client network gets one target, chosen in proportion to `weight`. With `network`, a client gets the targets whose `networks` contain its address.
   values: [ordered, all, weighted, network]
   default: ordered
   example: all
 - key: pools[].failback
-  text: "When DNS returns to a preferred target after the target recovers: immediately (`auto`), after `failback_after` (`delayed`), or on an operator's request (`manual`)."
+  text: "When DNS switches back to a preferred target that has recovered: immediately (`auto`), after `failback_after` (`delayed`), or on an operator's request (`manual`)."
   values: [auto, delayed, manual]
   default: auto
   example: delayed
@@ -1225,7 +1225,7 @@
 - key: pools[].dns_policy.degraded_ttl
   like: clusters[].primary_dns_policy.degraded_ttl
 - key: pools[].dns_policy.when_empty
-  text: The DNS response while no target is healthy. With `last-good`, the pool returns the targets that were healthy last. With `all`, it returns all targets. With `fixed`, it returns the addresses in the key `fixed`. Fenced hosts are never returned.
+  text: The DNS response while no target is healthy. With `last-good`, the pool returns the most recently healthy targets. With `all`, it returns all targets. With `fixed`, it returns the addresses in the key `fixed`. Fenced hosts are never returned.
   values: [nodata, servfail, last-good, all, fixed]
   default: nodata
   example: all
@@ -1271,7 +1271,7 @@
 - key: bgp
   text: The BGP settings of all witnesses. The witnesses announce the service addresses and the anycast addresses to the `routers`.
 - key: bgp.local_as
-  text: The AS number of all witnesses. It is required if any router is configured. The witnesses cannot have different AS numbers, because routers compare the MED only between routes from the same AS.
+  text: The AS number of all witnesses. It is required if any router is configured. The witnesses cannot have different AS numbers.
   typical: true
   example: 65001
 - key: bgp.hold_time
@@ -1279,7 +1279,7 @@
   default_text: "`30s`, or `9s` with `dns_anycast`"
   example: 15s
 - key: bgp.graceful_restart
-  text: Whether the witnesses ask the routers to keep their routes after a session is lost (RFC 4724). Graceful restart is always off for an address family that has an anycast address.
+  text: Whether routers are asked to keep a witness's routes after a session is lost (RFC 4724). Graceful restart is always off for any IP version that `dns_anycast` uses.
   values: ["on", "off"]
   default_text: "`on`"
   example: "off"
@@ -1288,7 +1288,7 @@
   default_text: "`2m`"
   example: 5m
 - key: bgp.without_quorum
-  text: Whether a witness without a quorum keeps or withdraws its routes to the service addresses. In both cases, routers prefer the newest route. With `withdraw`, the service addresses are unreachable while no witness has a quorum.
+  text: Whether a witness without a quorum keeps or withdraws its routes to the service addresses. If another witness announces a newer route, routers prefer that route. With `withdraw`, the service addresses are unreachable while no witness has a quorum.
   values: [keep, withdraw]
   default_text: "`keep`"
   example: withdraw
@@ -1438,7 +1438,7 @@
   default: 2h
   example: 1h
 - key: alerts.escalate_after
-  text: How long an alert about lost redundancy, such as a failed witness, can stay unacknowledged before its severity is raised.
+  text: How long an alert can stay unacknowledged before its severity is raised. This applies to alerts about lost redundancy, such as a failed witness.
   default: 1h
   example: 30m
 - key: alerts.severities
@@ -1679,7 +1679,7 @@
   text: The cluster that the check belongs to. The drivers `lag` and `backup` require it.
   example: shop
 - key: checks[].interval
-  text: The time between two runs of a check that is passing, from 1s to 24h.
+  text: How often the check runs while it is passing, from 1s to 24h.
   example: 30s
 - key: checks[].settings
   text: The settings of the driver.
@@ -1705,7 +1705,7 @@
   default_text: the host in `address`
   example: db.example.org
 - key: checks[].settings(tls).warn_days
-  text: How many days before the certificate expires the check starts to warn, from 0 to 3650.
+  text: The check warns if the certificate expires within this many days (0 to 3650).
   unit: days
   default: 14
   example: 30
@@ -1849,7 +1849,7 @@
   example: 170h
 
 - key: endpoints
-  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one such test client (synthetic client).
+  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one endpoint that measures downtime (its synthetic client).
 - key: endpoints[].name
   text: The name of the endpoint.
   required: true
@@ -1896,7 +1896,7 @@
   text: Up to 20 tables whose row counts and checksums a `verify` step compares. Write each name as `SCHEMA.TABLE`, and separate the names with commas. Each table is read in full at every switchover or failover.
   example: "public.orders,public.items"
 - key: endpoints[].settings(postgres).interval
-  text: The time between test writes or test connections while the cluster is healthy, from 100ms to 1h. The measured downtime of a sudden failure can be too long by up to this interval.
+  text: The time between test writes or test connections while the cluster is healthy, from 100ms to 1h. After a sudden failure, Quorate can overstate the downtime by up to this interval.
   default: 1s
   example: 200ms
 - key: endpoints[].settings(postgres).timeout
@@ -1909,7 +1909,7 @@
   default_text: "`prefer`, or `require` with a certificate setting"
   example: require
 - key: endpoints[].settings(postgres).ca
-  text: The CA certificates that must have signed the server's certificate, as PEM text.
+  text: The CA certificates that verify the server, as PEM text.
   example: "-----BEGIN CERTIFICATE-----\n…"
 - key: endpoints[].settings(postgres).server_name
   text: The accepted server names, separated by commas. The server's certificate must contain one of them. This setting requires `ca`.
@@ -2071,7 +2071,7 @@
 - key: endpoints[].settings(webhook).url
   like: receivers[].settings(webhook).url
 - key: endpoints[].settings(webhook).confirm_url
-  text: A URL on the same server as `url`, which the witness polls to learn the result of the call. The server must return 202 or 404 while the work is pending, 200 or 204 when it is done, and 409 if it has failed. Without this setting, Quorate does not check the result.
+  text: A URL that the witness polls for the result of the call. It must be on the same server as `url`. The server must return 202 or 404 while the work is pending, 200 or 204 when it is done, and 409 if it has failed. Without this setting, Quorate does not check the result.
   example: https://hooks.example.org/status
 - key: endpoints[].settings(webhook).token
   like: checks[].settings(http).token
@@ -2127,7 +2127,7 @@
   default_text: all modes
   example: [failover]
 - key: plans[].steps[].timeout
-  text: The time limit of the step, up to 168h. For a `wait` step, `duration` is added to the default timeout.
+  text: The time limit of the step, up to 168h. By default, a `wait` step gets its `duration` as extra time.
   example: 5m
 - key: plans[].steps[].on_failure
   text: What the plan does if the step fails. An `approve` step cannot use `continue`.
@@ -2156,7 +2156,7 @@
   text: For a `hook` step, the name of a command in the host's `agent.yaml`. To call a webhook instead, set `endpoint`.
   example: flush-cache
 - key: plans[].steps[].checks
-  text: "For a `verify` step, what to check: downtime and data loss (`loss`), the PostgreSQL `timeline`, table contents (`rows`, `checksums`), or diverged standbys (`rejoin`). All but `loss` require a `postgres` endpoint. A `check` step accepts only `agent`, which asks Pacemaker whether the resources can move."
+  text: "For a `verify` step, what to check: downtime and data loss (`loss`), the PostgreSQL `timeline`, table contents (`rows`, `checksums`), or diverged standbys (`rejoin`). Except for `loss`, these checks require a `postgres` endpoint. For a `check` step, the only value is `agent`, which asks Pacemaker whether the resources can move."
   values: [loss, timeline, rows, checksums, rejoin, agent]
   example: [loss, timeline]
 - key: plans[].steps[].duration
@@ -2246,7 +2246,7 @@
   required: true
   example: monthly-switchover
 - key: drills[].kind
-  text: What the drill tests. Five kinds cause real disruption. A `switchover` drill moves the primary, a `fence-test` drill powers a replica's host off, and a `witness-loss` drill disconnects a witness. A `partition` drill isolates database hosts, and a `delay` drill adds latency to their traffic. These two kinds are allowed only if all affected services are non-production.
+  text: What the drill tests. Five kinds cause real disruption. A `switchover` drill moves the primary, a `fence-test` drill powers a replica's host off, and a `witness-loss` drill disconnects a witness. A `partition` drill isolates database hosts, and a `delay` drill adds latency to their traffic. `partition` and `delay` are allowed only if all affected services are non-production.
   required: true
   values: [dry-run, switchover, fence-test, witness-loss, restore, alert, partition, delay]
   example: switchover
@@ -2345,7 +2345,7 @@
   required: true
   example: "2029-03-31"
 - key: contracts[].warn_before
-  text: How long before its end the contract counts as due and raises an alert. The minimum is 1d.
+  text: How far in advance Quorate alerts you that the contract will end. The minimum is 1d.
   default: 90d
   example: 180d
 - key: contracts[].cost
@@ -2398,7 +2398,7 @@
   default: 24h
   example: 72h
 - key: change_review.during_freeze
-  text: With `block`, no change takes effect during one of the `freezes`, unless it is an emergency change.
+  text: With `block`, only emergency changes take effect during a freeze (see `freezes`).
   values: [block, allow]
   default_text: "`block` if a ticket or an approval is required, and otherwise `allow`"
   example: block

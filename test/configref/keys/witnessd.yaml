@@ -123,14 +123,14 @@
   example: "off"
 
 - key: sentinel
-  text: The read-only [Sentinel port](sentinel.md), on which Redis and Valkey clients find the primary of each cluster that has a `sentinel_name`.
+  text: The read-only [Sentinel port](sentinel.md), on which Redis and Valkey clients find the primary. It serves only clusters with a `sentinel_name`.
 - key: sentinel.listen
   text: The listen address, as `HOST:PORT`.
   typical: true
   default_text: "off"
   example: "10.0.1.11:26379"
 - key: sentinel.advertise
-  text: The address, as `HOST:PORT`, that the other witnesses give to clients in `SENTINEL SENTINELS`.
+  text: The `HOST:PORT` under which this witness appears in replies to `SENTINEL SENTINELS`.
   default_text: "`listen`, with the host of `http.advertise` or `peer.advertise` in place of a wildcard address"
   example: w1.example.org:26379
 - key: sentinel.anonymous
@@ -144,7 +144,7 @@
   default_text: "`default`"
   example: app
 - key: sentinel.max_connections
-  text: The maximum number of connections from authenticated or permitted anonymous clients.
+  text: The maximum number of authenticated connections. If anonymous clients are allowed, they count too.
   default_text: derived from the open file limit and the memory, at most 10,000
   example: 5000
 - key: sentinel.tls
@@ -178,7 +178,7 @@
   text: This key is accepted, but has no effect. Set the published addresses in `zones[].ns` in the cluster configuration.
   example: "10.0.1.11:53"
 - key: dns.rate_limit
-  text: The maximum rate of UDP responses for the same name to the same client network (/24 for IPv4, /56 for IPv6). TCP clients and clients with a DNS cookie are exempt. The value 0 turns the limit off.
+  text: The maximum rate of UDP responses, counted per DNS name and client network (/24 for IPv4, /56 for IPv6). TCP clients and clients with a DNS cookie are exempt. The value 0 turns the limit off.
   unit: responses per second
   default: 200
   example: 1000
@@ -348,7 +348,7 @@
   default: 1.5s
   example: 3s
 - key: probe.fall
-  text: The number of consecutive probes in which a host must refuse connections on every port to count as down.
+  text: A host that refuses connections on every port counts as down after this many consecutive probes.
   default: 3
   example: 5
 - key: probe.clusters_per_second
@@ -364,7 +364,7 @@
   default: 5m
   example: 1m
 - key: fencing.allow_local
-  text: Allows fence devices, alert receivers and other services to be on the witness's own machine, or at loopback, link-local or cloud metadata addresses. Turn it on only for tests, or for a service that really runs there.
+  text: Lets the witness connect to its own machine, and to loopback, link-local and cloud metadata addresses. Turn it on only for tests, or if a fence device, alert receiver or other service has such an address.
   example: true
 
 - key: audit
@@ -404,7 +404,7 @@
   example: [.example.org, 10.0.0.0/8]
 
 - key: hardware
-  text: Settings for the watchdog, the status LED and the VM snapshot detection of the machine that runs this witness.
+  text: Settings for this witness's watchdog, status LED and VM snapshot detection.
 - key: hardware.watchdog_timeout
   text: Arms the machine's watchdog, which reboots the machine if the witness hangs. The minimum is 6s. Omit this key if systemd or the appliance controls the watchdog.
   typical: true
@@ -414,7 +414,7 @@
   text: The LED that shows the state of the witness. Use a name from `/sys/class/leds`, or `auto`.
   example: auto
 - key: hardware.ignore_vm_generation_id
-  text: Stops the witness from using the VM generation ID to detect that it was restored from a snapshot. Set this key only if the VM has no such ID, or if the hypervisor also changes the ID at normal starts.
+  text: Makes the witness ignore the VM generation ID, which it normally uses to detect a restored VM snapshot. Set this key only if the VM has no such ID, or if the hypervisor also changes the ID at normal starts.
   example: true
 
 - key: log
