@@ -333,8 +333,8 @@ func (a *attempt) recordDeviceTime() {
 // number of commands to cause, and explains an Off reading that does not count.
 func (a *attempt) failureError(cause error) error {
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The host does not count as fenced. The device reports that the power is off, but it "+
-			"did not accept a power-off command, so the host could start again", cause)
+		cause = fmt.Errorf("%w. The device reports off, but the host could start again because no power-off command "+
+			"was accepted", cause)
 	}
 	state := string(a.lastReading.State)
 	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {

@@ -157,7 +157,7 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			for j, role := range list.roles {
 				if !(access.Grant{Role: role}).Allows(list.p) {
 					v.Add(fmt.Sprintf("%s.%s[%d]", path, list.name, j),
-						"role %q does not have this permission, and a tier cannot grant permissions. Use one of "+
+						"role %q cannot be listed here, because it lacks the permission for this action. Use one of "+
 							"%s", role,
 						strings.Join(access.RolesWithPermission(list.p), ", "))
 				}

@@ -109,7 +109,7 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 		return index, nil
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
-	return 0, fmt.Errorf("cannot restore at the current time (%s). An earlier restore used a future time, so DNS "+
-		"serials would now go backward. Pass a time of %s or later with --clock, even if that time is in the future",
+	return 0, fmt.Errorf("cannot restore, because the clock (%s) is behind the time of a previous restore. DNS "+
+		"serial numbers would go backward. Pass a time of %s or later with --clock, even if that time is in the future",
 		format(now), format(reached.Add(time.Second)))
 }

@@ -27,8 +27,8 @@ func drbdCommand() *cobra.Command {
 		Use:   "fence-peer",
 		Short: "Decide whether this DRBD node may accept writes while its peer is disconnected",
 		Long: `DRBD calls this handler when a Primary loses its peer, and before DRBD promotes a disconnected
-Secondary. The handler allows writes only if this host holds the Quorate lease (the right to be Primary). Before
-it allows writes, it waits until the witnesses have recorded that the peer is outdated and must not take over.
+Secondary. The handler allows writes only if this host holds the Quorate lease (the right to be Primary). The
+handler first waits for the witnesses to mark the peer as outdated, so that the peer cannot take over.
 The handler does not power off any host. It logs to syslog.
 
 Exit codes:

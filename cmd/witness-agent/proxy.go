@@ -43,7 +43,7 @@ In corosync.conf, point the quorum device at the proxy and turn TLS off. The pro
 
   quorum { device { net { host: 127.0.0.1  tls: off } } }
 
-The proxy forwards the votes of the witnesses and never decides on a vote itself. If the proxy cannot reconnect
+The witnesses decide which nodes get the vote, and the proxy only relays it. If the proxy cannot reconnect
 to a witness within --grace-period, it closes the connection of corosync-qdevice. The proxy accepts connections
 only from processes that run as root.
 

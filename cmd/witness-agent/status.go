@@ -37,7 +37,7 @@ The output also shows whether this host has each virtual IP, and any problem tha
 Virtual IPs affect the exit code only if no leases are configured for the agent.
 
 Exit codes:
-  0  this host holds the lease. Without --lease, all of the agent's leases are checked.
+  0  this host holds the lease given with --lease (default: all of the agent's leases).
      If the agent has no leases, 0 means that this host has all of the agent's virtual IPs
   1  unknown: the usage is invalid, or the state files cannot be read
   2  this host does not hold the lease, or the lease may have expired`,

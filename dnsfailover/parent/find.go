@@ -79,8 +79,8 @@ func (a *Client) lookUpParentNS(ctx context.Context, resolvers []string, zone st
 			return out, nil
 		}
 	}
-	return nil, errors.New("the resolvers returned no NS records for any domain above the zone. " +
-		"List the parent zone's name servers in the setting `parent_servers`")
+	return nil, errors.New("the resolvers returned no NS records for any parent domain. List the parent zone's name " +
+		"servers in the setting `parent_servers`")
 }
 
 // queryResolvers sends a recursive query to each resolver in turn, and returns the first reply with

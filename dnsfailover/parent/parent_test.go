@@ -130,7 +130,7 @@ n2.example.net. 60 IN AAAA 2001:db8::2
 			"cannot find the parent name servers of db.dept.example.org.: resolver ",
 		},
 		"thousands of servers": {fakeNetwork{resolver: "; referral\n" + many}, nil, 0, "has 65 name servers"},
-		"no zone above":        {fakeNetwork{resolver: "; empty"}, nil, 0, "no NS records for any domain above"},
+		"no zone above":        {fakeNetwork{resolver: "; empty"}, nil, 0, "no NS records for any parent domain"},
 		"configured": {
 			fakeNetwork{"192.0.2.7:53": both, "192.0.2.8:5353": both},
 			[]string{"192.0.2.7", "192.0.2.8:5353"},

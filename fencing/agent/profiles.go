@@ -47,8 +47,7 @@ var (
 	outletProfile = agentProfile{evidence: fencing.EvidenceFeedsOff, risk: riskLow}
 	snmpProfile   = agentProfile{
 		evidence: fencing.EvidenceFeedsOff, risk: riskMedium, parallel: true, needsListCheck: true,
-		riskReason: "When it is given several plugs, this agent switches only the first but reports success for all. " +
-			"Quorate avoids the problem by running the agent once per plug",
+		riskReason: "Quorate runs this agent once per plug, because the agent switches only the first plug in a list",
 	}
 	bladeProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, parallel: true, needsListCheck: true,

@@ -251,8 +251,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"The operator privilege is normally enough for fencing, so consider setting `privilege: operator`")
 	}
 	if status != nil && status.PowerRestorePolicy == chassis.PowerRestorePolicyAlwaysOn {
-		ready.AddWarning("a fenced host boots automatically as soon as its outlets are powered on again. " +
-			"The cause is the BMC's power restore policy, which is set to `always-on`")
+		ready.AddWarning("a fenced host boots as soon as power returns, because the BMC's power restore policy is " +
+			"`always-on`")
 	}
 	// The connection drops and counts every datagram that it cannot verify as the response to a
 	// request.

@@ -70,9 +70,8 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 		v.Add("`off_value` and `on_value` must differ when they use the same OID, but both are %d", custom.off.value)
 	}
 	if known, conflicts := custom.findConflictingModel(); conflicts {
-		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. That model uses different on and off "+
-			"values or a different `status_oid`, so your settings are probably wrong. Use the built-in model instead "+
-			"of `model: custom`", known)
+		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. Your on and off values or `status_oid` "+
+			"do not match that model. Use the built-in model instead of `model: custom`", known)
 	}
 	return custom
 }

@@ -24,7 +24,7 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. The configured `chassis` cannot be used either: %w",
+			"the BMC does not support %s for this system. The fallback to the configured `chassis` also failed: %w",
 			resetType, chassisErr,
 		)
 	}

@@ -117,9 +117,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 				"Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.offDelaySeconds)
 		}
 		if s.last.cycleDelaySeconds > maxCycleSeconds {
-			ready.AddWarning("%s stays off for %g s during a power cycle. During such a long cycle, Quorate could "+
-				"consider the host fenced although the power is about to return. Set PowerCycleDelaySeconds to at "+
-				"most %d on the PDU",
+			ready.AddWarning("%s stays off for %g s during a power cycle. Quorate could mistake such a long cycle "+
+				"for a permanent power-off. Set PowerCycleDelaySeconds to at most %d on the PDU",
 				s.name, s.last.cycleDelaySeconds, maxCycleSeconds)
 		}
 	}

@@ -63,8 +63,8 @@ func (d *Device) checkOffIsCredible(sys system) error {
 			if uptimeFailures.record(d.config).isPermanent() {
 				return nil
 			}
-			return fmt.Errorf("%s, but a BMC that has just restarted can report a wrong state, and the BMC's "+
-				"uptime cannot be read: %w", sys.power, d.uptimeErr)
+			return fmt.Errorf("%s, but this may be wrong if the BMC has just restarted. The BMC's uptime cannot be "+
+				"read: %w", sys.power, d.uptimeErr)
 		}
 		d.bmcStartedAt = time.Now().Add(-uptime)
 	}

@@ -147,9 +147,8 @@ func checkTasmotaMeter(responses []byte, _ int) error {
 	if !hasMeter || !stopsWhileOff {
 		return nil
 	}
-	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. The relay's " +
-		"power meter must keep measuring while the relay is off. To enable this, send the Tasmota command " +
-		"`SetOption21 1` to the relay")
+	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. Send the " +
+		"Tasmota command `SetOption21 1` to keep the power meter running while the relay is off")
 }
 
 // channelValue returns the Tasmota meter value of one relay: the element at index if data is a
@@ -180,9 +179,9 @@ func checkNetioDelay(responses []byte, output int) error {
 	var settings struct{ Delay float64 } // Delay is in milliseconds.
 	decodeLeniently(findJSONPath(responses, []string{"Outputs", "#ID"}, output, 1), &settings)
 	if delay := time.Duration(settings.Delay) * time.Millisecond; delay > maxPowerCycle {
-		return fmt.Errorf("a \"short off\" (power cycle) of output %d lasts %v. During such a long cycle, Quorate "+
-			"could consider the host fenced although the power is about to return. On the NETIO device, set the "+
-			"delay of the output to at most %v", output, delay, maxPowerCycle)
+		return fmt.Errorf("a \"short off\" (power cycle) of output %d lasts %v. Quorate could mistake such a long "+
+			"cycle for a permanent power-off. On the NETIO device, set the delay of the output to at most "+
+			"%v", output, delay, maxPowerCycle)
 	}
 	return nil
 }

@@ -66,9 +66,9 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 // Off does nothing and returns a [fencing.ErrPermanent] error that tells the operator how long the
 // host needs to fence itself.
 func (d *Device) Off(context.Context) error {
-	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. The reset is due %v after "+
-		"the host's last lease renewal. To fail over without confirmation after the lease expires, set "+
-		"`on_unconfirmed_fencing: lease-expiry` for the cluster",
+	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. The host should reset %v "+
+		"after its last lease renewal. To allow failover without confirmation, set `on_unconfirmed_fencing: "+
+		"lease-expiry` for the cluster",
 		fencing.ErrPermanent, d.config.ResetDelay())
 }
 

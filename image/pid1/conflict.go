@@ -126,8 +126,8 @@ func waitForSwitchPort(
 			return
 		}
 		if !logged {
-			logf("the network setup is delayed. The hosts %v did not respond on the interface %s, so the switch port "+
-				"may still be blocked. Waiting up to %s before checking that the address %s is free",
+			logf("the switch port may not be forwarding yet. The hosts %v do not respond on the interface %s. "+
+				"Waiting up to %s before setting up the address %s",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}

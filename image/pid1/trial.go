@@ -99,9 +99,8 @@ func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDow
 			return
 		}
 		if time.Since(sup.bootTime) > trialTime {
-			logf("the new version did not become healthy in time. Rebooting. " +
-				"The machine tries the new version again if boot attempts remain, " +
-				"and otherwise starts the previous version")
+			logf("the new version did not become healthy in time. Rebooting. If this was the last allowed attempt, " +
+				"the machine rolls back to the previous version")
 			shutDown()
 			return
 		}

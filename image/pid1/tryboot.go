@@ -163,9 +163,8 @@ func (t *trybootLoader) setDefaultPartition(part int) error {
 func (t *trybootLoader) stageVersion(running, _ string, from versionSource) error {
 	runningPart, defaultPart := t.bootPartitions()
 	if runningPart == 0 || runningPart != defaultPart {
-		return fmt.Errorf("the update was refused, because a rollback would be impossible if the update failed. The "+
-			"running version %s is not the SD card's default boot entry. Write the appliance image to the SD card "+
-			"again", running)
+		return fmt.Errorf("the update was refused, because a rollback would be impossible. The running version %s is "+
+			"not the SD card's default boot entry. Write the appliance image to the SD card again", running)
 	}
 	f, err := t.open(systemA + systemB - runningPart)
 	if err != nil {

@@ -294,8 +294,8 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 				"`bgp.dns_anycast`", address)
 		case s.IsOnLink(address):
 			// This could be the address of the gateway or of another witness, which would become unreachable.
-			add("anycast", "%s is in the appliance's own subnet, so clients in that subnet would bypass the routers "+
-				"that anycast relies on. Use an address outside that subnet", address)
+			add("anycast", "%s is in the appliance's own subnet. An anycast address must be outside that "+
+				"subnet", address)
 		}
 	}
 	if s.UnhealthyTimeout != 0 && s.UnhealthyTimeout < minUnhealthyTimeout {

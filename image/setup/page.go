@@ -209,8 +209,8 @@ func (o *setupRequest) parseSettings(currentAddress netip.Addr) (*settings.Setti
 		case changesInterface && o.Bootstrap:
 			errs = append(errs, settings.ValidationError{
 				Setting: "address",
-				Text: "enter a static address. The first witness needs its final address now, for its certificate. " +
-					"With DHCP, the address on the selected interface, bond or VLAN is not known yet",
+				Text: "enter a static address. The first witness cannot use DHCP if you select an interface, bond or " +
+					"VLAN",
 			})
 		case !changesInterface && (!currentAddress.IsValid() || currentAddress.IsLinkLocalUnicast()):
 			errs = append(errs, settings.ValidationError{

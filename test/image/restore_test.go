@@ -190,7 +190,7 @@ func (rt *restoreTest) checkSingleWitnessRecovery(disk string) {
 	}
 	m := startWithRecoverFile("w4")
 	m.waitForConsole(
-		"recover.yaml was not applied: cannot recover unless all other witnesses are listed as lost (missing: w6)",
+		"recover.yaml was not applied: cannot recover, because the list of lost witnesses does not include w6",
 	)
 	m.waitForConsole("witness started")
 	m.cutPower()

@@ -178,7 +178,7 @@ func TestStickyVote(t *testing.T) {
 	c.powerCycleNodes(t, w)
 	_, n1, n2 := c.cutRing(t)
 	c.lab.Partition(t, []*lab.Host{n1.Host}, w.Hosts())
-	w.WaitCtlOutput(t, waitTimeout, "the vote can move only after", "cluster", "explain", clusterName)
+	w.WaitCtlOutput(t, waitTimeout, "vote until it is confirmed off", "cluster", "explain", clusterName)
 	if q, err := n2.Quorum(t.Context()); err != nil || q.Quorate {
 		t.Errorf("%s was given the vote that %s may still count: %+v, %v", n2.Name, n1.Name, q, err)
 	}

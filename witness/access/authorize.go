@@ -288,9 +288,8 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 		return Decision{}
 	case requesterHost == "":
 		return newDenial("access.vote", "%s is not allowed to power the host %s off or on, because the request has "+
-			"no valid requester. "+
-			"Set `requester` in the request to the cluster member that asks for the fencing. "+
-			"That member must be the primary, or a corosync node that has the quorum device's vote",
+			"no valid requester. The field `requester` must name the primary, or a corosync node that has the quorum "+
+			"device's vote",
 			caller.Name, target.Host)
 	}
 	return newDenial("access.requester", "%s is not allowed to make requests on behalf of %s. Current roles: %s",

@@ -90,7 +90,7 @@ type ClusterView struct {
 	// Mode is, for a lease cluster, the replication mode that the last primary reported. It is
 	// absent if asynchronous.
 	Mode        api.ReplicationMode   `json:"mode,omitempty" enum:"sync,alone"`
-	Maintenance *api.Maintenance      `json:"maintenance,omitempty" doc:"details of the cluster's maintenance mode, which pauses automatic failover; present only in that mode, and only for clusters that use witness-agent or the lease API"`
+	Maintenance *api.Maintenance      `json:"maintenance,omitempty" doc:"present while maintenance mode pauses automatic failover. Applies only to clusters that use witness-agent or the lease API"`
 	Failsafe    *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"whether the primary would keep running if all witnesses failed; only for clusters that use witness-agent or the lease API"`
 	Policy      cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
 }

@@ -21,7 +21,7 @@ type ConfigApplyResponse struct {
 	Applied bool              `json:"applied" doc:"true if the change was applied; false if this was a dry run, nothing changed, or the change is waiting for approval"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name; the change is applied only if the request lists each affected service in the 'confirm' parameter"`
+	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change, such as fencing or a DNS name. To accept the losses, list each affected service in the 'confirm' parameter"`
 
 	Risks *risk.Change `json:"risks,omitempty" doc:"for a dry run: the risks that the change would add or remove; absent if nothing would change or no business services are configured"`
 
@@ -34,7 +34,7 @@ type ConfigApplyResponse struct {
 type ChangeBody struct {
 	api.Meta
 	Change  api.ConfigChange `json:"change"`
-	Summary []string         `json:"summary" doc:"the configuration differences as lines of text, with secrets masked; the list may be truncated, so see the field 'change.differences' for the total number of differences"`
+	Summary []string         `json:"summary" doc:"the configuration diff, with secrets masked. A long diff is truncated; 'change.differences' has the total count"`
 
 	Changes      []manifest.Change       `json:"changes" doc:"all differences that would be applied if the change were approved; empty unless the change is pending"`
 	Losses       []host.Loss             `json:"losses" doc:"the disruptions to running services if the change were approved now; empty unless the change is pending"`

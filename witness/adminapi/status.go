@@ -24,7 +24,7 @@ type StatusBody struct {
 	Term          uint64             `json:"term"`
 	ClusterID     string             `json:"cluster_id" doc:"the ID of the witness cluster"`
 	Digest        string             `json:"digest" doc:"a hash of the replicated data; witnesses at the same Raft log index have the same hash"`
-	FeatureLevel  int                `json:"level" doc:"the feature level, which determines the enabled features; it rises automatically after all witnesses are upgraded to a release with a higher level"`
+	FeatureLevel  int                `json:"level" doc:"the version number of the enabled feature set. New features are enabled automatically after all witnesses are upgraded"`
 	ConfigVersion uint64             `json:"config_version"`
 	LastEvent     uint64             `json:"last_event" doc:"the sequence number of the newest event"`
 	HeadHash      string             `json:"head,omitempty" doc:"the hash of the newest event; the hashes are chained, so it also depends on all earlier events"`

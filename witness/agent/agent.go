@@ -52,8 +52,7 @@ func Open(
 		"stops_service_within", time.Duration(a.selfFence.TimeoutSeconds)*time.Second,
 		"reset", config.SelfFencing.Reset)
 	for _, missing := range a.selfFence.MissingProtections {
-		log.Warn("self-fencing may be late if this host is overloaded. The kernel denied the self-fencing process " +
-			"this feature: " +
+		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process runs without " +
 			missing)
 	}
 	a.socket = listenFailsafe(config.Failsafe, log)

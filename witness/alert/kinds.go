@@ -253,8 +253,8 @@ var witnessKinds = []Kind{
 		Severity:  Info,
 		Title:     "clients may still use the old address of a witness",
 		IfIgnored: "clients that still use the old address have one fewer witness to fall back on",
-		Impact: "Clients cannot reach a witness at its old address. This alert is only a reminder, so you can ignore " +
-			"it if you have updated all clients.",
+		Impact: "Clients that still use the old address of a witness cannot reach that witness. If you have already " +
+			"updated all clients, ignore this alert.",
 		LikelyCauses: "A witness has changed its address or was removed.",
 		Clears:       "after one day",
 		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents, witnessctl " +
@@ -320,8 +320,8 @@ var witnessKinds = []Kind{
 		Severity:  Warning,
 		Title:     "a witness is rejecting a client",
 		IfIgnored: "the witness continues to reject the client",
-		Impact: "The rejected client cannot use this witness. The alert is a warning only if the client is a " +
-			"corosync node.",
+		Impact: "The rejected client cannot use this witness. The severity of this alert is `warning` for a corosync " +
+			"node, and `info` for other clients.",
 		LikelyCauses: "The settings of a corosync node do not match the Quorate configuration. Alternatively, " +
 			"a client has sent an unauthorized DNS update or presented an untrusted certificate.",
 		Clears: "ten minutes after the last rejection",

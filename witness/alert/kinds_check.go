@@ -83,10 +83,10 @@ var checkKinds = []Kind{
 		Impact: "The database cannot be restored as far back as required. The cluster's service tier sets the " +
 			"required period in `backup_retention`, but the backups cover a shorter period.",
 		LikelyCauses: "The retention period in pgBackRest or Barman is shorter than the `backup_retention` setting " +
-			"of the service tier, or someone has deleted a backup. If the backup tool keeps a fixed number of " +
-			"backups, taking extra backups may have caused the tool to delete the oldest ones early.",
-		Clears: "when the restorable backups cover the whole `backup_retention` period. After you extend the " +
-			"retention policy, it can take up to that period to accumulate enough backups",
+			"of the service tier, or someone has deleted a backup. With count-based retention, extra backups also " +
+			"make the oldest backups expire early.",
+		Clears: "when the backups reach back as far as `backup_retention` requires. Extending the retention policy " +
+			"does not clear the alert immediately, because the backups must accumulate first",
 		Steps: "Run `witnessctl cluster backups CLUSTER` to see how far the backups reach back.\n" +
 			"For pgBackRest, set `repo1-retention-full-type=time`, and set `repo1-retention-full` to the required " +
 			"number of days. For Barman, set `retention_policy` to a recovery window of that length.\n" +

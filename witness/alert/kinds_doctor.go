@@ -34,10 +34,9 @@ var DoctorKinds = []Kind{
 			"Failover decisions may therefore depend on which witness is the Raft leader.",
 		LikelyCauses: "A witness has a faulty disk or faulty memory, or Quorate has a bug.",
 		Clears:       "when all witnesses have the same data",
-		Steps: "Save the logs of the witnesses that disagree, so that you can attach them to a bug report.\n" +
-			"Stop the witness whose data differs from the data on the other witnesses.\n" +
-			"Replace the stopped witness by adding the same machine to the witness cluster under a new witness name. " +
-			"See docs/guides/replace-witness.md.",
+		Steps: "Save the logs of the witnesses that disagree, so that you can attach them to a bug report.\nStop the " +
+			"witness whose data differs from the data on the other witnesses.\nReplace that witness. You can reuse " +
+			"its machine, but not its name. See docs/guides/replace-witness.md.",
 	},
 	{
 		ID:           "config",

@@ -19,8 +19,8 @@ var memberDriftKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "the members of a cluster are configured differently",
 		IfIgnored:   "the service may behave differently or be unreachable after a failover",
-		Impact: "After a failover, the service may behave differently or be unreachable. A database setting, a " +
-			"software version, the corosync configuration, a firewall rule or a file differs between the members.",
+		Impact: "After a failover, the service may behave differently or be unreachable. The members differ in their " +
+			"database settings, software versions, corosync configuration, firewall rules or files.",
 		LikelyCauses: "A change or an upgrade was applied to only some members, or a member has not been " +
 			"restarted since a change.",
 		Clears: "when all members report the same configuration. Differences listed in `drift.expected` are ignored",

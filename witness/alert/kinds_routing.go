@@ -79,10 +79,10 @@ var routingKinds = []Kind{
 		Title:       "a router has had no BGP session with any witness for 10 seconds",
 		IfIgnored: "clients behind the router cannot reach the service addresses, or are still routed to the old " +
 			"primary after a failover",
-		Impact: "The router receives no routes from the witnesses. If the router uses BGP graceful restart, it may " +
-			"keep its existing routes until `bgp.restart_time` has passed. After that, clients behind the router " +
-			"cannot reach the service addresses or the anycast addresses. Database failovers still work, but the " +
-			"router does not learn the route to a new primary.",
+		Impact: "The router receives no routes from the witnesses. Clients behind the router lose access to the " +
+			"service addresses and the anycast addresses. BGP graceful restart can delay this outage by up to " +
+			"`bgp.restart_time`. Database failovers still work, but the router does not learn the route to a new " +
+			"primary.",
 		LikelyCauses: bgpSessionCauses,
 		Clears:       "when all BGP sessions between the router and the witnesses are established",
 		Steps:        bgpSessionSteps,

@@ -64,9 +64,9 @@ var serviceKinds = []Kind{
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
 		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
 			"as a site outage, the failover may need an operator or may risk split-brain.",
-		LikelyCauses: "Failover depends on the primary's BMC or on something else at the primary's site. " +
-			"Alternatively, a fence device is untested, or the configuration allows a failover without proof that " +
-			"the old primary has stopped.",
+		LikelyCauses: "Failover needs a component that could fail together with the primary, such as the primary's " +
+			"BMC. Alternatively, a fence device is untested, or the configuration allows a failover without proof " +
+			"that the old primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -77,8 +77,9 @@ var serviceKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a cluster can no longer use one of its failover safeguards",
 		IfIgnored:   "after a site failure, the cluster may stay down until an operator intervenes",
-		Impact: "A failover may be blocked if Quorate cannot power off the failed primary. The cluster has lost a " +
-			"fallback protection against split-brain: either synchronous replication or the watchdog.",
+		Impact: "A failover may be blocked if Quorate cannot power off the failed primary. Quorate would normally " +
+			"fall back on synchronous replication or a watchdog to prevent split-brain, but one of these safeguards " +
+			"no longer works.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
 		Clears: "when synchronous replication or the watchdog works again, or is removed from the cluster's " +
@@ -208,8 +209,7 @@ var serviceKinds = []Kind{
 		Title:       "the etcd keys of a cluster are close to their quota",
 		IfIgnored:   "etcd writes that exceed the quota are rejected",
 		Impact: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that exceed " +
-			"the quota. Each of Patroni's keys has its own quota. All other keys under the cluster's etcd prefix " +
-			"share one quota.",
+			"the quota.",
 		LikelyCauses: "One of Patroni's keys, such as `history`, has grown large. Alternatively, a client other than " +
 			"Patroni writes under the cluster's prefix.",
 		Clears: "when usage falls below 75%",
@@ -256,12 +256,11 @@ var serviceKinds = []Kind{
 			"In a Pacemaker cluster, put the node in standby and run `witnessctl fence reboot HOST` instead.",
 	},
 	{
-		ID:        MemberConflict,
-		Severity:  Warning,
-		Title:     "two machines claim to be the same cluster member",
-		IfIgnored: "requests from the machine that wrongly claims to be the member are rejected",
-		Impact: "A second machine identifies itself as a cluster member that already runs on another host. The " +
-			"witnesses reject the second machine's requests under that member's name.",
+		ID:           MemberConflict,
+		Severity:     Warning,
+		Title:        "two machines claim to be the same cluster member",
+		IfIgnored:    "requests from the machine that wrongly claims to be the member are rejected",
+		Impact:       "Two machines claim to be the same cluster member. The witnesses reject the second machine's requests.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Clears:       "two minutes after the second machine has stopped sending requests under the member's name",
 		Steps: "Stop witness-agent on the machine that wrongly claims to be the member, or correct `member` " +
@@ -456,9 +455,8 @@ var serviceKinds = []Kind{
 			"is full, the client that uses the key cannot add more records.",
 		LikelyCauses: "The client that uses the key adds records without deleting old records.",
 		Clears:       "when usage falls below 75%",
-		Steps: "Delete obsolete records through the client that created them. Alternatively, define permanent " +
-			"records in the Quorate configuration instead of through dynamic updates, so that they do not count " +
-			"toward the quota.",
+		Steps: "Delete obsolete records through the client that created them. Alternatively, move permanent records " +
+			"into the Quorate configuration, where they do not count toward the quota.",
 	},
 	{
 		ID:           StaleNameServer,

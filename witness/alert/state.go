@@ -19,7 +19,7 @@ import (
 // the Raft leader.
 type Alert struct {
 	ID      uint64 `json:"id" doc:"ID of the alert, which is the Raft log index at which the alert was raised"`
-	Version uint64 `json:"version" doc:"version of the alert, given as a Raft log index. The version increases whenever the alert is updated or acknowledged"`
+	Version uint64 `json:"version" doc:"version number of the alert, which increases whenever the alert is updated or acknowledged"`
 	Assessment
 
 	RaisedAt       int64      `json:"raised" doc:"Unix milliseconds"`

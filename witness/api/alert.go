@@ -10,7 +10,7 @@ import (
 // notify receivers of alerts, and not of single conditions.
 type Alert struct {
 	ID         uint64      `json:"id" doc:"the ID of the alert, which is the Raft log index at which the alert was raised"`
-	Version    uint64      `json:"version" doc:"the version of the alert, given as a Raft log index. The version increases whenever the alert is updated or acknowledged"`
+	Version    uint64      `json:"version" doc:"the version number of the alert, which increases whenever the alert is updated or acknowledged"`
 	RootCause  string      `json:"root" doc:"identifies the problem that is the root cause of the alert, such as site-down/north"`
 	Severity   string      `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
 	Rank       int         `json:"rank" doc:"the urgency of the alert as a number, where higher is more urgent; a new notification is sent when the number increases"`

@@ -109,7 +109,7 @@ type QnetdNode struct {
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
 	NodeTimeout         float64 `json:"node_timeout" doc:"a timeout in seconds. If the node sends no message for this long, the witness disconnects the node"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. The node counts as disconnected once its witness has been cut off from the Raft leader for this long"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the witness that serves this node cannot reach the Raft leader for this long, the node is treated as disconnected"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.

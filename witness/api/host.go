@@ -23,7 +23,7 @@ type FencePath struct {
 	Index uint64 `json:"index"`
 	// Detail describes the result of the witness's check for operators.
 	Detail      string `json:"detail,omitempty"`
-	FromAttempt bool   `json:"power_off_failed,omitempty" doc:"true if a real power-off through this fence device failed. The periodic check of the device can still pass, because it never powers the host off"`
+	FromAttempt bool   `json:"power_off_failed,omitempty" doc:"true if this fence device failed to power off the host. The periodic device check does not attempt a power-off, so that check may still pass"`
 }
 
 // DeviceTrust is the evidence that a fence device controls the configured host. A miswired device

@@ -96,7 +96,7 @@ type DrillResult struct {
 	Outcome  string   `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
 	// Reason explains Outcome.
 	Reason  string `json:"reason,omitempty"`
-	Repeats int    `json:"repeats,omitempty" doc:"for a dry run: how many earlier dry runs in the same month had the same result. They are counted here instead of being listed separately"`
+	Repeats int    `json:"repeats,omitempty" doc:"the number of earlier dry runs that were merged into this entry. Dry runs are merged if they have the same result in the same month"`
 	// Text describes the result for operators.
 	Text        string    `json:"text"`
 	Ran         bool      `json:"ran" doc:"true if the drill ran; false if it was missed, refused or skipped"`

@@ -44,7 +44,7 @@ type PendingApproval struct {
 	// Clusters lists the affected clusters.
 	Clusters    []string `json:"clusters"`
 	SecondsLeft float64  `json:"seconds_left" doc:"seconds until the wait for approval times out"`
-	CanApprove  bool     `json:"can_approve" doc:"true if the caller can give this approval now. If access control is disabled, the answer is based on the user name that the caller sends"`
+	CanApprove  bool     `json:"can_approve" doc:"true if the caller can give this approval now"`
 }
 
 // Activity is a recovery plan execution, a failover or a switchover that is in progress.

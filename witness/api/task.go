@@ -12,7 +12,7 @@ type BackupReport struct {
 
 	OldestLabel string  `json:"oldest_label,omitempty" maxLength:"100" doc:"the label of the oldest backup that can be restored"`
 	OldestAge   float64 `json:"oldest_age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since the oldest backup finished, by the host's clock"`
-	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"whether the backup history goes back to the first backup ever made ('complete'), or older backups have expired ('expired'); absent if unknown"`
+	History     string  `json:"history,omitempty" enum:"complete,expired" doc:"the state of the backup history: 'complete' if the very first backup still exists, or 'expired' if older backups have expired; absent if unknown"`
 }
 
 // These are the values in a [Task] that an agent has to recognize.

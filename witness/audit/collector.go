@@ -135,8 +135,8 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 		return
 	case progress.Seq < old.Seq || progress.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the delivery of event %d to audit collector %s was not recorded. The event number must be "+
-				"between %d (the last event recorded as delivered) and %d (the newest event)",
+			"cannot mark event %d as delivered to audit collector %s. The event number must be between %d (the last "+
+				"delivered event) and %d (the newest event)",
 			progress.Seq, progress.Collector, old.Seq, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:

@@ -130,8 +130,8 @@ func TestAChangeTakesEffectOnlyWithTicketAndApproval(t *testing.T) {
 	must.Equal(t, len(f.State().Changes.Get(id).Content), 0)
 
 	f.expectStatus(other, change.StatusSuperseded)
-	f.ExpectRejected(f.approve("ben", other), "is superseded")
-	f.ExpectRejected(f.approve("ben", id), "is applied")
+	f.ExpectRejected(f.approve("ben", other), "status 'superseded'")
+	f.ExpectRejected(f.approve("ben", id), "has the status 'applied'")
 }
 
 func TestThePolicyProtectsItself(t *testing.T) {

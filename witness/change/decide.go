@@ -81,7 +81,7 @@ func (tx Tx) Find(v Verdict, status string) (*Change, *entry.Error) {
 			"change %d does not exist or is no longer stored. List the changes with `witnessctl change list`", v.Change)
 	case c.Status != status:
 		return nil, entry.Errorf(entry.CodeConflict,
-			"nothing was changed, because change %d is %s. This action is possible only while a change is %s",
+			"change %d has the status '%s', but this action requires the status '%s'",
 			c.ID, c.Status, status)
 	default:
 		return c, nil

@@ -73,9 +73,8 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 		}
 		var ok bool
 		if ok, text = c.kind.HasVote(s, c, host); !ok {
-			return false, fmt.Sprintf("%s is not allowed to request a power action. "+
-				"Only the primary of cluster %s (or a corosync node with the quorum device's vote) may request one. "+
-				"Details: %s",
+			return false, fmt.Sprintf("%s is not allowed to request a power action. Only the primary of cluster %s "+
+				"(or a corosync node with the quorum device's vote) may do so, but %s",
 				host, c.Name, text)
 		}
 	}

@@ -265,9 +265,9 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 		return entry.Unsafef("fast failover cannot start, because it is disabled for %s", c.Name)
 	}
 	if !hasTwoFailureSignals(s, c) {
-		return entry.Unsafef("fast failover requires two independent signs that %s is down. "+
-			"The first sign is that two witnesses cannot reach the host. "+
-			"The second is that the primary has lost its connection or missed a lease renewal", c.PrimaryHost)
+		return entry.Unsafef("fast failover cannot start, because %s may still be up. The host must be unreachable "+
+			"from two witnesses, and the primary must also have lost its connection or missed a lease "+
+			"renewal", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",

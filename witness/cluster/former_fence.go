@@ -152,8 +152,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 		return nil, subject + " has not stepped down yet. " +
 			"It is not being fenced, because it is connected to the witnesses again"
 	case former.WatchdogArmed:
-		return nil, subject + " is expected to be stopped by its watchdog. " +
-			"It will be fenced only if the witnesses find that it still accepts writes"
+		return nil, subject + " has a watchdog that should stop it. The witnesses will fence the member only if they " +
+			"find it still accepting writes"
 	case wasAssumed && (former.Attempts == 0 || bootGraceEnded):
 		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
 		return item, subject + " is being fenced as a precaution. " +

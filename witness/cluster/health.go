@@ -159,10 +159,10 @@ func (w *RemediationBuilder) AddStep(text, on, command string) {
 // AddConfirmOffStep adds the manual step for a primary that cannot be fenced, and how to avoid that
 // step.
 func (w *RemediationBuilder) AddConfirmOffStep(name string) {
-	w.AddStep(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. "+
-		"Verify that it has no power, or that its database is stopped and cannot start. "+
-		"For example, ask the staff or the provider at its site. "+
-		"A wrong confirmation causes split-brain and loses writes. When you are sure, confirm that it is off:", name),
+	w.AddStep(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. Verify that it "+
+		"has no power, or that its database is stopped and cannot start. For example, ask the data center staff. A "+
+		"wrong confirmation causes split-brain and loses writes. When you are sure, confirm that the host is "+
+		"off:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
 	sync, _ := w.State.EvidenceOf(w.Cluster, host.EvidenceSyncReplication)
 	if sync.Enabled && !w.Cluster.Spec.AcceptsEvidence(sync.Kind) {

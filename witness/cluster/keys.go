@@ -332,9 +332,8 @@ func (tx Tx) ChargeDNSChange(name string, changesPrimary bool) *entry.Error {
 	if limitName, ok := tx.TakeToken(limit, "cluster "+name); !ok {
 		return &entry.Error{
 			Code: entry.CodeLeaderKeyProtected, Rule: "budget.answers",
-			Msg: fmt.Sprintf("the write was refused by a rate limit. There are too many %s. "+
-				"The limit is one change per second, because each change updates DNS. "+
-				"Find out which client is writing these keys",
+			Msg: fmt.Sprintf("the write was refused by a rate limit. There were too many %s (more than one per "+
+				"second). Find out which etcd client is making these changes",
 				limitName),
 		}
 	}

@@ -323,7 +323,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case !canPowerOff && hasDevice && failure.Scenario == ScenarioHost:
 		assessment.Cause = health.CauseFenceUnavailable
 		assessment.Reason = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic, because "+
-			"another safeguard takes the place of fencing",
+			"it can rely on a watchdog or synchronous replication instead",
 			failure.Host)
 		assessment.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + failure.Host}}
 	}

@@ -79,8 +79,8 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 func validatePowerOn(v *host.Validator, path string, spec *ClusterSpec, kind Kind) {
 	v.OneOf(path+".power_on", spec.PowerOn, "", PowerOnAuto, PowerOnManual)
 	if _, keyed := kind.(KeyedKind); !keyed && spec.PowerOn == PowerOnAuto {
-		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically. The witnesses cannot see "+
-			"whether Pacemaker's resources run. Remove `power_on`, and use stonith-action=reboot in Pacemaker",
+		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically. Quorate does not support this for "+
+			"Pacemaker clusters. Remove `power_on`, and use stonith-action=reboot in Pacemaker",
 			spec.Name)
 	}
 }

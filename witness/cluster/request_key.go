@@ -78,8 +78,9 @@ func (tx Tx) reserveIdempotencyKey(principal string) *entry.Error {
 	if i < 0 {
 		return &entry.Error{
 			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
-			Msg: "the request was refused, because you sent too many Idempotency-Key headers in the last 24 hours. " +
-				"Try again later, or send the key in the `key` field of the request body instead",
+			Msg: "the request was refused, because you have reached the 24-hour limit for Idempotency-Key headers. " +
+				"Try again later, or send the key in the `key` field of the request body, where this limit does not " +
+				"apply",
 		}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)

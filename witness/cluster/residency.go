@@ -157,9 +157,9 @@ func withResidency(c *Cluster, h health.Health) health.Health {
 // AddResidencyStep adds the advice for a cluster that has no candidate for promotion, and in which
 // data residency excludes a running member.
 func (w *RemediationBuilder) AddResidencyStep(spec *MemberSpec) {
-	w.AddStep(fmt.Sprintf("data residency excludes %s from promotion. Start or add a replica in %s. "+
-		"Alternatively, allow the jurisdiction of %[1]s "+
-		"in the `residency` setting of the services that depend on %[3]s",
+	w.AddStep(fmt.Sprintf("%s cannot be promoted, because the data residency rules do not allow its location. Start "+
+		"or add a replica in %s. Alternatively, allow the jurisdiction of %[1]s in the `residency` setting of the "+
+		"services that depend on %[3]s",
 		spec.Name, strings.Join(w.Cluster.residency.Allowed, " or "), w.Cluster.Name), "", "")
 }
 

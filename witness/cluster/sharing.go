@@ -102,8 +102,8 @@ func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 			at := fmt.Sprintf("clusters[%d].members[%d].host", i, j)
 			switch other := before[len(before)-1]; {
 			case other == c || !mayShare(other) || !mayShare(c):
-				v.Add(at, "host %q already belongs to cluster %q. "+
-					"These clusters cannot share a host, because fencing the host for one would also stop the other",
+				v.Add(at, "host %q already belongs to cluster %q. Use a separate host, because fencing a shared host "+
+					"would affect both clusters",
 					m.Host, other.Name)
 			case !haveSameFencingPolicy(other, c):
 				v.Add(at, "clusters %q and %q share host %q, so they need the same fencing policy. "+

@@ -203,9 +203,8 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 	case withoutPowerOff:
 	case spec.Fencing == FencingSelf:
 		v.Add(path+".accepted_evidence",
-			"with these settings, cluster %q can never fail over. "+
-				"With `fencing: self`, no fence device confirms that the primary is off. "+
-				"Add %s to `accepted_evidence`",
+			"with these settings, cluster %q can never fail over. It has `fencing: self`, but does not accept "+
+				"self-fencing as evidence that the primary has stopped. Add %s to `accepted_evidence`",
 			spec.Name, host.EvidenceSelfFenced)
 	case !byPowerOff:
 		v.Add(path+".accepted_evidence",
@@ -221,10 +220,10 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	if spec.OnUnconfirmedFencing == "release-after" {
 		v.Add(path+".on_unconfirmed_fencing",
-			"`release-after` is not supported, because a delay does not show that the primary has stopped. "+
-				"To rely on a watchdog or synchronous replication, remove `on_unconfirmed_fencing`. "+
-				"To fail over without confirmation and accept the risk of split-brain, "+
-				"set `on_unconfirmed_fencing` to `%s`", UnconfirmedLeaseExpiry)
+			"`release-after` is not supported, because the old primary may still be running after the delay. To rely "+
+				"on a watchdog or synchronous replication, remove `on_unconfirmed_fencing`. To fail over without "+
+				"confirmation and accept the risk of split-brain, set `on_unconfirmed_fencing` to "+
+				"`%s`", UnconfirmedLeaseExpiry)
 		return
 	}
 	v.OneOf(path+".on_unconfirmed_fencing", spec.OnUnconfirmedFencing, "", UnconfirmedBlock, UnconfirmedLeaseExpiry)

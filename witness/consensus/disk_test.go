@@ -203,7 +203,7 @@ func TestOpenRejectsAnIdentityWithoutALog(t *testing.T) {
 		_ = n.Close()
 		t.Fatal("the node opened with an empty log and the old disk ID, so its peers cannot detect the loss")
 	}
-	if !strings.Contains(err.Error(), "use a new name") {
+	if !strings.Contains(err.Error(), "under a new name") {
 		t.Errorf("the error does not give the next step: %v", err)
 	}
 }

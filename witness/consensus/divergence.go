@@ -308,8 +308,8 @@ func (n *Node) watchDivergence(ctx context.Context, raftNode *raft.Raft) {
 			n.resume()
 		case time.Since(confirmedAt) >= grace && n.InService():
 			n.suspend(health.ImpairedDisputed, fmt.Sprintf(
-				"has stopped serving, because its state differs from the state of %s. "+
-					"It is unknown which state is correct, because no majority of the witnesses agrees on one", names))
+				"has stopped serving, because its state differs from the state of %s. Neither state has been "+
+					"confirmed by a majority of the witnesses", names))
 			n.handOver(raftNode) // Another witness may have the majority that this one cannot see.
 		}
 	}

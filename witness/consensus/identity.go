@@ -95,7 +95,7 @@ func claimDataDir(o *Options) (identity, error) {
 	} else if o.LogStore == nil && !hasLog {
 		return identity{}, fmt.Errorf("data directory %s has an identity file (%s) but no Raft log. Without that "+
 			"log, this witness could vote twice in one Raft election. Empty the directory and join this witness "+
-			"again. If the witness has ever run, use a new name",
+			"again under a new name",
 			o.DataDir, identityFile)
 	}
 	return id, nil

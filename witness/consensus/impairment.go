@@ -167,7 +167,7 @@ func diagnoseOneWayConnection(impairment *health.Impairment, peer *peerInfo, add
 	if at != "" && at != addr {
 		impairment.Cause, impairment.Peer = health.ImpairedAddressMismatch, at
 		impairment.Reason = fmt.Sprintf(
-			"is not receiving the Raft log, because its address is %s, but the other witnesses connect to %s",
+			"is not receiving the Raft log, because its address has changed to %s and the other witnesses still use %s",
 			at, addr,
 		)
 		return

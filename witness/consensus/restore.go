@@ -270,11 +270,9 @@ func checkAllOthersLost(configuration raft.Configuration, self string, lost []st
 		}
 	}
 	if len(forgotten) > 0 {
-		return fmt.Errorf("cannot recover unless all other witnesses are listed as lost (missing: %s). "+
-			"Recovering while another witness still runs could cause split-brain. "+
-			"If the unlisted witnesses still work, skip the recovery and start this witness normally. "+
-			"Otherwise, stop those witnesses and list them as lost. "+
-			"A lost witness can later rejoin with an empty data directory and a new name",
+		return fmt.Errorf("cannot recover, because the list of lost witnesses does not include %s. Recovering while "+
+			"another witness still runs could cause split-brain. If the unlisted witnesses still work, skip the "+
+			"recovery and start this witness normally. Otherwise, stop those witnesses and add them to the list",
 			strings.Join(forgotten, ", "))
 	}
 	return nil

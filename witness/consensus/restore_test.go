@@ -106,7 +106,7 @@ func TestRecoverASurvivor(t *testing.T) {
 			b.ownHandshake().ClusterID, s.ClusterID)
 	}
 	r.stop("b")
-	for lost, want := range map[string]string{"b": "(missing: c)", "b,c,d": `"d" is not one of the other witnesses`} {
+	for lost, want := range map[string]string{"b": "not include c.", "b,c,d": `"d" is not one of the other witnesses`} {
 		if _, err := Recover(t.Context(), o, strings.Split(lost, ","), restoreEntry()); !errorContains(err, want) {
 			t.Errorf("lost %s: %v", lost, err)
 		}

@@ -21,8 +21,8 @@ import (
 // applies all entries before it starts, and has buffer space for only some of them.
 
 var errLostEntries = errors.New("this witness is stopping, because the other witnesses have lost committed Raft log " +
-	"entries. Restart this witness, so that it discards those entries too. A copy of the entries is in the file " +
-	"lost-*.jsonl in the data directory")
+	"entries. Restart this witness, so that it discards those entries and matches the other witnesses again. The " +
+	"entries are saved in the file lost-*.jsonl in the data directory")
 
 // withCommitIndex returns the entries of one write, with the current commit index stored in the
 // Extensions field of the last entry.

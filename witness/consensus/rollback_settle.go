@@ -151,8 +151,8 @@ func (r *rollback) formatEvent(name string) string {
 	}
 	if r.TooFewReliablePeers {
 		return text + ". It is unknown whether entries were lost. If the witness machines were restored from " +
-			"snapshots, follow docs/guides/backup.md. If they were not, give each VM a fixed generation ID, because " +
-			"a witness treats a changed ID as a rollback"
+			"snapshots, follow docs/guides/backup.md. Otherwise, give each VM a fixed generation ID to prevent false " +
+			"alarms"
 	}
 	return text + ". No entries are known to be lost"
 }

@@ -34,7 +34,7 @@ const (
 )
 
 var errSkipRequested = errors.New("this witness is stopping, because an operator asked to skip a Raft log entry. " +
-	"Start it again")
+	"Start the witness again to continue")
 
 // SkipRequest asks to skip the Raft log entry with this index and term.
 type SkipRequest struct {
@@ -254,9 +254,8 @@ func evaluateSkip(statuses map[string]skipStatus) (missing []string, err error) 
 		// The state machine is deterministic, so a version that crashes at the entry cannot have
 		// applied it anywhere. Another version may have, just before a power cut.
 		if !crashedVersions[statuses[name].Version] {
-			return nil, fmt.Errorf("witness %s may have applied the entry, so the entry cannot be skipped. "+
-				"%[1]s runs a Quorate version that has not crashed at this entry. "+
-				"Instead of skipping the entry, install that version on the witnesses that crash",
+			return nil, fmt.Errorf("witness %s may have applied the entry, so the entry cannot be skipped. Instead, "+
+				"switch the crashing witnesses to the Quorate version that %[1]s runs",
 				name)
 		}
 	}

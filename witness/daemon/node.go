@@ -97,7 +97,7 @@ func newVMGenerationReader(c supervise.Config, log *slog.Logger) func() string {
 		return id
 	}
 	if id := read(); id != "" {
-		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot",
+		log.Info("found a VM generation ID, which can be used to detect a restore from a VM snapshot",
 			"id", id, "ignored", c.IgnoreVMGenerationID)
 	}
 	for _, p := range doctor.CheckVMGeneration(c) {

@@ -348,9 +348,9 @@ func CheckVMGeneration(c supervise.Config) []api.Condition {
 			"cannot read the VM generation ID (%v). %s", err, risk)
 	case id == "" && root.Board().Virtual:
 		return asAdvice(newFinding(false,
-			"with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. "+
-				"On other hypervisors, set `hardware.ignore_vm_generation_id: true`. "+
-				"If you use that setting, never restore a snapshot of this VM (see docs/guides/backup.md)",
+			"with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. On other "+
+				"hypervisors, never restore a snapshot of this VM, and set `hardware.ignore_vm_generation_id: true` "+
+				"to turn this check off (see docs/guides/backup.md)",
 			"this virtual machine has no VM generation ID. %s", risk))
 	}
 	return nil

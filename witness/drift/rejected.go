@@ -42,8 +42,7 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 				},
 			}
 		case PortDNS:
-			diff.Text = fmt.Sprintf("%s rejected DNS updates that used the key %s and came from %s in the last 10 "+
-				"minutes: %s",
+			diff.Text = fmt.Sprintf("%s rejected DNS updates with key %s from %s in the last 10 minutes: %s",
 				report.Node, r.Client, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{

@@ -18,7 +18,7 @@ type Attribution struct {
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 
-	Accounts Accounts `json:"accounts,omitempty" doc:"the people who could have made the request: the caller's SSO accounts, and the users who issued the caller's credential"`
+	Accounts Accounts `json:"accounts,omitempty" doc:"the caller's SSO accounts, and the users who issued the caller's credential; used to prevent self-approval"`
 }
 
 // String returns the authenticated principal, followed by the unverified name if that differs.

@@ -154,8 +154,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseReplicaAPIUnreachable, Partial,
-		"no witness has reached Patroni's REST API on the standbys. " +
-			"A failover needs that API, because the cluster uses quorum-based synchronous replication",
+		"no witness has reached Patroni's REST API on the standbys. With quorum-based synchronous replication, the " +
+			"witnesses must query the standbys during a failover",
 		"open Patroni's REST port to the witnesses",
 	},
 	{
@@ -179,8 +179,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseResidency, Partial,
-		"the data residency rules may be violated. Either the primary runs in a forbidden jurisdiction, or a member " +
-			"is missing from `members`",
+		"the data residency rules may be violated. Either the primary runs in a forbidden jurisdiction, or a " +
+			"member's location is unknown because the member is not listed in `members`",
 		"if the primary is in the wrong jurisdiction, switch over to a member in an allowed one. " +
 			"If a member is not listed, add it to the cluster's `members`",
 	},
@@ -248,8 +248,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseVoteNotTransferable, Unprotected,
-		"a failed corosync node would keep the quorum device's vote until an operator fences the node. " +
-			"This happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
+		"an operator must fence a failed corosync node before another node gets the quorum device's vote. This " +
+			"happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
 		"use `fencing: proactive` with tested fence devices, or switch to the `ffsplit` algorithm. " +
 			"If `wait_for_all` is already off in corosync.conf, " +
 			"you can instead set `wait_for_all: no` in the cluster's Quorate configuration",

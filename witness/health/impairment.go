@@ -149,15 +149,14 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedWiped:
 		return []api.Remedy{
 			{
-				Text: "if the only problem is that its data disk is not mounted, mount the disk and restart " +
-					"the witness. " +
+				Text: "if the witness's data disk is just not mounted, mount the disk and restart the witness. " +
 					"Otherwise remove the witness:",
 				Command: "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
 			},
 			{
-				Text: "then stop witnessd on that machine, and move its configuration and data directories aside. " +
-					"If the machine is an appliance, factory-reset it instead. Join the machine under a new name. " +
-					"Afterwards, copy back your own settings, such as DNS keys. To get the join instructions, run:",
+				Text: "then stop witnessd on that machine, and move its configuration and data directories aside. On " +
+					"an appliance, do a factory reset instead. Join the machine as a new witness with a new name, " +
+					"and restore any custom settings, such as DNS keys. To get the join instructions, run:",
 				Command: "witnessctl witness invite",
 			},
 		}

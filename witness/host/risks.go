@@ -234,9 +234,9 @@ func AttemptTimeoutWarnings(devices []Device, hosts []Host) []ValidationError {
 			}
 			out = append(out, ValidationError{
 				Path: fmt.Sprintf("devices[%d].settings.attempt_timeout", i),
-				Msg: fmt.Sprintf("the `attempt_timeout` of device %[1]s is too long to take effect. After %[2]v, "+
-					"Quorate tries the next fencing level of %[3]s. Set `attempt_timeout` to %[2]v or less, or move "+
-					"the device to the last fencing level",
+				Msg: fmt.Sprintf("the `attempt_timeout` of device %[1]s is too long. Quorate waits only %[2]v before "+
+					"it tries the next fencing level of %[3]s. Set `attempt_timeout` to %[2]v or less, or move the "+
+					"device to the last fencing level",
 					step.Device, maxTimeBeforeNextLevel, h.Name),
 			})
 		}

@@ -37,8 +37,7 @@ func (u *uptimeTracker) checkAndRecord(m *lease.MemberUpdate) *entry.Error {
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
 		return entry.Refusedf(api.RuleLeaseEnded, "the lease request for member %s of cluster %s was rejected. The "+
-			"sender's uptime went backwards without a reboot. If the sender is a copy that was resumed from a "+
-			"snapshot, stop the copy",
+			"member's uptime went backwards, so its VM may have been resumed from a snapshot. If so, stop that VM",
 			m.Member, m.Lease)
 	}
 	if u.latest == nil {

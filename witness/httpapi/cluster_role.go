@@ -108,8 +108,8 @@ func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error)
 	out.Text = describeRoleCheck(c, in, &out)
 	if n := a.backend.NodeInfo(); limit > 0 && !n.HasQuorum && n.ContactAge > limit {
 		out.HasRole = false
-		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. "+
-			"The check requires data that is at most %s old", formatAge(n.ContactAge), limit)
+		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Role checks "+
+			"fail after %s without a quorum", formatAge(n.ContactAge), limit)
 	}
 	code := http.StatusOK
 	if !out.HasRole {

@@ -238,11 +238,11 @@ operations:
         description: The signed report. Store it unmodified, or its signatures cannot be verified. The JSON report contains the hashes of the HTML and CSV files.
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}, text/csv: {schema: {type: string}}, application/zip: {schema: {type: string}}}
   run-drill:
-    description: Requires the `switchover` permission, except for a `witness-loss` drill, which requires the `witnesses` permission. A `fence-test`, `partition` or `delay` drill can cause a host to be powered off, so these drills require both the `switchover` and the `fence` permission.
+    description: A `witness-loss` drill requires the `witnesses` permission. All other drills require the `switchover` permission. The `fence-test`, `partition` and `delay` drills also require the `fence` permission, because they can power off a host.
     responses:
       "424": {$ref: "#/components/responses/NotKnown"}
   add-note:
-    description: Requires the switchover permission. If the note records that you accept the result of the report, the request requires the approve permission instead.
+    description: A note that accepts the report's result requires the approve permission. Any other note requires the switchover permission.
     x-permission: null
     x-roles: [admin, approver, operator]
   create-backup:
@@ -335,8 +335,7 @@ descriptions:
     the replication mode that the most recent primary reported (only for lease clusters). Absent if replication is
     asynchronous
   adminapi.ClusterView.PreparedChange: >-
-    details of an upcoming switchover that an operator or a recovery plan has announced. Present only while the TTL of
-    the cluster's DNS names is lowered to prepare for that switchover
+    the upcoming switchover for which the cluster's DNS TTL has been lowered; absent if there is none
   adminapi.ConfigCheckResponse.Warnings: >-
     problems that do not make the configuration invalid: single points of failure for fencing, and DNS records whose
     target does not exist
@@ -397,8 +396,8 @@ descriptions:
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    the possible causes of this problem, with the root cause first. While a cause is active, this problem is reported in
-    the alert for that cause
+    other problems that may have caused this problem, root cause first. This problem is included in the alert for its
+    cause instead of getting its own alert
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
@@ -417,15 +416,15 @@ descriptions:
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    the seconds until the primary is certain to have stopped. In failsafe mode, a standby sends this field after it
-    stops renewing its promise not to take over. Add the time left on that promise to the time that the primary needs to
-    stop
+    the maximum number of seconds that the primary may still run. A standby sends this field after it stops renewing its
+    failsafe promise not to take over. The value is the time left on that promise plus the time that the primary needs
+    to stop
   api.FailsafeReport.Stopped: >-
     a standby's confirmation that it has stopped renewing its failsafe promise (the promise not to take over from the
     primary). Set this field to the `generation` value from the response that told the standby to stop
   api.FailsafeResponse.Key: >-
-    the secret that a standby uses to verify failsafe requests from the primary. In these requests, the primary asks the
-    standby to promise not to take over. If this field is absent, the standby must not make that promise
+    the secret with which a standby authenticates the primary's failsafe requests. If this field is absent, the standby
+    must reject those requests
   api.FailsafeResponse.Peers: >-
     the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
     while all of these standbys promise not to take over. Only the primary receives this field
@@ -454,8 +453,8 @@ descriptions:
     the result of the drill. The value `passed` means that the RTO and RPO were measured, and that they met the
     objectives in effect at the time of the drill
   api.LeaseRequest.BootID: >-
-    the boot ID of the caller's machine. A session cannot continue after a reboot. Wait until the old session has
-    expired, and then release it
+    the boot ID of the caller's machine, used to detect a reboot. After a reboot, the client must wait for its old
+    session to expire, release that session, and start a new one
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
@@ -474,11 +473,11 @@ descriptions:
   api.LeaseResponse.NextCallIn: >-
     the seconds to wait between sending this call and sending the next call; at most a third of `ttl`
   api.MemberReport.ApplyLag: >-
-    the member's apply lag in seconds, rounded down (for example, to a power of two). Any reported lag blocks a
-    switchover to this member, so omit this field if the lag is small
+    the member's approximate apply lag in seconds, rounded down. Omit this field if the lag is small, because any
+    reported lag blocks a switchover to this member
   api.MemberReport.CurrentHistory: >-
-    the newest replication ID in `position`. Set this field only if that ID continues the history of all the other IDs,
-    as in Redis. Omit it for independent histories, such as GTID domains
+    the member's current replication ID, which is one of the IDs in `position`. Set this field if each new ID succeeds
+    the previous one, as in Redis. Omit it if the IDs are independent, as GTID domains are
   api.MemberReport.Failure: >-
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
     release was planned
@@ -489,12 +488,12 @@ descriptions:
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member might be accepting writes without holding the lease. In a new cluster, no other member can then
-    acquire the first lease
+    true if the member might be accepting writes without holding the lease. In a new cluster, this prevents any other
+    member from becoming the first primary
   api.MemberReport.Mode: >-
     the primary's replication mode; omit it for asynchronous replication. With `sync`, every acknowledged write is also
-    on another member. With `alone`, the primary has stopped waiting for replicas, so no replica may be promoted. After
-    reporting `alone`, the primary must keep waiting for replicas until a response confirms the new `mode`
+    on a replica. With `alone`, the primary commits without replicas, so no replica may be promoted. Before committing
+    without replicas, report `alone` and wait for a response that confirms this mode
   api.MemberReport.Position: >-
     the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
     that the member has received but not yet applied. Omit this field for a service without data
@@ -504,8 +503,8 @@ descriptions:
   api.MemberReport.SelfFencingTimeout: >-
     the longest time, in seconds, that self-fencing needs to stop the service after the lease expires
   api.MemberReport.Seq: >-
-    the sequence number of this report. You must increase it whenever the field `mode` changes, and may increase it more
-    often. The witnesses ignore a report whose number is lower than that of an earlier report in the same session
+    the sequence number of this report within the session, used to ignore reports that arrive out of order. You must
+    increase it whenever `mode` changes
   api.MemberReport.StartsReadOnly: >-
     true if, after a boot, the service accepts no writes until it acquires the lease. The witnesses power the host on
     automatically only if this field is true
@@ -542,7 +541,7 @@ descriptions:
   api.RequestView.Effect: >-
     what the request has changed so far. For the values, see the field `effect` in the response to POST /v1/fences
   api.RoundTrip.RTT: >-
-    the shortest round-trip time between the two witnesses in the last 30 seconds, in seconds (rounded)
+    the round-trip time between the two witnesses in seconds (the minimum over the last 30 seconds, rounded)
   api.SBDStatus.WatchdogTimeout: >-
     the timeout that the kernel reports for the watchdog device that sbd uses
   api.SettingsRequest.ConfirmTimeout: >-
@@ -616,8 +615,8 @@ descriptions:
     the rules that the witnesses evaluated for their last decision in this failover or switchover. Empty if the
     witnesses made no decision. The rules are kept only for the last 10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
-    up to 20 clusters that are affected, directly or through a dependency, if this component fails. No clusters are
-    listed for a loss of witness quorum, which affects every cluster
+    up to 20 clusters that are affected, directly or through a dependency, if this component fails. Empty if the effect
+    is a loss of witness quorum, because all clusters are then affected
   topology.SinglePoint.Stops: >-
     the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
     means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

@@ -76,8 +76,8 @@ func (a *API) buildZoneKeyCommand(ctx context.Context, in *zoneKeyInput) (entry.
 			strings.TrimSuffix(keys[at].Zone, "."))
 	case at < 0:
 		return nil, errorf(entry.CodeConflict,
-			"there is no DS record to confirm for zone %s. No DNSSEC key is waiting for one. Check `witnessctl dns "+
-				"key list`", in.Zone)
+			"there is no DS record to confirm for zone %s, because no new DNSSEC key is pending. Check `witnessctl "+
+				"dns key list`", in.Zone)
 	}
 	stage := map[string]string{
 		"":             zone.KeyActive,

@@ -120,7 +120,7 @@ type Error struct {
 	api.Meta
 	api.RequestOutcome
 	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
-	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. If the rule can be overridden, use this ID to name it in the override"`
+	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. Some rules can be overridden by passing this ID"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`
 	Request uint64           `json:"request,omitempty" doc:"ID of the request that failed"`

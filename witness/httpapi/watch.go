@@ -51,7 +51,7 @@ func watchParams(op *operation) []*huma.Param {
 			In:     "query",
 			Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)},
 			Description: "value of `index` from an earlier response, for long polling. The request then waits for a " +
-				"change. It may return early, so compare the responses. With index=0, the request returns immediately",
+				"change, but may also return unchanged data. With index=0, the request returns immediately",
 		},
 	}
 	if op.hasOwnWait {

@@ -31,7 +31,7 @@ const (
 )
 
 type liveInput struct {
-	Read []string `query:"read,explode" required:"true" maxItems:"12" doc:"path and query of a GET request that returns an ETag, such as /v1/clusters/demo. Repeat the parameter for each request"`
+	Read []string `query:"read,explode" required:"true" maxItems:"12" doc:"API path to watch, such as /v1/clusters/demo, with an optional query. The path must support ETags. Repeat the parameter to watch several paths"`
 }
 
 // liveRead is one read of a stream, and describes the last response that was sent for it.

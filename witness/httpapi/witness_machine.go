@@ -140,8 +140,8 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 	}
 	if preview.Risky && n.Leader == n.Name && len(n.Witnesses) > 1 {
 		if err := a.opts.Membership.TransferLeadership(ctx, ""); err != nil {
-			a.log.Warn("the Raft leadership could not be transferred before the test of the new appliance settings. "+
-				"If the test disconnects this witness, the other witnesses must elect a new leader", "err", err)
+			a.log.Warn("cannot transfer the Raft leadership before applying the new appliance settings. If the "+
+				"settings disconnect this witness, the other witnesses must elect a new leader", "err", err)
 		}
 	}
 	c.DryRun = false

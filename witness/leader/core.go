@@ -206,8 +206,8 @@ func renewalObservation(clusterName string, sinceRenewal, limit time.Duration) h
 func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
-			c.unknownResult(a, "the assigned witness did not report back in time, so the result is unknown. The "+
-				"power action is no longer needed and will not be retried"))
+			c.unknownResult(a, "the result is unknown, because the witness assigned to the power action did not "+
+				"report back in time. The action is no longer needed and will not be retried"))
 	}
 	return out
 }

@@ -147,8 +147,8 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 	if decisionCmd, ok := cmd.(cluster.DecisionCmd); ok {
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
 	}
-	l.Log.Warn("a decision of the Raft leader was not executed, because it was rejected or could not be stored. "+
-		"The leader will decide again automatically. If this warning keeps appearing, run `witnessctl doctor`",
+	l.Log.Warn("the Raft leader could not commit a decision, and will try again if the decision is still needed. If "+
+		"this warning keeps appearing, run `witnessctl doctor`",
 		"about", about,
 		"command", witness.CommandName(cmd), "err", err)
 	return false

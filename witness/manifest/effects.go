@@ -52,8 +52,8 @@ var changeEffects = map[string]string{
 		"and the old names stop resolving",
 	"clusters.fencing": "`fencing` controls whether a failed primary must be fenced before a replica " +
 		"is promoted",
-	"clusters.fast_failover": "with the value `on`, a failed primary is fenced early, before its lease expires. " +
-		"With the value `observe`, the witnesses do not fence early, and only record that they would have done so",
+	"clusters.fast_failover": "with the value `on`, a failed primary is fenced early, before its lease expires. With " +
+		"the value `observe`, early fencing is only simulated and logged",
 	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
 		"The value `block` makes the failover wait. The value `lease-expiry` lets the failover continue after the " +
 		"lease has expired, which risks split-brain",
@@ -82,7 +82,7 @@ var changeEffects = map[string]string{
 		"its next lease session",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
 	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. If the cluster " +
-		"has `fencing: self`, only members that have this method can be promoted",
+		"has `fencing: self`, only members that use this method can be promoted",
 	"clusters.preferred_site": "members at this site get the first chance to become primary",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
@@ -214,8 +214,8 @@ var changeEffects = map[string]string{
 
 	"+witnesses": "these settings of the witness are used only to find single points of failure and to predict the " +
 		"impact of a site failure",
-	"-witnesses": "the witness stays in the witness cluster. Only its settings are removed, so they are no longer " +
-		"used to find single points of failure",
+	"-witnesses": "the witness stays in the witness cluster. Only its placement details, such as its site, are " +
+		"removed from the risk analysis",
 	"witnesses": "these settings of the witness are used only to find single points of failure and to predict the " +
 		"impact of a site failure",
 
@@ -234,8 +234,8 @@ var changeEffects = map[string]string{
 	"-collectors": "audit events are no longer sent to this collector",
 	"collectors":  "audit events are sent to the collector with the new settings",
 
-	"+endpoints": "recovery plans can use this endpoint. Quorate also adds it to the recovery plan that is " +
-		"generated automatically for the endpoint's cluster",
+	"+endpoints": "recovery plans can use this endpoint. The cluster's generated recovery plan includes the endpoint " +
+		"automatically",
 	"-endpoints": "recovery plans can no longer use this endpoint",
 	"endpoints": "the next recovery plan step for this endpoint uses the new settings. " +
 		"Test them with `witnessctl plan run PLAN --dry-run`",

@@ -133,8 +133,8 @@ func (s secretOwner) restoreSecrets(old secretOwner) (map[string]string, []host.
 			if old.settings[key] == "" || !hasSameDestination(old, s) {
 				errs = append(errs, host.ValidationError{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, key),
-					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its `%s` setting. The "+
-						"placeholder %s works only if the other settings are unchanged",
+					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its `%s` setting. Replace the "+
+						"placeholder %s with the real secret",
 						s.label, key, SecretMask),
 				})
 				continue

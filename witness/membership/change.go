@@ -105,8 +105,8 @@ func (s *Roster) EvaluateMembershipChange(members []Witness, leader string, chan
 	}
 	result.After = QuorumOf(evaluator.members)
 	if result.After.Voters%2 == 0 && result.After.Voters > 0 && result.After.Voters != result.Before.Voters {
-		result.Warnings = append(result.Warnings, fmt.Sprintf("%d voting witnesses tolerate no more failures than "+
-			"%d do. Add or remove one witness to get an odd number", result.After.Voters, result.After.Voters-1))
+		result.Warnings = append(result.Warnings, fmt.Sprintf("%d voting witnesses give the same fault tolerance as "+
+			"%d. Add or remove one witness to get an odd number", result.After.Voters, result.After.Voters-1))
 	}
 	return result, err
 }
@@ -177,9 +177,9 @@ func (j *changeEvaluator) addCheckedStep(before QuorumStatus, transient bool, fo
 			after.Voters, MaxVoters)
 	case after.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.recordViolation("witness.spare", true,
-			"after this change, the failure of one more witness would cause a loss of quorum. "+
-				"Currently the quorum survives the failure of %d of the %d voting witnesses. "+
-				"Add a witness first, or use `witnessctl witness replace`", before.FailureTolerance, before.Voters)
+			"after this change, a single witness failure would cause a loss of quorum. Without the change, %d of the "+
+				"%d voting witnesses can fail safely. Add a witness first, or use `witnessctl witness "+
+				"replace`", before.FailureTolerance, before.Voters)
 	}
 }
 
@@ -205,8 +205,8 @@ func (j *changeEvaluator) evaluateAdd(name, peer string) error {
 	}
 	if at := j.state.WitnessRemovalIndex(name); at != 0 {
 		j.recordViolation("witness.name", false,
-			"the name %q cannot be reused, because a witness with that name was removed. Raft log entry %d records "+
-				"the removal. Choose a name that was never used", name, at)
+			"the name %q cannot be reused, because a witness with that name was removed (Raft log entry %d). Choose "+
+				"a name that was never used", name, at)
 	}
 	if old == nil {
 		j.members = append(j.members, Witness{Name: name, Peer: peer})

@@ -148,8 +148,8 @@ func (tx Tx) applyNodeKey(c NodeKey) {
 	case known == c.PublicKey:
 	case known != "":
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"witness %s has probably lost its data directory, because its encryption key has changed. The new key "+
-				"was refused. If the directory was lost, add the witness again under a new name",
+			"witness %s presented a different encryption key than before, so the key was refused. The witness has "+
+				"probably lost its data directory. If so, add the witness again under a new name",
 			c.Node)
 	default:
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.PublicKey)

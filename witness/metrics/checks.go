@@ -33,7 +33,7 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"check", "driver", "cluster",
 		),
 		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
-			"The real lag may be higher. Clusters of kind 'lease' use their own unit.",
+			"The real lag may be higher. For clusters of kind 'lease', the unit depends on the service.",
 			"cluster", "member"),
 		"replication_lag_seconds": newGauge("Replication lag of the replica, "+
 			"measured as the age of the oldest write that it is missing. "+

@@ -71,8 +71,8 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 // connections of each limiter. The key of limiters is the name of the port.
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"quota_used_ratio": newGauge("Highest quota usage for this resource, from 0 to 1 (exhausted). Covers both "+
-			"the per-client quotas and the total quota.", "port", "resource"),
+		"quota_used_ratio": newGauge("Usage of the fullest quota (per-client or total) for this resource, from 0 to "+
+			"1 (exhausted).", "port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
 		"connections_authenticated": newGauge("Number of open connections whose client has been identified.", "port"),

@@ -92,13 +92,12 @@ var stateMetrics = map[string]metric{
 		"'assumed' (the old primary is only assumed to stop). If the value is 0, the "+
 		"outcome label is 'manual' or 'unknown'.",
 		"cluster", "scenario", "outcome"),
-	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover after the failure "+
-		"that the scenario label names. The evidence label shows how Quorate would confirm that the old primary has "+
-		"stopped.",
+	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover, by failure "+
+		"scenario. The evidence label shows how Quorate would confirm that the old primary has stopped.",
 		"cluster", "scenario", "evidence"),
-	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover after the failure that "+
-		"the scenario label names, in bytes of WAL. With asynchronous replication, the real loss can be higher. "+
-		"Clusters of kind 'lease' use their own unit.", "cluster", "scenario", "replication"),
+	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in bytes of WAL, by "+
+		"failure scenario. With asynchronous replication, the real loss can be higher. For clusters of kind 'lease', "+
+		"the unit depends on the service.", "cluster", "scenario", "replication"),
 	"cluster_residency_violations": newGauge("Number of members located where data residency rules do not allow them. "+
 		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),
 	"cluster_evidence_lost": newGauge("1 if a settings change has disabled one of the cluster's protections against "+

@@ -132,8 +132,8 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"a switchover of %s requires a recovery plan, so that rule %s can be checked. Use `witnessctl "+
-						"switchover %s`, which runs a recovery plan", c.Name, rule.Name, name))
+					"a direct switchover request for %s would bypass rule %s. Use `witnessctl switchover %s`, which "+
+						"checks the rule", c.Name, rule.Name, name))
 			}
 		}
 	}

@@ -118,7 +118,7 @@ func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	begin := r.view().DueCommands()
 	r.MustApply(r.SetPrincipalCommand("anna", access.KindUser, "viewer"))
 	r.Do(begin[0])
-	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "a required permission was lost",
+	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "is no longer authorized",
 		"anna no longer has the permission switchover")
 }
 

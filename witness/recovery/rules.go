@@ -214,8 +214,8 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at its last report. The lag in seconds and the replication mode are unknown "+
-			"without a working postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at its last report; time lag and sync state are unknown without a working "+
+			"postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
 	if s.Sync {

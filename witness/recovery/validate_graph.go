@@ -198,8 +198,8 @@ func (w *stepGraph) checkPrimaryChangeOrder(step *StepSpec) {
 				step.ID, other.ID, step.Cluster)
 			return
 		case dependencies[other.Cluster] && !changedBefore[other.Cluster]:
-			w.addError(step, "cluster %q depends on %q, so step %q must list step %q in `needs`. "+
-				"Cluster %[2]q must get its new primary first", step.Cluster, other.Cluster, step.ID, other.ID)
+			w.addError(step, "cluster %q depends on %q, so step %q must list step %q in "+
+				"`needs`", step.Cluster, other.Cluster, step.ID, other.ID)
 			changedBefore[other.Cluster] = true
 		}
 	}

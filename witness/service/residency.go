@@ -216,8 +216,8 @@ func (c *residencyValidator) checkCommonJurisdiction(name, key string, limits []
 			continue
 		}
 		c.Add(fmt.Sprintf("services[%d].residency.%s", limits[i].service, key),
-			"no jurisdiction is allowed for the %s of cluster %q, because `residency` rules conflict. "+
-				"Service %q allows %s, but other services of that cluster (%s) allow only %s",
+			"the %s of cluster %q cannot run anywhere, because `residency` rules conflict. Service %q allows %s, but "+
+				"other services of that cluster (%s) allow only %s",
 			key, name, c.specs.Services[limits[i].service].Name, strings.Join(limits[i].allowed, ", "),
 			c.serviceNames(limits[:i]), strings.Join(intersectLimits(limits[:i]), ", "))
 		return false

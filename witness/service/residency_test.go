@@ -56,7 +56,7 @@ hosts: [{name: b2, site: cloud, addresses: [10.0.0.4]}]`,
 services: [{name: s, depends_on: [cluster:billing], residency: {replicas: [IE]}}]`,
 		`no member of cluster "billing" could become its primary`: `
 services: [{name: s, depends_on: [cluster:billing], residency: {primary: [FR]}}]`,
-		`no jurisdiction is allowed for the primary of cluster "billing"`: `
+		`the primary of cluster "billing" cannot run anywhere`: `
 services:
   - {name: s, depends_on: [cluster:orders], residency: {primary: [IE]}}
   - {name: t, depends_on: [cluster:billing], residency: {primary: [DE]}}`,

@@ -103,9 +103,8 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		recordOwners[fullName] = spec.Name
 		if v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
 			v.Add(path+".zone",
-				"zone %s is served by the witnesses. External records are only for zones at other DNS providers. "+
-					"Instead of this external record, "+
-					"add a static CNAME record to the zone's `records`", textutil.FQDN(spec.Zone))
+				"zone %s is served by the witnesses, not by an external DNS provider. Replace this external record "+
+					"with a static CNAME record in the zone's `records`", textutil.FQDN(spec.Zone))
 		}
 		if !v.DefinedNames("provider")[spec.Provider] {
 			v.AddMissing("provider", spec.Provider, path+".provider",

@@ -46,9 +46,8 @@ as Patroni. Give each node its own account, and pass the node's name with --memb
 example, an account with --member pg1 can connect to the witnesses as pg1, but not as pg2.
 A compromised node then cannot impersonate the other nodes.
 
-Without --member, the account's name decides. An account that has the same name as a node
-can connect only as that node. An account with any other name can connect as any node of
-the cluster. To let all nodes use an account that is named after one node, pass --shared.
+If you omit --member, any node of the cluster can use the account. The exception is an
+account named after a node, such as pg1, which is limited to that node unless you pass --shared.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -117,8 +116,8 @@ of the listed users and service accounts.`,
 				short:   "Require authentication from the clients of a cluster",
 				long: `If a cluster existed before access control was enabled, its clients (such as Patroni and
 fence agents) can still use the witnesses without credentials. This command makes the
-witnesses require credentials from them. Give the clients credentials first, because a
-Patroni primary without credentials loses its leader key.`,
+witnesses require credentials from them. Set up the clients' credentials first. Otherwise,
+the Patroni primary loses its leader key.`,
 				example: "  witnessctl access enforce demo --reason 'Patroni now has a token'",
 			},
 			a.tokenCommand(),
@@ -246,8 +245,8 @@ func (a *app) grantRole(c *cobra.Command) action {
 		"The default is service-account if you pass --as or --owner, or if the role is cluster:NAME or etcd-reader. "+
 		"Otherwise, the default is user")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"let all nodes of the cluster share this account (only for the role cluster:NAME). Without this flag, "+
-			"an account that has the same name as a node can connect only as that node")
+		"let all nodes of the cluster use this account, even if it is named after one node (only for the role "+
+			"cluster:NAME)")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
 		"user who is responsible for this service account (this user cannot approve the account's requests)")
@@ -323,8 +322,8 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"host that uses this account. The account can request fencing only in that host's name (only for the role "+
-			"fencer; see 'witnessctl fence off --requester')")
+		"host that sends fencing requests with this account. The account then cannot impersonate another host (only "+
+			"for the role fencer)")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
 		"cannot act as another node (only for the role cluster:NAME)")
 }

@@ -76,9 +76,8 @@ func checkDeviceConflicts(found, current *witness.Config) (warnings []string, er
 				errs = append(errs, fmt.Errorf("the fence device %s already belongs to host %s. "+
 					"Nothing was changed. Rename that device, and run this command again", d.Name, h.Name))
 			case h.Name == owner && len(h.Fence) > 0 && !usesDevice(h):
-				warnings = append(warnings, fmt.Sprintf("%s keeps its existing fence devices, "+
-					"and does not use the new device %s. To use the device, add it to the host's `fence` list with "+
-					"`witnessctl apply`.",
+				warnings = append(warnings, fmt.Sprintf("%s already has a fence device, so the new device %s will "+
+					"not be used. To use the new device, add it to the host's `fence` list with `witnessctl apply`.",
 					owner, d.Name))
 			}
 		}

@@ -40,9 +40,9 @@ power off the old primary, and need another way to prevent split-brain. The choi
 var siteFailoverOutcomes = map[adopt.SiteFailover]string{
 	adopt.FailoverSync:     "automatic, based on synchronous replication",
 	adopt.FailoverWatchdog: "automatic, based on the watchdog. The script verifies the watchdog on each host",
-	adopt.FailoverLeaseExpiry: "automatic, on the ASSUMPTION that Patroni demotes the primary when its leader key " +
-		"expires.\nIf Patroni hangs while PostgreSQL keeps running, a failover can cause split-brain.\n" +
-		"To avoid that risk, use --site-failover sync or watchdog",
+	adopt.FailoverLeaseExpiry: "automatic, but Quorate ASSUMES that Patroni demotes the old primary when the leader " +
+		"key expires.\nIf Patroni hangs while PostgreSQL keeps running, a failover can cause split-brain.\nTo avoid " +
+		"that risk, use --site-failover sync or watchdog",
 	adopt.FailoverManual: "manual: an operator must verify that the old primary is off and run `witnessctl " +
 		"fence confirm-off HOST`",
 }

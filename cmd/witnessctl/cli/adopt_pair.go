@@ -232,9 +232,10 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 		p.report.Hosts = append(p.report.Hosts, &p.hosts[i].report)
 	}
 	if o.vm.platformFile != "" {
-		p.report.Warnf("By default, a failover does not rely on a VM's watchdog to stop the old primary. Pausing a " +
-			"VM also pauses its watchdog, which risks split-brain. To accept that risk, set `guest_watchdog: assume` " +
-			"for the cluster (docs/guides/virtual-machines.md).")
+		p.report.Warnf("By default, Quorate does not trust a watchdog inside a VM to stop a failed primary. A paused " +
+			"VM is not reset by its watchdog, and could resume as a second primary (split-brain). To trust the " +
+			"watchdog despite this risk, set `guest_watchdog: assume` for the cluster " +
+			"(docs/guides/virtual-machines.md).")
 	}
 	return p, nil
 }
@@ -346,8 +347,8 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 		return err
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
-		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. Reusing the name would "+
-			"demote your running primary. Choose another --name.", name)
+		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. Choose another "+
+			"--name.", name)
 	}
 	return p.app.requireCA(ctx)
 }

@@ -93,8 +93,8 @@ func TestAdoptPatroniChangesTheChoice(t *testing.T) {
 		want        adopt.SiteFailover
 	}{
 		{"--site-failover manual" + shopBMCs, "will be manual", adopt.FailoverManual},
-		{"--site-failover lease-expiry", "ASSUMPTION", adopt.FailoverLeaseExpiry},
-		{"", "ASSUMPTION", adopt.FailoverLeaseExpiry},
+		{"--site-failover lease-expiry", "ASSUMES", adopt.FailoverLeaseExpiry},
+		{"", "ASSUMES", adopt.FailoverLeaseExpiry},
 		{"--site-failover watchdog", "cluster test-fencing shop", ""},
 	} {
 		out := w.runCommand(adoptShop + step.flags)

@@ -119,8 +119,7 @@ func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 			currentMark = " (current setting)"
 		}
 		fmt.Fprintf(w,
-			"  with a lease TTL of %2g s, renewed every %.3g s%s, the observed renewal delays would have caused %s "+
-				"in %s\n",
+			"  a lease TTL of %2g s, renewed every %.3g s%s, would have caused %s in %s\n",
 			c.TTL, c.RenewInterval, currentMark, failovers, observed)
 	}
 }

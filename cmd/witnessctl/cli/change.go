@@ -57,8 +57,9 @@ of applying it. A change that was applied with --emergency must be reviewed afte
 				run:      a.decideChange("approve"),
 				short:    "Approve another user's change, and apply it",
 				long: `Apply exactly the change that "witnessctl change show ID" prints. You cannot approve your
-own change. Approval is also refused if you issued the author's token or certificate, or
-if the author issued yours. A change freeze blocks the approval until the freeze ends.`,
+own change. To prevent self-approval through a second account, approval is also refused if
+you issued the author's credentials, or the author issued yours. You cannot approve a change
+during a change freeze.`,
 				example: "  witnessctl change approve 4711 --reason 'matches the ticket'",
 			},
 			{

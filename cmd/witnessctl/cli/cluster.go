@@ -72,8 +72,8 @@ rules. With -o json, the predictions are in the field forecast.scenarios.`,
 				complete: a.clusterNames,
 				run:      showPath(a, "/v1/clusters/%s/explain", writeExplanation),
 				short:    "Explain why a cluster is or is not failing over",
-				long: `Print what the witnesses have currently decided to do about a cluster. The output then
-lists each rule that they evaluated, with the rule's ID, result and inputs. You can also
+				long: `Show why a cluster is or is not failing over. The output gives the current decision of the
+witnesses, followed by the ID, result and inputs of each rule that they checked. You can also
 run the command for a healthy cluster.`,
 				example: "  witnessctl cluster explain demo",
 			},

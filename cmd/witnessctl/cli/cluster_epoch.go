@@ -37,8 +37,7 @@ func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
 		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
-		"file that stores each cluster's latest known epoch (promotion counter), so that tokens of former primaries "+
-			"are rejected")
+		"file in which this command remembers each cluster's latest promotion, so that it can reject former primaries")
 }
 
 // tokenPath returns the path of the token file for a cluster.
@@ -231,8 +230,8 @@ func (a *app) admitEpoch(c *cobra.Command) action {
 			return err
 		}
 		return a.print(t, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is admitted as the primary of %s, so you can accept its write. Its token is for epoch "+
-				"%d, and this machine has seen no newer primary\n", t.Primary, t.Cluster, t.Epoch)
+			fmt.Fprintf(w, "%s is the latest known primary of %s (epoch %d). You can accept its "+
+				"write.\n", t.Primary, t.Cluster, t.Epoch)
 		})
 	}
 }

@@ -41,10 +41,9 @@ The command is refused if no replica can be promoted, or if the cluster is in ma
 mode. The command does not power off the host if the host has no working fence device, or if
 the host also runs another cluster's primary.
 
-The command overrides one safety rule, fence.primary, which forbids powering off a running
-primary. The audit log records the override. The command treats the host as off only when
-a fence device confirms the power-off. If no device can confirm it, check the host
-yourself and then run "witnessctl fence confirm-off".
+The safety rule fence.primary normally forbids powering off a running primary. This command
+overrides that rule, and records the override in the audit log. If no fence device confirms
+the power-off, verify yourself that the host is off, and then run "witnessctl fence confirm-off".
 
 If the fence device has never been tested with a real power-off, the failover may also
 wait for the primary's lease to expire. The command fails if the primary keeps renewing
@@ -239,9 +238,8 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended",
 			c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
-		return switchover, failoverRefusal("cannot fail over %s with this command. The command must power off the "+
-			"primary's host, but the cluster's setting `fencing: %s` does not allow that. If the primary fails, a "+
-			"replica can take over only after the primary's lease has ended",
+		return switchover, failoverRefusal("cannot fail over %s with this command. The cluster has the setting "+
+			"`fencing: %s`, so Quorate cannot power off the primary's host",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
 		check := api.Remedy{
@@ -347,9 +345,8 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If the host %s is really off, the primary %s stops renewing its lease, and the failover "+
-			"continues when the lease expires (TTL %s).\n"+
-			"If %[2]s keeps renewing its lease, it is still running and remains the primary.\n",
+		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\nIf %[2]s is "+
+			"still running and renews its lease, it remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }

@@ -89,8 +89,8 @@ func (a *app) testFencing(c *cobra.Command) action {
 	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
 		"switch back to the original primary after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"safety rules to ignore, so that they do not delay the test. You can name 'fence.blast-radius' (limits how "+
-			"many hosts are powered off) and 'fence.rate' (limits how often one host is powered off)")
+		"speed up the test by ignoring these safety rules: 'fence.blast-radius' (limits how many hosts are powered "+
+			"off) and 'fence.rate' (limits how often one host is powered off)")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")

@@ -21,7 +21,7 @@ func (a *app) pauseCommand() command {
 		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: reasonCheckedLater,
 		flags: a.setMaintenance("pause"), short: "Pause automatic failover for maintenance (clusters managed by " +
 			"witness-agent)",
-		long: `Stop automatic failover of a cluster that runs under witness-agent. This works like
+		long: `Pause automatic failover of a cluster that is managed by witness-agent. This works like
 "patronictl pause". You can then stop, restart and reconfigure the servers. During the
 pause, the agent does not start servers or repair replication, and no host is fenced
 automatically. A switchover is still possible.

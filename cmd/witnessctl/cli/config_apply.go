@@ -336,8 +336,7 @@ func (a *app) configCommand() command {
 				long: `Remove objects from the configuration. Name each object as KIND/NAME, where KIND is one of:
 ` + strings.Join(wrapText(strings.Join(manifest.ObjectKinds(), ", "), 90), "\n") + `.
 
-When you remove an object, you must also remove every object that refers to it, in the same
-command.
+If other objects refer to an object that you remove, you must remove them in the same command.
 
 ` + confirmHelp + "\n" + exitHelp,
 				example: "  witnessctl config remove host/db4 device/bmc4\n" +

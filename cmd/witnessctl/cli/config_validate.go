@@ -212,9 +212,8 @@ func validateOffline(source *manifest.Manifest) error {
 	}
 	err := invalidConfigError(errs)
 	if slices.ContainsFunc(errs, func(f api.ConfigError) bool { return f.Missing != "" }) {
-		err.Explain = "The files refer to hosts or other objects that are not defined in these files. If other files " +
-			"define these objects, pass all files together. If the objects are already configured on the witnesses, " +
-			"add --online."
+		err.Explain = "The configuration refers to undefined objects, such as hosts. If they are defined in other " +
+			"files, pass those files too. If they are already configured on the witnesses, add --online."
 	}
 	return err
 }

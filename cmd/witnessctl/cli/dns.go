@@ -78,14 +78,13 @@ An override takes precedence over health checks until it expires or is cleared.
   prepare   Lower the pool's TTL before a planned change. Before you make the
             change, wait until responses cached with the old TTL have expired.
   hold      Freeze the pool's DNS responses. Health checks and other overrides have no
-            effect until the hold is released or expires. A target whose host is
-            confirmed off is still removed.
+            effect until the hold is released or expires.
   release   End a hold.
   clear     Remove overrides.
 
-If marking a target as down would leave fewer healthy targets than the pool's min_up setting
-requires, you must add --force. Even with an override, DNS never returns a target whose host
-is confirmed off.
+A pool's min_up setting is its minimum number of healthy targets. To go below that minimum
+with "down", add --force. DNS never returns a target whose host is confirmed off, even during
+a hold or another override.
 
 ` + exitHelp,
 				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n" +

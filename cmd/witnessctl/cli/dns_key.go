@@ -33,18 +33,15 @@ func (a *app) dnsKeyCommand() command {
 				changes: reasonOptional,
 				flags:   a.addZoneKey,
 				short:   "Enable DNSSEC for a zone, or start a key rollover",
-				long: "Generates a key and stores it encrypted in the Raft log. The private key is never shown.\n" +
-					"If the zone has no key yet, the witnesses immediately sign the zone with the new key.\n" +
-					"Otherwise, the command starts a rollover, during which both keys sign the zone.\n\n" +
-					"Wait until `witnessctl dns key list` shows the key as ready. In a rollover, the new key is\n" +
-					"ready after two hours. A zone's first key is ready when resolvers no longer have unsigned\n" +
-					"responses for the zone in their caches. Once the key is ready, add its DS record to the\n" +
-					"parent zone, unless the parent does that automatically from your zone's CDS record. The\n" +
-					"witnesses detect the new DS record automatically. In a rollover, they remove the old key\n" +
-					"after the old DS record has expired from caches.\n\n" +
-					"With --zsk, the command generates a zone signing key (ZSK). The ZSK then signs the\n" +
-					"records, and the existing key signs only the DNSKEY set. Repeat the command to replace the\n" +
-					"ZSK. Replacing the ZSK needs no change in the parent zone.",
+				long: "Generates a key and stores it encrypted in the Raft log. The private key is never shown.\nIf " +
+					"the zone has no key yet, the witnesses immediately sign the zone with the new key.\nOtherwise, " +
+					"the command starts a rollover, during which both keys sign the zone.\n\nWait until `witnessctl " +
+					"dns key list` shows the key as ready (two hours in a rollover). Then\nadd the key's DS record " +
+					"to the parent zone. A parent that supports CDS records does this for\nyou. The witnesses detect " +
+					"the new DS record automatically. In a rollover, they remove the\nold key after the old DS " +
+					"record has expired from caches.\n\nWith --zsk, the command generates a zone signing key (ZSK). " +
+					"The ZSK then signs the\nrecords, and the existing key signs only the DNSKEY set. Repeat the " +
+					"command to replace the\nZSK. Replacing the ZSK needs no change in the parent zone.",
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
@@ -231,9 +228,8 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
 		case k.DS != "" && k.Stage == "incoming":
 			// If the DS record were added too early, resolvers would treat the zone as forged.
-			fmt.Fprintf(w, "Wait %s before you change the parent zone. If you add the DS record earlier, resolvers "+
-				"could reject your zone. Then add this DS record to the parent zone: "+
-				"%s\n", formatSeconds(k.SecondsLeft), k.DS)
+			fmt.Fprintf(w, "Do not add the DS record yet, or DNSSEC validation could fail. Wait %s, and then add "+
+				"this DS record to the parent zone: %s\n", formatSeconds(k.SecondsLeft), k.DS)
 		}
 	}
 }

@@ -163,8 +163,8 @@ func writePropagations(w io.Writer, changes []*propagationReport) {
 			}
 		}
 		resolverCount := formatCount(len(s.Resolvers), "resolver")
-		fmt.Fprintf(w, "%s  the records of %s changed (Raft log entry %d).\n  %s fetched the new records. "+
-			"%d of them did so only after the old TTL of %d s had expired.\n",
+		fmt.Fprintf(w, "%s  the records of %s changed (Raft log entry %d).\n  %s fetched the new records. %d of them "+
+			"took longer than the old TTL of %d s.\n",
 			formatTime(s.Time), s.Name, s.Index, resolverCount, late, s.TTL)
 		for _, n := range s.Late {
 			fmt.Fprintf(w, "  in network %s, %d of %s fetched the new records late\n",

@@ -142,8 +142,8 @@ The outcome "unconfirmed" means that the host may be on or off. The words "not c
 out" mean that no fence device has executed the power command, for example because the
 devices were unreachable or the request was canceled.
 
-JSON and YAML output use "refused" for "not carried out", and "unknown" for any other
-unconfirmed action.`,
+In JSON and YAML output, an action that was not carried out has the outcome "refused".
+Other unconfirmed actions have the outcome "unknown".`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{
@@ -370,9 +370,9 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 	}
 	if untested := listUntestedDevices(b); len(untested) > 0 {
 		fmt.Fprintf(w, "? untested fence devices: %s\n    An untested device may be wired to the wrong machine.\n    "+
-			"To be safe, a failover also waits for the primary's lease to expire, which takes longer.\n    To test "+
-			"the devices, run `witnessctl cluster test-fencing CLUSTER` in a maintenance window.\n    For Pacemaker, "+
-			"test one standby node at a time with `witnessctl fence reboot HOST`.\n",
+			"Until the device is tested, a failover is slower, because it waits for the primary's lease to "+
+			"expire.\n    To test the devices, run `witnessctl cluster test-fencing CLUSTER` in a maintenance "+
+			"window.\n    For Pacemaker, test one standby node at a time with `witnessctl fence reboot HOST`.\n",
 			strings.Join(untested, ", "))
 	}
 }

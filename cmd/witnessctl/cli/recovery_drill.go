@@ -160,9 +160,8 @@ func (a *app) waitForDrillResult(ctx context.Context, execution uint64) {
 		}
 		retry.Sleep(ctx, 100*time.Millisecond)
 	}
-	fmt.Fprintln(a.err, "The drill's report may not be ready yet. The witnesses have not confirmed that they saved "+
-		"the drill's result.\nCheck the witnesses with `witnessctl status`, and the result with `witnessctl drill "+
-		"history`.")
+	fmt.Fprintln(a.err, "The drill has ended, but its result may not be saved yet, so its report may not be "+
+		"ready.\nCheck the witnesses with `witnessctl status`, and the result with `witnessctl drill history`.")
 }
 
 // skipDrill runs `drill skip`. It looks up the next scheduled run of a drill, and asks the

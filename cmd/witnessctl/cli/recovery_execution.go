@@ -314,9 +314,9 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 			_ = a.withServer(server).send(ctx, request, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach the Raft leader. The abort takes "+
-				"effect as soon as the witnesses have elected a leader.\nIf the plan or drill has paused client "+
-				"connections, witness %[1]s resumes those connections now, without waiting for a leader.\n",
+			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach the Raft leader. The execution will "+
+				"be aborted as soon as a leader is elected.\nIf the execution has paused client connections, %[1]s "+
+				"resumes them now.\n",
 				body.Node)
 		})
 	}

@@ -74,13 +74,12 @@ func (a *app) switchoverCommand() command {
 		changes:  reasonCheckedLater,
 		flags:    a.runSwitchover,
 		short:    "Move the primary role gracefully to another member",
-		long: "Runs the cluster's recovery plan, a sequence of steps that Quorate generates. To see\n" +
-			"the steps, run `witnessctl plan show CLUSTER`.\n\n" +
-			"You do not need this command if the primary is down, because the witnesses then fail\n" +
-			"over automatically. If that failover is delayed, run `witnessctl cluster explain CLUSTER`.\n\n" +
-			"In a cluster that runs under witness-agent, the switchover is refused if no member has\n" +
-			"all the writes of the most recent primary. To switch over anyway and lose those writes,\n" +
-			"add --to MEMBER --override lease.behind.\n\n" + runHelp,
+		long: "Runs the cluster's recovery plan, a sequence of steps that Quorate generates. To see\nthe steps, run " +
+			"`witnessctl plan show CLUSTER`.\n\nYou do not need this command if the primary is down, because the " +
+			"witnesses then fail\nover automatically. If that failover is delayed, run `witnessctl cluster explain " +
+			"CLUSTER`.\n\nIn a cluster that is managed by witness-agent, the switchover is refused if every " +
+			"candidate\nis missing some of the old primary's writes. To switch over anyway and lose those " +
+			"writes,\nadd --to MEMBER --override lease.behind.\n\n" + runHelp,
 		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n" +
 			"  witnessctl switchover shop --to dublin --dry-run\n" +
 			"  witnessctl switchover shop --to pg2 --reason 'new disks' --ticket CHG-4711",

@@ -171,9 +171,9 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 	case len(result.UnknownKeys) > 0:
 		return &exitError{
 			ExitUnconfirmed,
-			errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
-				"If a witness was replaced, your --keys file or the report may be outdated. Save the current keys " +
-				"with `witnessctl audit keys -o json`, or download the report again"),
+			errors.New("cannot verify the report, because it is signed with a key that is not trusted. This can " +
+				"happen after a witness is replaced. Update your --keys file with `witnessctl audit keys -o json`, " +
+				"or download the report again"),
 		}
 	}
 	return &exitError{

@@ -108,8 +108,8 @@ func (j *joinReport) writeNextSteps(out io.Writer) {
 			j.Name, j.Dir, j.cluster, filepath.Join(j.Dir, daemonFile))
 	}
 	if j.Client != "" {
-		fmt.Fprintf(out, "On this machine, the CLI now uses the witness's own identity (configured in %s). This "+
-			"identity has read access, and can remove this witness from the witness cluster.\nFor other changes, use "+
+		fmt.Fprintf(out, "On this machine, witnessctl now logs in with the witness's certificate (configured in "+
+			"%s).\nThat certificate lets you run read-only commands and remove this witness.\nFor anything else, use "+
 			"your own certificate or token.\n", j.Client)
 	}
 }

@@ -13,8 +13,8 @@ import (
 func (a *app) versionCommand() command {
 	return command{
 		use: "version", flags: a.showVersions, short: "Show the versions of witnessctl and of the witnesses",
-		long: `Show the version of witnessctl and of each witness. The command gets the information about
-all witnesses, including whether they are reachable, from the first witness that responds.
+		long: `Show the version of witnessctl and of each witness. The command contacts one witness, which
+reports the version and reachability of all witnesses.
 
 If no witness responds, only the client version is printed and the exit code is 1.`,
 		example: "  witnessctl version\n  witnessctl version --client\n  witnessctl version -o json",

@@ -83,8 +83,8 @@ func (a *app) connectToWitness(ctx context.Context, name string) (*app, error) {
 		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
 	if body.Witnesses[i].API == "" {
-		return nil, fmt.Errorf("the API address of %s is unknown, because the other witnesses have not reached it "+
-			"since they started. Use --server to give the address of %[1]s", name)
+		return nil, fmt.Errorf("the other witnesses do not know the API address of %s. Give that address with "+
+			"--server", name)
 	}
 	return a.withServer(body.Witnesses[i].API), nil
 }
@@ -210,9 +210,8 @@ func (a *app) confirmTrial(ctx context.Context, trial *hw.Trial, force bool) (ad
 	for {
 		if !retry.Sleep(ctx, time.Second) {
 			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting, so it is unknown whether " +
-				"the new settings were kept. If the witness is not confirmed healthy with the new settings, the " +
-				"appliance restores its previous settings automatically. To see the outcome, check `witnessctl " +
-				"events` and the appliance's console")
+				"the new settings were kept. The appliance automatically rolls back settings that were not confirmed " +
+				"in time. To see the outcome, check `witnessctl events` and the appliance's console")
 		}
 		var body adminapi.SettingsTrialBody
 		var apiErr *api.Error

@@ -62,8 +62,8 @@ quorum are marked with "!!", and cause the command to exit with 2.`,
 once it has copied the Raft log. You can safely repeat the command while the log is being
 copied.
 
-While another witness is down, the new witness may remain a non-voter to protect the
-quorum.
+If another witness is down, you may need to bring it back or remove it before the new
+witness can become a voter.
 
 A witness that has lost its disk must join under a new name. It no longer knows how it has
 voted, so under its old name it could vote twice in the same Raft election.`,
@@ -80,8 +80,8 @@ voted, so under its old name it could vote twice in the same Raft election.`,
 witness, and makes it a voter once it has copied the Raft log. The command then removes
 the old witness. The new witness needs a name that has never been used.
 
-The old witness is removed earlier if it is down, or if the new witness reuses its
-address.
+If the old witness is down, or if both witnesses have the same address, the old witness is
+removed before the new one becomes a voter.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
@@ -107,8 +107,8 @@ witnessd.yaml, the other witnesses learn it automatically.`,
 				long: `Removes a witness from the witness cluster. If that witness is the Raft leader, it first
 hands over the leadership. The name of a removed witness can never be used again.
 
-The removal is refused if it would break the quorum. If the remaining witnesses could no
-longer tolerate the failure of one witness, you must add --override witness.spare.`,
+The removal is refused if it would break the quorum. If a single witness failure would
+break the quorum after the removal, you must add --override witness.spare.`,
 				example: "  witnessctl witness remove w3 --reason 'moved to another site'",
 			},
 			{

@@ -151,10 +151,9 @@ func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
 			}
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
-			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. That witness may not have "+
-				"rejoined the quorum with version %s, or another witness may be unhealthy. The remaining witnesses "+
-				"were not upgraded. Check `witnessctl status` and the witness's console, and then run the command "+
-				"again",
+			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. Either that witness has not "+
+				"rejoined with version %s, or the witness cluster is not healthy yet. The remaining witnesses were "+
+				"not upgraded. Check `witnessctl status` and the witness's console, and then run the command again",
 				u.witnessTimeout, name, u.version)
 		}
 	}

@@ -104,8 +104,8 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"names of permanently lost witnesses, on which you cannot run skip-entry. Use this flag only if they always "+
-			"ran the same Quorate version as the other witnesses")
+		"skip the entry without waiting for these permanently lost witnesses. This is safe only if they always ran "+
+			"the same Quorate version as the other witnesses")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command (possible only until the witnesses have agreed to skip the entry)")
 	force := c.Flags().Bool("force", false,
@@ -124,9 +124,9 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 			return "", err
 		}
 		if !crashed && !*force {
-			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If other "+
-				"witnesses have crashed on entry %d, add --force. With --force, this witness stops voting and "+
-				"serving clients until it has skipped the entry", cfg.Name, request.Index)
+			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If entry "+
+				"%d crashes other witnesses, this witness must skip it too, so add --force. This witness then stops "+
+				"voting and serving clients until the entry is skipped", cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
 			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)

@@ -30,9 +30,8 @@ clients and cause split-brain.
 After the restore, each database cluster is shown without a primary until its primary
 reconnects. Pending requests are discarded.
 
-Make sure that this machine's clock is correct. Epochs (promotion numbers), etcd revisions
-and DNS serials must never decrease, and the restore calculates their new values from the
-current time.`,
+Make sure that this machine's clock is correct. The restore uses the current time to set
+counters that must never decrease, such as etcd revisions and DNS serials.`,
 		Example: "  witnessd restore --config /etc/quorate/witnessd.yaml --backup quorate-20261217T050000Z.backup " +
 			"--key backup.key",
 		Args: cobra.NoArgs,
@@ -82,8 +81,8 @@ You must list all other witnesses with --i-have-lost, and you must never start t
 If they were started, they could form a quorum of the old witness cluster and cause
 split-brain.
 
-All changes stored on this witness take effect, including changes that the other witnesses
-never confirmed. After the recovery, each database cluster is shown without a primary
+The recovery applies all changes in this witness's Raft log, including changes that were
+never committed. After the recovery, each database cluster is shown without a primary
 until its primary reconnects.`,
 		Example: "  witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost w2,w3",
 		Args:    cobra.NoArgs,

@@ -54,9 +54,8 @@ func restoreAppliance(w io.Writer, first cli.FirstWitness, backupDir string) err
 		return err
 	}
 	if content.State.CA() == nil {
-		return errors.New("cannot restore on an appliance because the backup contains no CA. The appliance's TLS " +
-			"certificate must be issued by the CA from the backup. Use `witnessd restore` on a machine with shell " +
-			"access")
+		return errors.New("cannot restore on an appliance because the backup contains no CA. An appliance needs the " +
+			"CA to issue its own TLS certificate. Use `witnessd restore` on a machine with shell access")
 	}
 	first.Cluster = header.Cluster
 	configPath, err := first.WriteConfig()

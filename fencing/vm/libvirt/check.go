@@ -170,8 +170,8 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 				"Run `virsh autostart --disable %s` on %s", name, h.Label)
 		}
 		if status.saved {
-			readiness.AddWarning("the VM has saved memory, from which it could resume as an outdated primary. "+
-				"Fencing discards that memory. To discard it now, run `virsh managedsave-remove %s` on %s",
+			readiness.AddWarning("the VM has saved memory and could resume as an outdated primary. To discard the "+
+				"saved memory, run `virsh managedsave-remove %s` on %s",
 				name, h.Label)
 		}
 		if status.isActive() && !details[i].persistent {

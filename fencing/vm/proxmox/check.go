@@ -101,8 +101,8 @@ func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported err
 		}
 	}
 	if len(probes) == 1 && first != nil && len(first.membership.online) > 1 {
-		ready.AddWarning("Fencing fails whenever %s is down, even if the VM runs on another node. The setting "+
-			"`url` lists only one node. Add the other nodes of the cluster to `url`", first.endpoint.host)
+		ready.AddWarning("Fencing fails whenever %s is down, because `url` lists only that node. Add the other nodes "+
+			"of the Proxmox VE cluster to `url`", first.endpoint.host)
 	}
 }
 

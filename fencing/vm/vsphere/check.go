@@ -58,8 +58,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 
 func (c *readinessCheck) addUnknown(subject string, err error) {
 	if fault, ok := faultOf(err).(*types.NoPermission); ok {
-		c.result.AddWarning("it is unknown whether %s. The vSphere account cannot check this, because it lacks the "+
-			"privilege %s. Give the account the role Read-only on that object", subject, describePrivilege(fault))
+		c.result.AddWarning("it is unknown whether %s. The vSphere account lacks the privilege %s. Give the account "+
+			"the role Read-only on that object", subject, describePrivilege(fault))
 		return
 	}
 	c.result.AddWarning("it is unknown whether %s.\n%v", subject, err)

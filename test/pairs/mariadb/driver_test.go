@@ -60,7 +60,7 @@ func TestStopVerifiesTheProcess(t *testing.T) {
 	// Member b now has the socket of a server that uses another data directory.
 	b.config.Socket = a.config.Socket
 	b.recreateDriver()
-	must.NoError(t, lab.CheckContains(fmt.Sprint(b.Stop(t.Context())), "No process holds MariaDB's lock", "`datadir`"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(b.Stop(t.Context())), "cannot find its process", "`datadir`"))
 	// A missing data directory is no reason to reset the machine, so Stop must succeed.
 	b.config.Socket = b.Dir + "/s"
 	b.config.DataDir = "/not/mounted"

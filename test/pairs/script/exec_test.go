@@ -91,8 +91,9 @@ func TestCommandsAndHooks(t *testing.T) {
 			Replace(lab.DocCodeBlock(t, "guides/custom-services.md", "### Reject writes from a former primary", "sh"))
 		expectOutput(t, a,
 			env.execCommand("backup", "a", "sh", "-c", "echo $QUORATE_EPOCH_TOKEN >"+dir+"/old; echo one | "+receive),
-			0, "a is admitted")
-		expectOutput(t, b, env.execCommand("backup", "b", "sh", "-c", "echo two | "+receive), 0, "b is admitted")
+			0, "a is the latest known primary")
+		expectOutput(t, b, env.execCommand("backup", "b", "sh", "-c", "echo two | "+receive),
+			0, "b is the latest known primary")
 		late := lab.Command{
 			Env:  []string{"QUORATE_EPOCH_TOKEN=" + strings.TrimSpace(lab.ReadFile(t, dir, "old"))},
 			Argv: []string{"sh", "-c", "echo late | " + receive},

@@ -244,9 +244,9 @@ func TestLoginAndPrivileges(t *testing.T) {
 	expectLogin("unknown authority", "ca", other)
 	expectLogin("not elsewhere", "ca", own, "server_name", "elsewhere")
 	pg1.runScript("sed -i /quorate/s/scram-sha-256/password/ data/pg_hba.conf; pg_ctl reload")
-	expectLogin("did not request SCRAM", "tls", "off")
-	expectLogin("did not request SCRAM", "tls", "require")
-	expectLogin("did not request SCRAM", "ca", own)
+	expectLogin("password was not sent", "tls", "off")
+	expectLogin("password was not sent", "tls", "require")
+	expectLogin("password was not sent", "ca", own)
 	expectLogin(loggedIn, "ca", own, "server_name", "db")
 	expectLogin(loggedIn, "ca", own, "server_name", "elsewhere, db")
 

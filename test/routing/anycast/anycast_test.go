@@ -91,9 +91,9 @@ func TestWitnessWithoutCapability(t *testing.T) {
 	// A witness changes the ARP settings only for an address that it has added itself.
 	const readARPSettings = "echo $(sysctl -n net.ipv4.conf.eth0.arp_ignore net.ipv4.conf.eth0.arp_announce)"
 	waitOutput(t, w[1].Host, readARPSettings, "3 2")
-	waitLog(t, w[2], "may answer ARP requests")
+	waitLog(t, w[2], "answering ARP requests")
 	waitOutput(t, w[2].Host, readARPSettings, "0 0")
-	waitLog(t, w[0], "CAP_NET_ADMIN", "may answer ARP requests")
+	waitLog(t, w[0], "CAP_NET_ADMIN", "answering ARP requests")
 	for _, command := range []string{
 		"ip address add 10.100.0.53/32 dev lo scope host",
 		"ip address add 2001:db8:100::53/128 dev lo nodad preferred_lft 0",

@@ -53,7 +53,8 @@ func TestStatus(t *testing.T) {
 	// A witness that cannot test the address must not make it fail.
 	f.Nodes[1].Host.Run(t, "ip", "route", "replace", "unreachable", address)
 	f.Nodes[2].Host.Run(t, "ip", "address", "add", address+"/32", "dev", "lo")
-	f.waitCheck(t, 0, "w2: unknown: the witness has no route", "w3: unknown: the witness's own host has the address")
+	f.waitCheck(t, 0, "w2: unknown: the witness has no route", "w3: unknown: the check was skipped",
+		"is on the witness's own host")
 
 	f.Nodes[1].Kill()
 	f.Nodes[2].Kill()

@@ -93,7 +93,7 @@ func TestChangeReview(t *testing.T) {
 	anna.ExpectCtl(t, 0, "must review this emergency change", freeze, apply("--emergency", "--reason", "incident")...)
 	emergency, status := newestChange(t, ben)
 	must.Equal(t, status, "unreviewed")
-	ben.ExpectCtl(t, 1, "is superseded", "", "change", "approve", superseded, "--reason", "checked")
+	ben.ExpectCtl(t, 1, "status 'superseded'", "", "change", "approve", superseded, "--reason", "checked")
 	anna.ExpectCtl(t, exitPending, "current change freeze (always)", turnOff, apply("--ticket", "CHG-3")...)
 	id, _ = newestChange(t, ben)
 	ben.ExpectCtl(t, exitRefused, "freeze.always", "", "change", "approve", id, "--reason", "checked")

@@ -292,8 +292,8 @@ func (g *Authenticator) rejectAsStale(from, credentialKind, reason string) error
 // wait because too many invalid tokens came from its address.
 func (g *Authenticator) rejectThrottled(from, tokenID string, wait time.Duration) error {
 	err := newError(entry.CodeExhausted, "access.paused",
-		"too many invalid tokens came from this address. Wait %s before you retry this token. A valid Quorate token, "+
-			"client certificate or break-glass code is still accepted without waiting",
+		"too many invalid tokens came from this address. Try again in %s, or switch to a valid Quorate token, client "+
+			"certificate or break-glass code",
 		wait.Round(time.Second))
 	g.activity.addDenial(access.DenialRecord{
 		Kind:      access.DenialLogin,

@@ -148,7 +148,7 @@ func (g *Authenticator) recordBreakGlassUses(ctx context.Context) {
 		}
 		if err != nil {
 			g.opts.Log.Warn("a break-glass session was ended, because the witness cluster rejected its code. The "+
-				"code had been accepted provisionally while the witnesses had no quorum", "err", err)
+				"code could not be fully checked until the quorum returned", "err", err)
 		}
 		g.mu.Lock()
 		g.unrecordedCodeUses = slices.DeleteFunc(g.unrecordedCodeUses, func(u access.UseBreakGlassCode) bool {

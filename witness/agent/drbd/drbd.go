@@ -92,9 +92,8 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
-				"The agent did not confirm in time that the peer is blocked from taking over (marker file %[1]s). If "+
-				"I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd (see "+
-				"docs/guides/storage.md)", markerPath, h.Resource)
+				"Timed out waiting for witness-agent to write its approval to %[1]s. If I/O stays frozen, check that "+
+				"PARTS in the service's .conf file includes drbd (see docs/guides/storage.md)", markerPath, h.Resource)
 		}
 	}
 }
@@ -108,8 +107,8 @@ func (h Handler) refuseWrites(ctx context.Context, leaseErr error) (ExitCode, st
 	other, err := h.OtherAloneHolder(ctx)
 	switch {
 	case err != nil:
-		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. In addition, the "+
-			"witnesses could not be asked which member holds the lease: %v", h.Resource, leaseErr, err)
+		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. Querying the "+
+			"witnesses also failed: %v", h.Resource, leaseErr, err)
 	case other != "":
 		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. The member %s holds "+
 			"the lease and is writing without replicating to this host. Reconnect the DRBD resource", h.Resource, other)

@@ -76,9 +76,9 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 		p.Problemf("The systemd unit %s is missing or masked. Install the package quorate-agent.", agentUnit)
 	}
 	if _, err := os.Lstat(agentConfigPath); err == nil || agentService.isRunning() {
-		p.Problemf("The agent is already configured in %s. Adopting this pair would restart the agent, which would "+
-			"move every primary on this host to another host. If the agent already manages other services, add the "+
-			"pair to its configuration file manually. If the agent is not in use, remove that file.", agentConfigPath)
+		p.Problemf("The agent is already configured in %s. Adoption would restart the agent and demote any primary "+
+			"that it manages. If the agent already manages other services, add the pair to its configuration file "+
+			"manually. If the agent is not in use, remove that file.", agentConfigPath)
 	}
 	config := agentConfig{
 		Witnesses: request.Witnesses,

@@ -190,9 +190,9 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	p.sentinelNames = slices.Compact(names)
 	name := strings.Join(p.sentinelNames, " and ")
 	p.addChange(nil, "Remove %s from the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients that ask Sentinel for the address of %s will no longer get it from these Sentinels. The "+
-		"witnesses can answer these queries instead. Before you continue, set `sentinel.listen` on the witnesses, "+
-		"and add the witnesses to each client's list of Sentinels (docs/guides/client-routing.md).", name)
+	p.Warnf("Clients will no longer find %s through these Sentinels, but can query the witnesses instead. Before you "+
+		"continue, set `sentinel.listen` on the witnesses, and add the witnesses to each client's list of Sentinels "+
+		"(docs/guides/client-routing.md).", name)
 	return nil
 }
 

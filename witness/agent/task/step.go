@@ -82,7 +82,7 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 			"and increase the step's timeout", name, textutil.FormatAge(time.Since(rec.Started))).Text
 	case errors.Is(context.Cause(ctx), errStepEnded):
 		outcome.Text = w.failedOutcome("%s was killed, because its recovery plan step was canceled or has already "+
-			"ended, for example by a timeout", name).Text
+			"ended", name).Text
 	default:
 		outcome.Text = w.interruptedOutcome(name).Text
 	}

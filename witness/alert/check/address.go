@@ -57,14 +57,12 @@ func (c *Checker) CheckAddress(
 		return newAddressResult(api.AddressUnknown, err, "the witness has no route to %s", address)
 	case source == address:
 		return newAddressResult(api.AddressUnknown, nil,
-			"the witness's own host has the address %s, so the check was skipped. A local connection would not test "+
-				"the network", address)
+			"the check was skipped, because %s is on the witness's own host", address)
 	}
 	ownAddress, err := p.findOwnAddress(ctx)
 	if err != nil {
 		return newAddressResult(api.AddressUnknown, err,
-			"the check was skipped, because the witness cannot reach the primary %s directly at its host's own IP "+
-				"address", member)
+			"the check was skipped, because the witness cannot reach the primary %s directly", member)
 	}
 	if err := p.tryConnect(ctx, address.String()); err != nil {
 		return p.describeConnectFailure(err)
@@ -140,8 +138,8 @@ func (p *addressProbe) describeConnectFailure(err error) api.AddressCheck {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		failure, problem = api.FailureRefused, "refuses connections"
 	}
-	result := newAddressResult(api.AddressFailed, err, "port %s at this address %s, although the primary %s answers "+
-		"at its host's own IP address",
+	result := newAddressResult(api.AddressFailed, err, "port %s at this address %s, although a direct connection to "+
+		"the primary %s works",
 		p.port, problem, p.primary.Name)
 	result.Failure = failure
 	return result

@@ -67,8 +67,8 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 			want = c.Resolver.Addresses(name)
 		}
 		if len(want) == 0 {
-			return fmt.Errorf("the DNS check has no expected address for %s. Quorate's own DNS server has no address "+
-				"for this name. Correct the name, or set `expect` in the check's settings to the expected addresses",
+			return fmt.Errorf("the DNS check has no expected address for %s. Correct the name, or set `expect` to "+
+				"the addresses that it should resolve to",
 				strings.TrimSuffix(name, "."))
 		}
 		if len(resolvers) == 0 {

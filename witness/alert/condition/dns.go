@@ -50,7 +50,7 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		for _, w := range s.DynamicRecordsByKey(name) {
 			if text := w.QuotaWarning().String(); text != "" {
 				remedy := api.Remedy{
-					Text: "delete obsolete records with the DNS client that uses this update key (TSIG). " +
+					Text: "delete obsolete records that were added with this TSIG key, for example with nsupdate. " +
 						"Alternatively, move permanent records into the Quorate configuration. To see the records, " +
 						"run:",
 					Command: "witnessctl dns show " + name,

@@ -205,9 +205,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				})
 			}
 		case u.Resource == "load":
-			c.Text = "this witness is overloaded and rejects some status updates from database members. " +
-				"The replication progress that it shows for those members may be out of date. " +
-				"The witness gives priority to lease renewals and failovers"
+			c.Text = "this witness is overloaded and rejects some status updates from database members. The " +
+				"displayed replication lag may be out of date. Lease renewals and failovers have priority"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. " +

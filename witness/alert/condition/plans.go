@@ -108,8 +108,7 @@ func drillConditions(s *witness.State, wall time.Time) (out []alert.Condition) {
 		isScheduled := next != nil && next.From != 0
 		if isScheduled && wall.Sub(time.UnixMilli(next.Until)) > time.Minute {
 			out = append(out, withCluster(s, spec.Cluster, alert.NewCondition(alert.DrillOverdue, spec.Name,
-				"drill %s is overdue. Its scheduled time has passed according to this witness's clock, but no result "+
-					"has been recorded", spec.Name)))
+				"drill %s is overdue. Its scheduled time has passed, but no result has been recorded", spec.Name)))
 		}
 	}
 	return out

@@ -129,8 +129,8 @@ func (a *Archive) reopenNewestSegment() (bool, error) {
 		return false, errors.Join(err, f.Close())
 	}
 	if lostLines > 1 { // A crash damages at most one line, so keep a copy for investigation.
-		a.opts.Log.Error("a file of the audit archive is damaged. The witness keeps a copy, and truncates the file "+
-			"at the first damaged line. If events are missing afterward, look for them on the other witnesses",
+		a.opts.Log.Error("a file of the audit archive is damaged. The witness saves a copy and then removes the "+
+			"damaged part. Look for any missing events in the archives of the other witnesses",
 			"file", path, "discarded_lines", lostLines, "kept", path+".damaged")
 		if err := copyFile(path, path+".damaged"); err != nil {
 			return false, errors.Join(err, f.Close())

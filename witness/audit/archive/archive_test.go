@@ -253,7 +253,7 @@ func TestTampering(t *testing.T) {
 		"forged": {
 			func(l [][]byte) [][]byte { return forge(l, 9) },
 			33,
-			"w2 signed a different hash for event 33",
+			"signature of witness w2 at event 33",
 		},
 		"forged after the checkpoint": {
 			func(l [][]byte) [][]byte { return forge(l, 40) },

@@ -117,8 +117,8 @@ func ParsePatroniFilesInNamespace(files []Source, namespace string) (*Cluster, e
 		}
 		if parsed.Scope != "" && parsed.keyLocation().keyPrefix() != location.keyPrefix() {
 			fileErrs = append(fileErrs,
-				fmt.Errorf("this file is for the Patroni cluster /%s, but the first file that was read is for /%s. "+
-					"Adopt one cluster at a time", parsed.keyLocation().keyPrefix(), location.keyPrefix()))
+				fmt.Errorf("this file is for the Patroni cluster /%s, but another file is for /%s. Adopt one cluster "+
+					"at a time", parsed.keyLocation().keyPrefix(), location.keyPrefix()))
 		}
 		for _, err := range fileErrs {
 			errs = append(errs, fmt.Errorf("%s: %w", file.Name, err))

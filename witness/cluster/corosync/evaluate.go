@@ -174,13 +174,13 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 				"%s may still be using the vote. The nodes do not agree on the cluster membership yet", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s is disconnected and may still be using an earlier vote. "+
-				"Until %[1]s reconnects or is confirmed off, no partition gets the quorum device's vote",
+			why = fmt.Sprintf("%[1]s is disconnected and may still be using the quorum device's vote. No partition "+
+				"gets the vote until %[1]s reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
-			why = fmt.Sprintf("%s is disconnected but keeps the vote. With the algorithm `%s` and `wait_for_all`, "+
-				"the vote can move only after that node is confirmed off. Run `witnessctl fence off %s`. Or, if "+
+			why = fmt.Sprintf("%s is disconnected, but keeps the quorum device's vote until it is confirmed off. "+
+				"This is required by the algorithm `%s` with `wait_for_all`. Run `witnessctl fence off %s`. Or, if "+
 				"corosync.conf has `wait_for_all: 0`, set `wait_for_all: no` in Quorate to match",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
@@ -260,8 +260,8 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
 		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. Node %[1]s is "+
-			"disconnected, but may still count the quorum device's vote. Once the host is off, the quorum device "+
-			"gives its vote to %[3]s",
+			"disconnected, but may still be using the quorum device's vote. Once the host is off, the vote goes to "+
+			"%[3]s",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)

@@ -151,8 +151,8 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("the witnesses cannot rely on SBD to reset %[2]s, because that node might still have "+
-			"quorum. The other partition (%[1]s) has too few votes to take over",
+		return 0, fmt.Errorf("%[2]s might still have quorum, so SBD might not reset it. The other partition (%[1]s) "+
+			"has too few votes for a quorum",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
@@ -222,8 +222,8 @@ func evaluateSelfFencing(eval *cluster.Evaluator) {
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || !QuorumOf(c).awaitsSelfFencing(n) {
-		return entry.Unsafef("%s does not count as self-fenced. It is not known to have left cluster %s with its "+
-			"watchdog (SBD) armed",
+		return entry.Unsafef("%s may still be running. The witnesses cannot confirm that the node left cluster %s "+
+			"while its watchdog (SBD) was armed",
 			member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)

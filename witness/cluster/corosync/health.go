@@ -229,9 +229,9 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			}
 		case isRunningOutsideCluster(builder.State, builder.Cluster, spec):
 			builder.AddIneligible(spec, "has left the cluster, but its host is still reachable")
-			builder.AddStep(fmt.Sprintf("if %s was only restarted, start Pacemaker there. If the node was reported "+
-				"as fenced but kept running, a virtual IP or a database may be active on two nodes. In that case, "+
-				"stop those resources on this node, or power the host off:", spec.Name), "",
+			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. If the node kept running "+
+				"although it was reported as fenced, a virtual IP or a database may now be active on two nodes. In "+
+				"that case, stop the node's resources or power off its host:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
 			builder.AddIneligible(spec, "is not connected")

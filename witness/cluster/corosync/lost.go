@@ -56,8 +56,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 	switch {
 	case failed:
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "",
-			"failover of %s is blocked. Node %s could not be fenced and may still be running. A reset by its "+
-				"watchdog (SBD) is also unconfirmed: %s",
+			"failover of %s is blocked. Node %s could not be fenced and may still be running. Status of its watchdog "+
+				"(SBD): %s",
 			c.Name, member.Name, noSBD), true
 	case awaited:
 		return health.New(c.Name, health.CauseFencing, "",

@@ -59,8 +59,8 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 		took += backlog
 		from += ", and includes the time that the replica needs to apply its backlog of changes"
 		f.addFinding("forecast.apply-lag", "lag="+textutil.FormatAge(backlog),
-			"the replica must apply its backlog of changes before it can take over. "+
-				"The forecast assumes that this takes as long as the replica's current apply lag")
+			"the replica must apply its backlog of changes before it can take over. The replica's current apply lag "+
+				"is therefore added to the estimated failover time")
 	}
 	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
 	return "about " + formatApproximate(took), from

@@ -167,8 +167,8 @@ func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
 		duration, basis := f.estimateTime(t)
 		prediction = takeover + " in " + duration + ". " + f.estimateLoss(t, standbys) + t.describeWait() + ". " + basis
 		if len(t.original.Members) > 2 && len(t.State.ColocationGroup(t.original)) > 1 && t.model.hasData(t) {
-			prediction += ". This cluster fails over together with the other clusters in its colocation group. One " +
-				"host must have the newest data of all these clusters"
+			prediction += ". All clusters in the colocation group fail over to the same host. That host must have " +
+				"the most up-to-date replica of each cluster"
 		}
 		if t.waitsForDeviceTest() {
 			_, _, steps := t.before.State.UntestedHosts(t.original.Name)

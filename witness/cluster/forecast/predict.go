@@ -157,7 +157,7 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 	keepsName := (whenStale == "last-good" || whenStale == "fixed") && len(f.SurvivingWitnesses(p.view.Presence)) > 0
 	if c.Spec.Zone != "" && !keepsName {
 		return newEffect(OutcomeStops, CauseNoDNS,
-			"%s. The cluster would keep running, but the witnesses would no longer resolve its name in zone %s",
+			"%s. The cluster would keep running, but clients would be unable to resolve its DNS name in zone %s",
 			noQuorum, c.Spec.Zone)
 	}
 	return newEffect(OutcomeDegraded, CauseWitnessQuorum,

@@ -164,7 +164,7 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 		// An untested device might power off another machine, so its result proves nothing while
 		// the primary may still be serving.
 		wait(testedFinding.Rule,
-			"%s will not be fenced until the primary's lease TTL has run out. Reason for the delay: %s",
+			"%s will not be fenced until the primary's lease TTL has run out. The witnesses wait because %s",
 			pending.Host, testedFinding.Text)
 	case leading.Attempts > 0 && (leading != pending || now < pending.RetryAt):
 		// Another cluster on the host makes the attempts, or the next attempt is not due yet.
@@ -254,7 +254,7 @@ func findCandidates(s *cluster.Registry, c *cluster.Cluster) (eligible, others [
 		// while.
 		_, isOverdue := s.RemainingTTL(StateOf(c).Replica(m.Name).Session)
 		if err == nil && isOverdue && c.PendingFence != nil {
-			err = errors.New("it may also be down or cut off, because it has not renewed its lease on time")
+			err = errors.New("its heartbeat to the witnesses is overdue, so it may also be down or unreachable")
 		}
 		switch {
 		case m.Name == c.Primary:
@@ -312,8 +312,8 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 		if ok, f := ruleCandidate(s, other); !ok {
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
-				Text: fmt.Sprintf("%[1]s is not fenced, because it also runs the healthy primary of %[2]s. "+
-					"If %[1]s were powered off, %[2]s would be unable to fail over: %[3]s",
+				Text: fmt.Sprintf("fencing of %[1]s is blocked, because the host also runs the healthy primary of "+
+					"%[2]s. Cluster %[2]s would be unable to fail over, because %[3]s",
 					c.PrimaryHost, other.Name, f.Text),
 			}
 		}

@@ -217,8 +217,8 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. Its former replicas were removed "+
-			"from the cluster, but could still keep %[1]s running in failsafe mode",
+		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. In failsafe mode, %[1]s keeps "+
+			"running while it can reach its replicas, even though they were removed from the configuration",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+
@@ -242,8 +242,8 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes while its replicas "+
-			"acknowledge it. The failover waits until replica %s has stopped acknowledging the old primary",
+		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes while all of its replicas "+
+			"allow it to. The failover waits until replica %s has withdrawn that permission",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
 		e.Reason += ". The failover waits longer than usual, because the primary may have kept running in failsafe mode"
@@ -266,9 +266,8 @@ func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string
 	if hasSteppedDown && !StateOf(c).Failsafe.ReleasedAfterReboot {
 		return nil
 	}
-	return fmt.Errorf("the former primary %s may be running in failsafe mode. "+
-		"In that mode, it can accept writes without a lease for a limited time. "+
-		"The failover waits until that time is over",
+	return fmt.Errorf("the former primary %s may still be accepting writes in failsafe mode. The failover waits "+
+		"until failsafe mode has timed out",
 		c.LastPrimary)
 }
 

@@ -106,7 +106,7 @@ func TestAStandbyThatThePrimaryDoesNotKnowCannotEndThePromises(t *testing.T) {
 	})
 	env.expectAcquire("job/c", withFailsafe(ready, lease.FailsafeReport{}), "has lost its lease")
 	env.stopsPromising("job/c", 0)
-	env.expectPrimaryAfter(time.Hour, "a", "Its former replicas were removed")
+	env.expectPrimaryAfter(time.Hour, "a", "even though they were removed")
 }
 
 func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
@@ -119,7 +119,7 @@ func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
 	env.MustApply(m)
 	m.Report.Failsafe.Stopped = env.failsafeGeneration()
 	env.MustApply(m)
-	env.expectPrimaryAfter(time.Hour, "a", "Its former replicas were removed")
+	env.expectPrimaryAfter(time.Hour, "a", "even though they were removed")
 }
 
 func TestAnEarlierStopDoesNotCountAfterAReinstatement(t *testing.T) {
@@ -161,7 +161,7 @@ func TestReleaseFromAnotherBootWaitsForThePromises(t *testing.T) {
 		t.Fatal("a primary that returns alone cannot release")
 	}
 	standby := withFailsafe(ready, lease.FailsafeReport{Stopped: env.failsafeGeneration(), Remaining: 14_000})
-	env.expectAcquire("job/b", standby, "may be running in failsafe mode")
+	env.expectAcquire("job/b", standby, "may still be accepting writes in failsafe mode")
 	env.advanceTime(14 * time.Second)
 	env.expectAcquire("job/b", standby, "holds")
 }

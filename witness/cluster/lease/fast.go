@@ -62,8 +62,8 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 	}
 	if !sessionLost && c.OverdueRenewal == nil {
 		eval.AddFinding("fast.agree", health.No, "",
-			name+" is unreachable, but fast failover needs a second sign of a failure. "+
-				"The primary still renews its lease on time, and its connections may still be working")
+			name+" is unreachable, but fast failover needs a second sign of a failure. The primary has not missed a "+
+				"lease renewal yet")
 		return
 	}
 	eval.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
@@ -175,7 +175,7 @@ func ruleCandidateReachable(v cluster.View, c *cluster.Cluster) (bool, health.Fi
 	return false, health.Finding{
 		Rule:    "candidate.connected",
 		Verdict: health.No,
-		Text: "no replica of " + c.Name + " has been reliably reachable either. The problem may be the witnesses' " +
-			"network rather than the primary",
+		Text: "no replica of " + c.Name + " has been reliably reachable from the witnesses. The primary may only " +
+			"appear to be down because the witnesses have a network problem",
 	}
 }

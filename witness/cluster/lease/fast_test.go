@@ -120,10 +120,10 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 		"the host was turned away": {why: "may only appear to be down", events: with(func(env *testEnv) {
 			env.reportDown("a", host.SignalRejected, "w2")
 		})},
-		"the standby is unreachable too": {why: "witnesses' network", events: with(func(env *testEnv) {
+		"the standby is unreachable too": {why: "a network problem", events: with(func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 		})},
-		"the standby was never reachable": {why: "witnesses' network", events: func(env *testEnv) {
+		"the standby was never reachable": {why: "a network problem", events: func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 			env.advanceTime(time.Minute)
 			silent(env)
@@ -182,7 +182,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		env.testDevice("a")
 		env.expectRenewal("two/b", lease.MemberReport{}, api.LeaseActionFollow)
 		env.reportHostDown("a")
-		env.expectNoPowerOff("one", "in the same colocation group")
+		env.expectNoPowerOff("one", "to the same host (colocation group)")
 	})
 }
 

@@ -412,9 +412,9 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 
 	// Rule 1: The member has read its own position after the epoch ended.
 	if candidate.Report.After != c.Epoch {
-		return fmt.Errorf("its replication position may be outdated. The position was read before the last primary "+
-			"(epoch %d) lost its role. The agent updates the position automatically. A custom client must read the "+
-			"position again and send it with `after: %[1]d`",
+		return fmt.Errorf("it has not reported a fresh replication position since the old primary (epoch %d) lost "+
+			"its role. The agent does this automatically. A custom client must read the position again and send it "+
+			"with `after: %[1]d`",
 			c.Epoch)
 	}
 
@@ -606,8 +606,8 @@ func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string)
 			return err
 		}
 		return errors.New(
-			"it cannot take over " + grouped.Name + ", which is in the same colocation group " +
-				"and must have its primary on the same host. In that cluster, " + err.Error(),
+			"it cannot take over " + grouped.Name + " too, although both clusters must fail over to the same host " +
+				"(colocation group). In that cluster, " + err.Error(),
 		)
 	}
 	return nil

@@ -217,8 +217,8 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	}
 	if stuck && len(lacking) > 0 {
 		sortByData(c, lacking)
-		advice := fmt.Sprintf("of the members that are ready, %s has the newest data (%s). "+
-			"Promoting it can lose writes. Promote it only if you cannot recover a member with newer data:",
+		advice := fmt.Sprintf("%s has the newest data among the available members (%s), but may still be missing "+
+			"writes. Promote it only if you cannot recover a member with newer data:",
 			lacking[0], describePositions(c, lacking))
 		builder.AddStep(advice, "",
 			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'",

@@ -75,7 +75,7 @@ func TestNoPowerOffWithoutACandidate(t *testing.T) {
 		Remaining: []cluster.RemainingTTL{{ID: b, Epoch: l.Epoch, RemainingMS: 2000}},
 	})
 	env.expireAndFence("job/a")
-	env.expectPrimary("job", "a", "it may also be down or cut off, because it has not renewed its lease on time")
+	env.expectPrimary("job", "a", "its heartbeat to the witnesses is overdue, so it may also be down or unreachable")
 	env.expireSessions("job/b")
 	env.expectAcquire("job/b", ready, "not yet confirmed that it has stopped")
 	env.runDecisions(cluster.OutcomeConfirmed)
@@ -155,7 +155,7 @@ func TestOnlyTheMostAdvancedReplicaIsPromoted(t *testing.T) {
 	env := newDatabase(t, "abc", "")
 	env.expireAndFence("db/a")
 	env.expectAcquire("db/b", replicaReport(11, 0, 0),
-		"position was read before the last primary (epoch 1) lost its role")
+		"fresh replication position since the old primary (epoch 1) lost its role")
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "c has not reported its final replication position")
 	env.expectRenewal("db/c", replicaReport(12, 0, 1), api.LeaseActionAcquire)
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "Its replication position is h:11, but c had reached h:12")
@@ -346,7 +346,7 @@ func TestConfigurationErrors(t *testing.T) {
 		leaseSpec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.ColocationGroup = 1, "g" }),
 		leaseSpec("pg", "c", func(c *cluster.ClusterSpec) { c.Kind, c.MaxLag = "patroni", 1 }),
 	), "whole number of seconds", "quick", "no member", "same hosts", "same fencing policy", "`max_lag` does not apply",
-		"would also stop the other")
+		"affect both clusters")
 }
 
 // TestRestoreForgetsThePrimaryAddress checks that a restore clears the address with the primary.

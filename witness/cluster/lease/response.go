@@ -252,8 +252,8 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 	for _, grouped := range s.ColocationGroup(c) {
 		if mustJoinPrimaryOf(s, c, grouped) {
 			return fmt.Errorf(
-				"the primary must move to another host. "+
-					"Cluster %s is in the same colocation group and has its primary on %s",
+				"the primary must move, because all primaries of a colocation group must share a host. The primary "+
+					"of %s is on %s",
 				grouped.Name, grouped.PrimaryHost,
 			)
 		}
@@ -265,8 +265,8 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 		err := checkEligible(s, grouped, grouped.Spec.MemberOn(c.PrimaryHost).Name)
 		if err != nil && slices.ContainsFunc(c.Spec.Members, canTakeOverGroup) {
 			return fmt.Errorf(
-				"the primary must move to another host. "+
-					"Cluster %s is in the same colocation group and cannot run on %s: %s",
+				"the primary must move, because all primaries of a colocation group must share a host. The member of "+
+					"%s on %s cannot be promoted, because %s",
 				grouped.Name, c.PrimaryHost, err,
 			)
 		}

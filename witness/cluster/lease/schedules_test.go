@@ -147,7 +147,7 @@ func (s *schedule) checkForecast(seed uint64) (outcome string) {
 		steps(100)
 		c := s.State().Cluster("one")
 		isDown := c.LacksLivePrimary()
-		hasGroupCaveat := strings.Contains(f.Summary, "One host must have the newest data")
+		hasGroupCaveat := strings.Contains(f.Summary, "must have the most up-to-date replica")
 		isWrongOutcome := (f.Outcome == forecast.Down) != isDown && !hasGroupCaveat
 		isWrongSuccessor := !isDown && !slices.Contains(f.Candidates, c.Primary)
 		if isWrongOutcome || isWrongSuccessor {

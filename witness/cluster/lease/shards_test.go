@@ -29,7 +29,7 @@ func TestOnePowerOffReleasesAllShards(t *testing.T) {
 	env := newShards(t)
 	env.expectRenewal("one/b", lease.MemberReport{}, api.LeaseActionFollow)
 	env.expireAndFence("two/a")
-	env.expectPrimary("two", "a", "a is not fenced, because it also runs the healthy primary of one")
+	env.expectPrimary("two", "a", "fencing of a is blocked, because the host also runs the healthy primary of one")
 	env.expectRenewal("one/b", ready, api.LeaseActionFollow)
 	env.runDecisions(cluster.OutcomeConfirmed)
 	// If the device controlled another machine, the primary of cluster one would keep running.
@@ -113,8 +113,8 @@ func TestAGroupStaysTogether(t *testing.T) {
 	env.expectAcquire("one/b", ready, "the primary of two is on a, and clusters in the same colocation group")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
 	env.MustApply(env.newRelease("two/a", ready))
-	env.expectAcquire("two/a", ready, "it cannot take over one, which is in the same colocation group "+
-		"and must have its primary on the same host. In that cluster, it has crashed")
+	env.expectAcquire("two/a", ready, "it cannot take over one too, although both clusters must fail over to the "+
+		"same host (colocation group). In that cluster, it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
 	env.expectAcquire("one/a", ready, "the primary of two is on b, and clusters")
 	env.expectAcquire("one/b", ready, "holds")

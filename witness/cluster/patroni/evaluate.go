@@ -139,7 +139,8 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 	if !watchesSignals(eval.View.State, c) {
 		eval.AddFinding("fast.policy", health.No, "fast_failover=off", "fast failover is off for "+c.Name)
 		eval.Conclude("fast.policy",
-			"%s appears to be down. Fast failover is off for %s, so the witnesses wait for its lease to expire",
+			"%s appears to be down. Fast failover is off for %s, so the witnesses wait for the primary's lease to "+
+				"expire",
 			hostName,
 			c.Name)
 		return
@@ -416,8 +417,8 @@ func waitsForEvidence(eval *cluster.Evaluator) bool {
 	for _, evidence := range eval.View.State.Evidence(c) {
 		if evidence.Available {
 			eval.Conclude(cluster.EvidenceRule(evidence.Kind),
-				"%[2]s will fail over after a safety delay, although %[1]s is not confirmed off. "+
-					"The failover does not wait for fencing, because %[3]s",
+				"%[2]s will fail over after a safety delay, although %[1]s is not confirmed off. Fencing is not "+
+					"required, because %[3]s",
 				c.PendingFence.Host, c.Name, evidence.Reason)
 			return true
 		}
@@ -461,7 +462,7 @@ func waitsForLeaseEnd(eval *cluster.Evaluator) bool {
 	finding.Inputs = fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
 	eval.Verdict.Findings = append(eval.Verdict.Findings, finding)
 	eval.Conclude(finding.Rule,
-		"%s will not be fenced until the primary's lease TTL has run out. Reason for the delay: %s",
+		"%s will not be fenced until the primary's lease TTL has run out. The witnesses wait because %s",
 		hostName, finding.Text)
 	return true
 }

@@ -54,8 +54,8 @@ func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rul
 			"witnessctl fence off "+hostName+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.RuleHeard:
 		builder.AddStep("find and stop whatever is overloading the witnesses. "+
-			"They are rejecting requests from "+hostName+", so a healthy primary could look down. The failover "+
-			"continues automatically soon after the rejections stop. To fail over sooner, power off the "+
+			"They are rejecting requests from "+hostName+", so they cannot tell whether the primary is really down. "+
+			"The failover is blocked until shortly after the overload ends. To fail over sooner, power off the "+
 			"primary's host, but only if you are sure that "+c.Primary+" serves no clients:",
 			"",
 			"witnessctl fence off "+hostName+" --reason 'it serves no clients'")

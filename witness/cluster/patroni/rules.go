@@ -94,8 +94,8 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", " +
 		"so the problem is not the witnesses' own network"
 	if !ok {
-		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. The witnesses' own network "+
-			"may have failed, rather than the primary",
+		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. The primary may only "+
+			"appear to be down because the witnesses have a network problem",
 			c.Name)
 	}
 	return ok, health.Finding{

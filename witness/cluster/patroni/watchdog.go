@@ -120,8 +120,8 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
-		status.Reason = "the watchdog may not reset an isolated primary. Patroni's failsafe_mode would keep the " +
-			"primary running, because the /failsafe key lists no standby yet"
+		status.Reason = "the watchdog may not reset an isolated primary. With failsafe_mode, the primary stops only " +
+			"if it loses contact with a standby in Patroni's /failsafe key. That key lists no standby yet"
 	default:
 		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)

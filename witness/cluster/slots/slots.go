@@ -218,8 +218,8 @@ func CheckSyncedCopy(name string, onReplica []api.ReportedSlot) error {
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
 	case onReplica[i].Temporary:
-		return errors.New(name + " is still temporary and would be lost in a promotion. " +
-			"Wait until the slot's consumer advances the slot on the primary")
+		return errors.New(name + " is still temporary and would be lost in a promotion. Wait until the slot's " +
+			"consumer has read more changes from the primary")
 	}
 	return nil
 }

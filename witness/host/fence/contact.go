@@ -89,8 +89,8 @@ func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 			v.Self(), hypervisor)
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
-		return fmt.Errorf("hypervisor %s may still be reachable from witness %s. The hypervisor was left on, because "+
-			"that witness may be able to stop just the VM %s",
+		return fmt.Errorf("hypervisor %s was not powered off, because witness %s may still be able to stop only the "+
+			"VM %s",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}
 	return nil

@@ -32,10 +32,10 @@ func (f *Fencer) deferralFor(ctx context.Context, action *cluster.Action, before
 		switch {
 		case action.DeferIf == cluster.DeferIfDeviceAnswers:
 			d.reason = "the power-off was postponed. The fence device is reachable again, so host " + action.Host +
-				" may be starting and is given time to rejoin"
+				" may be booting. Quorate is waiting for the host to rejoin"
 		case f.Liveness != nil && f.Liveness.SignOfLifeSince(ctx, action.Host, time.Now(), longLivenessWindow) != "":
 			d.reason = "the power-off was postponed. Host " + action.Host +
-				" is reachable, so the primary on it is given time to step down or reclaim its lease"
+				" is reachable, so Quorate is waiting for the primary to step down or reclaim its lease"
 		case beforeCommand != nil:
 			return beforeCommand()
 		default:

@@ -137,7 +137,7 @@ func TestRequestGivesUpOnAnInstanceThatNeverStops(t *testing.T) {
 		must.Contain(t, c.State().Action(r.current().Action).Reason.String(), "h3 is not off yet")
 		time.Sleep(3 * time.Minute)
 		must.Equal(t, r.current().Status, cluster.StatusFailed)
-		must.Contain(t, r.current().Message.String(), "may still be running", "can still lose power")
+		must.Contain(t, r.current().Message.String(), "may still be running", "may still power off")
 	})
 }
 
@@ -149,7 +149,7 @@ func TestDeviceThatFailsDuringASlowPowerOffLeavesItUnconfirmed(t *testing.T) {
 		time.Sleep(time.Minute)
 		must.Equal(t, r.current().Status, cluster.StatusFailed)
 		must.Equal(t, c.State().Action(r.current().Action).Outcome, cluster.OutcomeUnknown)
-		must.Contain(t, r.current().Message.String(), "can still lose power")
+		must.Contain(t, r.current().Message.String(), "may still power off")
 	})
 }
 
@@ -203,7 +203,7 @@ func TestSlowPowerOffEndsIfTheSituationChanges(t *testing.T) {
 				change(t, c)
 				time.Sleep(time.Minute)
 				must.Equal(t, r.current().Status, cluster.StatusFailed)
-				must.Contain(t, r.current().Message.String(), want, "can still lose power")
+				must.Contain(t, r.current().Message.String(), want, "may still power off")
 			})
 		})
 	}
@@ -231,7 +231,7 @@ func TestReassignmentDoesNotExtendASlowPowerOff(t *testing.T) {
 		})
 		time.Sleep(3 * time.Minute)
 		must.Equal(t, r.current().Status, cluster.StatusFailed)
-		must.Contain(t, r.current().Message.String(), "can still lose power")
+		must.Contain(t, r.current().Message.String(), "may still power off")
 	})
 }
 

@@ -164,9 +164,8 @@ func (k *CertManager) checkAddressUnused(name, address string) error {
 	for memberName, peer := range k.Membership.Peers() {
 		if memberName != name && address != "" && membership.CanonicalHost(peer) == membership.CanonicalHost(address) {
 			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
-				"%s is already the address of witness %s. "+
-					"Use another address, or first remove that witness with `witnessctl witness remove %[2]s`. "+
-					"If you are joining with an invitation, you can use the same invitation for the next attempt",
+				"%s is already the address of witness %s. Use another address, or first remove that witness with "+
+					"`witnessctl witness remove %[2]s`. You do not need a new invitation to try again",
 				membership.CanonicalHost(peer), memberName)}
 		}
 	}

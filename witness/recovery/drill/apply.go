@@ -47,8 +47,8 @@ func (tx Tx) editOccurrence(drill string, version uint64) (*Spec, *Occurrence) {
 	occurrence := *cmp.Or(tx.State.NextOccurrence(drill), &Occurrence{Drill: drill})
 	if spec == nil || spec.Interval == "" || occurrence.Version != version {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the schedule of drill %q has just changed, so the old schedule no longer applies. "+
-				"Run `witnessctl drill list` to see the next run",
+			"nothing was done, because the schedule of drill %q has just changed. Run `witnessctl drill list` to see "+
+				"the next run",
 			textutil.TruncateName(drill))
 		return nil, nil
 	}

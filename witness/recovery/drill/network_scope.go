@@ -132,8 +132,8 @@ func (s *Spec) checkFaultHosts(cfg Config, hosts []string) error {
 	for _, name := range clustersOnHosts(cfg.ServiceGraph(), hosts) {
 		switch c := cfg.Cluster(name); {
 		case !cfg.Traits(c).SinglePrimary:
-			return fmt.Errorf("its effect on the Pacemaker cluster %q cannot be observed. "+
-				"The witnesses do not know which node runs the resources", name)
+			return fmt.Errorf("it would affect the Pacemaker cluster %q, and network drills do not support "+
+				"Pacemaker", name)
 		case s.Kind == KindPartition && !slices.ContainsFunc(c.Members, isOutside):
 			return fmt.Errorf("it would isolate all members of cluster %q, so no member could take over", name)
 		}

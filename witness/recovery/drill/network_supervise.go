@@ -100,9 +100,9 @@ func (v View) pollReplicaLossStep(e *recovery.Execution, step *recovery.Step, c 
 		if v.Elapsed.Sub(step.Started) <= e.Fault.Duration {
 			return nil
 		}
-		return newEndStep(e, step, false, "the witnesses did not notice that %s was isolated for %s. "+
-			"The member may have reached the witnesses at an address that the drill did not block. "+
-			"Check that the member and the agent on its host use the same witness addresses",
+		return newEndStep(e, step, false, "the witnesses never lost contact with %s during the %s network partition. "+
+			"The member may have reached the witnesses at an address that the drill did not block. Check that the "+
+			"member and the agent on its host use the same witness addresses",
 			member, e.Fault.Duration)
 	}
 	return newEndStep(e, step, true, "as expected, the witnesses lost contact with %s, and %s is still the primary",

@@ -119,7 +119,7 @@ func TestNetworkDrillResultIsObserved(t *testing.T) {
 	}{
 		{"cut", noEffect, drill.Failed, "db did not fail over"},
 		{"cut", func(w *world) { w.switchOver("s") }, drill.Passed, ""}, // Patroni demotes an isolated primary.
-		{"cut-south", noEffect, drill.Failed, "did not notice that s was isolated"},
+		{"cut-south", noEffect, drill.Failed, "never lost contact with s during"},
 		{"cut-south", loseContact, drill.Passed, ""},
 		{"cut-south", (*world).failOver, drill.Failed, "db lost its primary n"},
 		{"slow", noEffect, drill.Passed, ""},

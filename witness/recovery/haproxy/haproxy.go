@@ -156,8 +156,8 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 }
 
 const oldSessionsWarning = "some clients could stay connected to the former primary. HAProxy's stats socket cannot " +
-	"close sessions that were opened before an HAProxy reload. Configure a pgbouncer endpoint for the poolers behind " +
-	"HAProxy, or set this endpoint's `address` to HAProxy's master CLI. See docs/guides/connection-draining.md"
+	"close sessions that were opened before an HAProxy reload. Set this endpoint's `address` to HAProxy's master " +
+	"CLI, or add a pgbouncer endpoint for the poolers behind HAProxy. See docs/guides/connection-draining.md"
 
 // mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process
 // on a member. PostgreSQL ends its own sessions when it is demoted, but a pooler keeps its clients.

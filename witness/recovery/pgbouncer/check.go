@@ -141,9 +141,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	}
 	if j.isBehindFloatingAddress(ctx, p, db) {
 		return drain.PermanentError(fmt.Sprintf(
-			"Quorate might pause one pooler, but then resume a different pooler. Each member seems to have its own "+
-				"pooler for database %s, and %s may be a virtual IP that moves between them. Set the endpoint's "+
-				"`address` to the members' own addresses", name, p.remoteHost,
+			"database %s cannot be paused safely through %s, which may be a virtual IP. If the IP moves to another "+
+				"member, Quorate would resume the wrong PgBouncer. Set the endpoint's `address` to the members' own "+
+				"addresses", name, p.remoteHost,
 		))
 	}
 	hosts := hostsOf(db)

@@ -187,5 +187,4 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 }
 
 const errUnlisted = drain.PermanentError("cannot pause all PgBouncer processes, because Quorate cannot tell them " +
-	"apart. SHOW CLIENTS does not list Quorate's connection. Upgrade to PgBouncer 1.18 or later. If there is NAT " +
-	"between the witnesses and PgBouncer, remove it")
+	"apart. Use PgBouncer 1.18 or later, with no NAT between the witnesses and PgBouncer")

@@ -71,9 +71,8 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 	}
 	c.pg, err = pgconn.ConnectConfig(ctx, pg)
 	if err != nil && strings.Contains(err.Error(), "require_auth check failed") {
-		return errors.New("the password was not sent, because the server is unverified and did not request SCRAM. An " +
-			"impostor could steal the password. Use scram-sha-256 in pg_hba.conf, or set `ca` in the endpoint's " +
-			"settings to verify the server's certificate")
+		return errors.New("the password was not sent, because Quorate cannot verify the server's identity. Use " +
+			"scram-sha-256 in pg_hba.conf, or set `ca` in the endpoint's settings to verify the server's certificate")
 	}
 	// The text of a ConnectError names the placeholder address, so only its cause is kept.
 	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok {

@@ -31,7 +31,7 @@ func TestPasswordIsNotRevealedToAnImpostor(t *testing.T) {
 			received <- all
 		}()
 		_, err := Open(t.Context(), client, Config{User: "u", Password: "sesame"})
-		if err == nil || !strings.Contains(err.Error(), "did not request SCRAM") {
+		if err == nil || !strings.Contains(err.Error(), "password was not sent") {
 			t.Fatalf("%T: %v", request, err)
 		}
 		if all := <-received; bytes.Contains(all, []byte("sesame")) || bytes.Contains(all, []byte("md5")) {

@@ -127,9 +127,9 @@ func (j *job) checkStandbySettings(ctx context.Context, primary, standby *server
 		}
 		unreplayed := standby.Position - min(standby.Replayed, standby.Position)
 		j.addFinding(ruleDelayed, failVerdict,
-			"%s %s. A promotion would first replay the remaining %d bytes of WAL, including any unwanted changes. "+
-				"To stop the replay before such changes, "+
-				"start the replica with `recovery_target_time` and `recovery_target_action = promote`",
+			"%s %s. A promotion would first replay the remaining %d bytes of WAL, including any mistake such as a "+
+				"dropped table. To recover to an earlier time instead, start the replica with `recovery_target_time` "+
+				"and `recovery_target_action = promote`",
 			standby.Member, cause, unreplayed)
 	}
 	if standby.ReadOnly {

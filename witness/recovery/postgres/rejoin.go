@@ -107,8 +107,7 @@ func checkRejoined(s, primary *server) error {
 	case s.Delay > 0 && s.Position > primary.Position:
 		return nil // The standby delays its replay on purpose.
 	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:
-		return fmt.Errorf("it has replayed WAL up to %s on timeline %d. "+
-			"It has not replayed the changes that %s wrote after WAL position %s",
+		return fmt.Errorf("it has replayed WAL up to %s on timeline %d. To catch up with %s, it must replay past %s",
 			formatLSN(s.Replayed), s.Timeline, primary.Member, formatLSN(primary.Position))
 	}
 	return nil

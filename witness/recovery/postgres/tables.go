@@ -147,8 +147,8 @@ func (j *job) compareWithStandby(
 	}
 	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
 	if err == nil && same(first, onStandby) {
-		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. Only the current "+
-			"contents were compared",
+		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. The table was not "+
+			"compared with its earlier contents",
 			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return
 	}
@@ -158,9 +158,8 @@ func (j *job) compareWithStandby(
 		if err != nil || rereadErr != nil {
 			cause = "a further read failed"
 		}
-		j.addFinding(ruleTables, health.Wait, "table %s was not verified. "+
-			"Quorate first read %s on the primary, but then %s. "+
-			"Run the verify step while clients are drained", first.Name, formatTableStats(first), cause)
+		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s on the primary, but %s. Run the "+
+			"verify step while clients are drained", first.Name, formatTableStats(first), cause)
 		return
 	}
 	j.addFinding(ruleTables, health.No,

@@ -77,8 +77,8 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	}
 	if old == nil {
 		j.addSummaryFinding(ruleTimeline, health.Wait,
-			"cannot verify that timeline %d continues the previous primary's timeline. Witness %s never connected to "+
-				"the previous primary", current.Timeline, j.client.Node.Name())
+			"cannot verify that timeline %d continues the previous primary's timeline. Witness %s has no record of "+
+				"the previous timeline", current.Timeline, j.client.Node.Name())
 		return
 	}
 	forkPosition, ok := findPromotionPoint(current, old)

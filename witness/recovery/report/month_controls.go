@@ -49,8 +49,8 @@ var methods = []Method{
 		Method: "After each change of primary, a witness counts how many of its committed test writes are missing " +
 			"on the new primary. After a failover without synchronous replication, " +
 			"the data loss is known only as a range from a minimum to a maximum.",
-		Resolution: "Data loss is measured as a number of lost test writes. " +
-			"Each lost test write stands for up to one test interval of lost data.",
+		Resolution: "The time between two test writes. For example, with one test write per second, each lost test " +
+			"write represents up to one second of lost data.",
 	},
 	{
 		Figure:     "Drills",

@@ -67,8 +67,8 @@ func (c *Counter) RunStep(ctx context.Context, input recovery.StepInput) recover
 	}
 	if !slices.Contains(input.Step.Checks, recovery.CheckLoss) {
 		return recovery.Outcome{
-			Text: "nothing was verified, because this endpoint supports only the data loss check. In the step's " +
-				"`checks`, add the value " +
+			Text: "nothing was verified, because this endpoint supports none of the step's `checks`. Add the only " +
+				"supported check: " +
 				recovery.CheckLoss,
 		}
 	}

@@ -153,10 +153,9 @@ func (h *Host) syncRoutes(rejected []netip.Addr) (problems []string) {
 			continue
 		}
 		if err := netlink.RouteReplace(newUnreachableRoute(address)); err != nil {
-			return []string{fmt.Sprintf("This witness may forward client traffic that it should reject. "+
-				"While a cluster has no primary, routers send that cluster's traffic to the witnesses. "+
-				"Turn IP forwarding off on this witness's machine, "+
-				"or give witnessd the capability CAP_NET_ADMIN.\n%v", err)}
+			return []string{fmt.Sprintf("Client traffic could loop between the routers and this witness while a "+
+				"cluster has no primary. Turn IP forwarding off on this witness's machine, or give witnessd the "+
+				"capability CAP_NET_ADMIN.\n%v", err)}
 		}
 		h.routes[address] = true
 	}

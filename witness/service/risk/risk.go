@@ -64,7 +64,7 @@ type Item struct {
 	Remedy  string   `json:"remedy" doc:"how to remove the risk, or how to make an assessment possible"`
 	Command string   `json:"command,omitempty" doc:"a command that shows details of the risk, or helps to remove it"`
 
-	Related []service.Component `json:"related,omitempty" doc:"other components whose failure causes the same outage; for a power feed, this can be the site that contains it"`
+	Related []service.Component `json:"related,omitempty" doc:"other components whose failure would cause the same outage"`
 
 	Tier        string             `json:"tier,omitempty" doc:"the tier of the most important affected service"`
 	CostPerHour map[string]float64 `json:"cost_per_hour,omitempty" doc:"the total cost of one hour of downtime of the affected services, by currency; services without a configured cost are omitted"`

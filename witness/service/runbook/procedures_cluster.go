@@ -232,9 +232,9 @@ func (p *clusterProcedures) addRollback() {
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("After an automatic failover, the witnesses may power the old primary's host on again. The old " +
-			"primary can then discard the writes that never reached the new primary. To keep the host off and " +
-			"preserve those writes, fence the host manually before you repair it. For the command, see the section " +
-			"\"fence off\" in docs/reference/cli.md.")
+			"primary can then discard the writes that never reached the new primary. To preserve those writes, fence " +
+			"the host manually before you repair it. A manually fenced host stays off. For the command, see the " +
+			"section \"fence off\" in docs/reference/cli.md.")
 	}
 	const precondition = "Continue only if the fault is repaired. " +
 		"When the host rejoins, it can discard writes that never reached the new primary. " +

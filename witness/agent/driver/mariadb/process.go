@@ -120,9 +120,9 @@ func (s *server) checkSocketUnused(ctx context.Context) error {
 		return checkSupported(row{"version": version})
 	}
 	if listens {
-		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. No process holds MariaDB's "+
-			"lock on aria_log_control in %s. Check that `datadir` in agent.yaml is the server's data directory. In "+
-			"MariaDB's own configuration, leave `aria_log_dir_path` at its default",
+		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. Check that `datadir` in "+
+			"agent.yaml (%s) is the server's data directory, and that MariaDB's `aria_log_dir_path` has its default "+
+			"value",
 			s.Socket, s.DataDir)
 	}
 	return nil

@@ -164,9 +164,8 @@ func (s *server) drainRelayLog(ctx context.Context) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the replica has not applied its whole relay log. "+
-			"It has received GTID %s but applied only %s. "+
-			"The agent stopped waiting for the remaining transactions (%w)",
+		return fmt.Errorf("the replica has not applied its whole relay log. It has received GTID %s but applied only "+
+			"%s. Cause: %w",
 			formatLastGTIDs(st.receivedPosition()), formatLastGTIDs(st.appliedPosition()), err)
 	}
 	return nil

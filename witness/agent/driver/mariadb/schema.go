@@ -94,8 +94,8 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	blockErr := s.checkCanBlockClients()
 	if blockErr != nil {
 		warnings = append(warnings,
-			"Privileged users can write to this server while it is a replica, despite read_only. The agent normally "+
-				"blocks their connections, but cannot set up its firewall rules: "+blockErr.Error()+". "+
+			"Privileged users can write to this server while it is a replica, despite read_only. The agent cannot "+
+				"add the firewall rules that would block them: "+blockErr.Error()+". "+
 				"Run the agent as root, in MariaDB's network namespace, on a kernel with nftables")
 	}
 	if blockErr == nil && len(s.replicaClients) == 0 {

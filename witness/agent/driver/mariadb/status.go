@@ -250,8 +250,8 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 			"The agent switches it to GTIDs " +
 			"as soon as the primary is reachable")
 	case st.areBothThreadsStopped() && !st.appliedPosition().Covers(st.receivedPosition()):
-		return statusError("Replication was stopped before all changes were applied. " +
-			"MariaDB discards the unapplied changes in the relay log when replication starts again" + catchUpAdvice)
+		return statusError("Replication was stopped before all changes were applied. The replica must fetch the " +
+			"remaining changes from the primary again" + catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
 		return statusError("The replica has not caught up since it was started. It may lack commits that it had " +
 			"acknowledged before the restart" + catchUpAdvice)

@@ -158,17 +158,17 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
 			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. The STONITH resource "+
-				"%s needs the lease to fence a node, but Pacemaker starts the lease resource only after fencing. Set "+
-				"`pacemaker.ticket` in agent.yaml on every node",
+				"%s would wait for the lease, and the lease resource would wait for fencing. Set `pacemaker.ticket` "+
+				"in agent.yaml on every node",
 				resource.ID)
 		}
 	}
 	for _, constraint := range c.Constraints {
 		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
 		if constraint.Ticket == ticket && !isOnLeaseResource {
-			return fmt.Errorf("a resource could keep running after the lease expires. Pacemaker's rsc_ticket "+
-				"constraint %s makes that resource depend on the ticket, but it must depend on the lease resource. "+
-				"Replace that constraint with order and colocation constraints on %s",
+			return fmt.Errorf("a resource could keep running after the lease expires. Only the lease resource may "+
+				"depend on the Pacemaker ticket. Replace the rsc_ticket constraint %s with order and colocation "+
+				"constraints on %s",
 				constraint.ID, leaseGroup.ID)
 		}
 	}

@@ -158,8 +158,7 @@ func (s *server) checkSettings(st serverState, findings *report) {
 			"setting")
 	}
 	if s.Synchronous && st.settings.number("min-replicas-max-lag") > maxReplicaSilence {
-		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. With such a high "+
-			"value, the primary keeps accepting writes for too long after its replica becomes unreachable. Set "+
+		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. Set "+
 			"min-replicas-max-lag to %d", maxReplicaSilence, defaultMaxLag)
 	}
 	if st.isAtMaxClients() {

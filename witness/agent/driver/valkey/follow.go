@@ -113,9 +113,9 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. Without a "+
-				"snapshot, replication would erase any writes on this server that the primary %s lacks. Fix the "+
-				"snapshot error. To discard those writes instead, set `discard_diverged_data: true` in agent.yaml",
+			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. The snapshot "+
+				"preserves local writes that the primary %s may lack. Fix the error, or accept losing those writes "+
+				"by setting `discard_diverged_data: true` in agent.yaml",
 				err, holder.Member)
 		}
 		lost += ". The member's previous data is saved in " + file
@@ -311,8 +311,8 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("%sall of this member's keys are missing. Its data (position %s) has no replication "+
-			"history in common with the primary %s", api.PossibleLossPrefix, own, holder.Member)
+		return fmt.Sprintf("%sall of this member's keys. Its data (position %s) has no replication history in common "+
+			"with the primary %s", api.PossibleLossPrefix, own, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:

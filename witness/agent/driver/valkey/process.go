@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	startAdvice = "To make the server always start as a replica, add the option `--replicaof 127.0.0.1 0` to its " +
-		"start command. That address is deliberately unreachable. See docs/guides/redis.md"
+	startAdvice = "To make the server always start as a replica, add the placeholder `--replicaof 127.0.0.1 0` to " +
+		"its start command (see docs/guides/redis.md)"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
@@ -31,8 +31,7 @@ const (
 )
 
 var errStartsAsPrimary = errors.New("the server is configured to start as a primary. A restart could cause " +
-	"split-brain. If the server restarted empty, replication would also erase the replica's " +
-	"data. " + startAdvice + ", then restart the agent")
+	"split-brain or erase the replica's data. " + startAdvice + ", then restart the agent")
 
 // dialLocal connects to the server on this machine, through its Unix socket if one is configured.
 func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {

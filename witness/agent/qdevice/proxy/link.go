@@ -227,8 +227,8 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("the proxy cannot switch to another witness if witness %s fails. This node would then lose the "+
-			"quorum device's vote. That witness does not support reserving the vote while the proxy reconnects",
+		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness does not "+
+			"support session failover to another witness",
 			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))

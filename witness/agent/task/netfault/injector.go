@@ -132,8 +132,8 @@ func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) 
 		return "", errors.New("this host is still isolated. The simulated fault was removed, but neither the " +
 			"witnesses nor the other members respond. Check the network and the firewall of this host")
 	}
-	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can now reach %d of the %d addresses "+
-		"of the witnesses and the other cluster members",
+	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can now reach %d of the %d witness "+
+		"and member addresses",
 		i.Host, responding, len(f.targets))
 	if queue != nil {
 		text += ". The agent delayed " + textutil.FormatCount(queue.released.Load(), "packet")

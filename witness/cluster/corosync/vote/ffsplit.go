@@ -151,7 +151,8 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 		bestWasSelected := slices.Contains(b.Selected, b.Clients[best].ID)
 		if wasSelected != bestWasSelected {
 			return wasSelected, "vote.keep-active", fmt.Sprintf(
-				"%s is tied with the other half of the cluster, so the vote stays with nodes %s",
+				"%s is tied with the other half of the cluster, so the half that already has the vote (nodes %s) "+
+					"keeps it",
 				part, formatNodeIDs(b.Selected),
 			)
 		}

@@ -217,8 +217,8 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 			continue
 		}
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
-			return fmt.Errorf("it has less WAL than %s. Patroni would therefore prefer %[1]s, even though %[1]s has "+
-				"diverged from the primary",
+			return fmt.Errorf("Patroni would prefer %s, which has more WAL. However, the data of %[1]s has diverged "+
+				"from the primary",
 				other.Name)
 		}
 	}
