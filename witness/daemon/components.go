@@ -222,6 +222,9 @@ func (p *components) openRecords() (err error) {
 		report.Settings = cfg.sharedSettings()
 		report.LocalCredentials = cfg.localCredentials()
 		report.TZData, _ = calendar.ZoneData()
+		for _, receiver := range node.State().Config.Receivers {
+			report.ReceiverPorts = append(report.ReceiverPorts, drift.ListReceiverPorts(receiver.Settings["url"])...)
+		}
 		return report
 	}}
 	node.Handle(drift.ReportMethod, p.drift.HandleReport)

@@ -31,6 +31,8 @@ type WitnessReport struct {
 	Certificates []CertificateExpiry `json:"certificates,omitempty"`
 	// The listening ports that are not on loopback, such as tcp/8080.
 	Sockets []string `json:"sockets,omitempty"`
+	// The ports on which a configured alert receiver may listen on this machine.
+	ReceiverPorts []string `json:"receiver_ports,omitempty"`
 	// A fingerprint of the firewall rules, or "" if they are not readable.
 	Firewall string `json:"firewall,omitempty"`
 	// How often the disk has stalled since the witness started.
@@ -285,9 +287,10 @@ func compareValues(
 }
 
 // compareSockets adds one difference that lists the ports which are open on only some witnesses.
-// Witnesses that report no ports are ignored.
+// Witnesses that report no ports are ignored, and so are the ports of alert receivers.
 func compareSockets(reports []ReceivedReport, add func(Difference)) {
 	witnessesByPort := map[string][]string{}
+	isUnexplained := map[string]bool{}
 	reporting := 0
 	for i := range reports {
 		if len(reports[i].Sockets) > 0 {
@@ -295,12 +298,15 @@ func compareSockets(reports []ReceivedReport, add func(Difference)) {
 		}
 		for _, s := range reports[i].Sockets {
 			witnessesByPort[s] = append(witnessesByPort[s], reports[i].Node)
+			if !slices.Contains(reports[i].ReceiverPorts, s) {
+				isUnexplained[s] = true
+			}
 		}
 	}
 	diff := Difference{ID: "drift.sockets"}
 	var parts []string
 	for _, s := range slices.Sorted(maps.Keys(witnessesByPort)) {
-		if len(witnessesByPort[s]) < reporting {
+		if isUnexplained[s] && len(witnessesByPort[s]) < reporting {
 			parts = append(parts, s+" is open on "+strings.Join(witnessesByPort[s], " and ")+" only")
 			diff.Witnesses = append(diff.Witnesses, witnessesByPort[s]...)
 		}
@@ -311,7 +317,7 @@ func compareSockets(reports []ReceivedReport, add func(Difference)) {
 	slices.Sort(diff.Witnesses)
 	diff.Witnesses = slices.Compact(diff.Witnesses)
 	diff.Text = strings.Join(parts, ", ")
-	diff.NextSteps = stepOnEachWitness("stop the service that listens on the extra port, or close the port. "+
+	diff.NextSteps = stepOnEachWitness("if you do not need the service on the extra port, stop it or close the port. "+
 		"To find the service:", "ss -lntup")(diff.Witnesses)
 	add(diff)
 }

@@ -147,3 +147,17 @@ func TestCompare(t *testing.T) {
 		})
 	}
 }
+
+func TestPortOfAnAlertReceiverIsNoDifference(t *testing.T) {
+	for urls, want := range map[string]int{
+		"http://127.0.0.1:9093/hook":      0,
+		"http://am1:9000, http://w1:9093": 0,
+		"http://203.0.113.77:9093":        1,
+		"http://w1:9000":                  1,
+		"":                                1,
+	} {
+		w1 := WitnessReport{Node: "w1", Sockets: []string{"tcp/22", "tcp/9093"}, ReceiverPorts: ListReceiverPorts(urls)}
+		w2 := WitnessReport{Node: "w2", Sockets: []string{"tcp/22"}}
+		must.Equal(t, len(Compare([]ReceivedReport{{WitnessReport: w1}, {WitnessReport: w2}}, time.Now())), want, urls)
+	}
+}

@@ -9,6 +9,8 @@ import (
 	"encoding/pem"
 	"fmt"
 	"maps"
+	"net"
+	"net/url"
 	"os"
 	"os/exec"
 	"regexp"
@@ -72,6 +74,31 @@ func listOpenPorts() []string {
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
+}
+
+// ListReceiverPorts returns the ports, such as "tcp/9093", that the comma-separated URLs of an alert
+// receiver name explicitly. It omits a URL with the IP address of another machine. Host names count
+// as local, because a report must not wait for DNS.
+func ListReceiverPorts(urls string) (ports []string) {
+	for _, text := range strings.Fields(strings.ReplaceAll(urls, ",", " ")) {
+		u, err := url.Parse(text)
+		if err != nil || u.Port() == "" {
+			continue
+		}
+		if ip := net.ParseIP(u.Hostname()); ip == nil || isLocalAddress(ip) {
+			ports = append(ports, "tcp/"+u.Port())
+		}
+	}
+	return ports
+}
+
+// isLocalAddress reports whether a network interface of this machine is known to have the address.
+func isLocalAddress(ip net.IP) bool {
+	addresses, _ := net.InterfaceAddrs() // After an error, the port is compared like any other.
+	return slices.ContainsFunc(addresses, func(address net.Addr) bool {
+		network, ok := address.(*net.IPNet)
+		return ok && network.IP.Equal(ip)
+	})
 }
 
 // firstEphemeralPort is the lowest port that Linux assigns to clients by default. See ip(7).
