@@ -132,7 +132,7 @@ func withoutRepeatedSteps(text string, seen map[string]bool) string {
 // withoutRepeatedError removes the sentences of a fencing error that are in seen, and adds the
 // others to it. Every retry of a power-off reports the same advice.
 func withoutRepeatedError(text string, seen map[string]bool) string {
-	for _, result := range []string{" is unconfirmed", " was not carried out"} {
+	for _, result := range []string{" is unconfirmed", " may still be on", " was not carried out"} {
 		head, cause, found := strings.Cut(text, result+". Cause: ")
 		if !found {
 			continue

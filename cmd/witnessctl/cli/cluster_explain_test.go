@@ -8,15 +8,17 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster/timeline"
+	"github.com/quorate/quorate/witness/message"
 )
 
 func TestHistoryPrintsARepeatedErrorOnce(t *testing.T) {
 	transition := &timeline.TransitionDetail{Transition: &api.Transition{}}
 	rules := []api.Finding{{Rule: "fence.device", Text: "db1 has a fence device"}}
 	for i := range 3 {
-		cause := fmt.Sprintf(" is unconfirmed. Cause: Error %d. Check the BMC.", i/2)
-		transition.Phases = append(transition.Phases, api.Phase{Text: "the attempt" + cause, Findings: rules})
-		transition.Events = append(transition.Events, &api.Event{Text: "the power-off" + cause})
+		cause := fmt.Sprintf("Error %d. Check the BMC.", i/2)
+		attempt := message.New("phase.fencing-unconfirmed", "attempt", i+1, "host", "db1", "reason", cause)
+		transition.Phases = append(transition.Phases, api.Phase{Text: attempt.String(), Findings: rules})
+		transition.Events = append(transition.Events, &api.Event{Text: "the power-off is unconfirmed. Cause: " + cause})
 	}
 	var out strings.Builder
 	writeTransitionDetail(&out, "demo", transition)
