@@ -256,7 +256,7 @@ var witnessKinds = []Kind{
 		Impact: "Clients that still use the old address of a witness cannot reach that witness. If you have already " +
 			"updated all clients, ignore this alert.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears:       "after one day",
+		Clears:       "after one day. If `witnessctl doctor` reports your `--server` list, correct that list",
 		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents, witnessctl " +
 			"(`--server`) and any DNS forwarders.",
 	},

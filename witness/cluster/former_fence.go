@@ -196,7 +196,7 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 		return errors.New("its host runs the primary of another cluster")
 	case v.Now < former.LeaseEnd && !s.IsFencingTested(former.Host):
 		return errors.New(
-			"its fence device is untested, so fencing waits until its lease has expired",
+			"its fence device is untested, so fencing waits until the former primary's lease has expired",
 		)
 	case v.Now < former.RetryAt:
 		return fmt.Errorf("the next fencing attempt is in %s", former.RetryAt.Sub(v.Now).Round(time.Second))

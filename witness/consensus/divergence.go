@@ -323,7 +323,8 @@ func (n *Node) haltDiverged(reason string) {
 	n.guard.record.DivergenceReason = reason
 	if err := n.guard.record.save(); err != nil {
 		n.opts.Log.Error("this witness has stopped serving, because its data differs from that of the other "+
-			"witnesses. Do not restart this witness, because it might then serve the wrong data. Remove it with "+
+			"witnesses. It could not save this status to disk. "+
+			"Do not restart this witness, because it might then serve the wrong data. Remove it with "+
 			"`witnessctl witness remove`",
 			"err", err)
 	}

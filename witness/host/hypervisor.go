@@ -141,10 +141,11 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
 			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. Quorate needs a `libvirt` or "+
-				"`proxmox` device to check where the VM runs. Add such a device as fencing level 1", h.Name, d.Name)
+				"`proxmox` device to check where the VM runs. Add such a device as fencing level 1, or use "+
+				"synchronous replication instead", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
 			v.Add(at, "Quorate would be unable to detect a failure of hypervisor %s. The `url` of device %q must "+
-				"have %[1]s as its host name",
+				"include a URI with %[1]s as its host name",
 				hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
 			v.Add(at+".level", "device %q would power off hypervisor %s before the other devices of host %q "+

@@ -396,8 +396,8 @@ descriptions:
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    other problems that may have caused this problem, root cause first. This problem is included in the alert for its
-    cause instead of getting its own alert
+    other problems that may have caused this problem, root cause first. If any of them is active, this problem is
+    included in the alert for the first active one instead of getting its own alert
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
@@ -482,8 +482,8 @@ descriptions:
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
     release was planned
   api.MemberReport.HasAllWrites: >-
-    true if this member was the primary, has restarted, and lost no replicated writes in the restart. The member can
-    then be promoted again, unless a replica is ahead of it
+    true if this member was the primary, has restarted, and still has every write that it sent to its replicas. The
+    member can then be promoted again, unless a replica is ahead of the reported `position`
   api.MemberReport.LostWrites: >-
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event

@@ -72,7 +72,7 @@ var stateMetrics = map[string]metric{
 	"drill_last_success_timestamp_seconds": newGauge("Time at which the drill last passed, as a Unix timestamp. "+
 		"0 if it has never passed.", "drill", "kind"),
 	"drill_deadline_timestamp_seconds": newGauge("Deadline for the next scheduled run of the drill, as a Unix "+
-		"timestamp. After this time, the run counts as missed.",
+		"timestamp. After this time, the run counts as missed. Not updated while there is no Raft leader.",
 		"drill"),
 	"power_actions_pending": newGauge(
 		"Number of fencing actions, such as a power-off or power-on, that are waiting or in progress.",

@@ -80,8 +80,8 @@ voted, so under its old name it could vote twice in the same Raft election.`,
 witness, and makes it a voter once it has copied the Raft log. The command then removes
 the old witness. The new witness needs a name that has never been used.
 
-If the old witness is down, or if both witnesses have the same address, the old witness is
-removed before the new one becomes a voter.
+If the old witness is down, it is removed before the new one becomes a voter. If both have
+the same address, the old witness is removed before the new one is added.
 
 If the command is interrupted, run it again to continue.`,
 				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
@@ -107,8 +107,8 @@ witnessd.yaml, the other witnesses learn it automatically.`,
 				long: `Removes a witness from the witness cluster. If that witness is the Raft leader, it first
 hands over the leadership. The name of a removed witness can never be used again.
 
-The removal is refused if it would break the quorum. If a single witness failure would
-break the quorum after the removal, you must add --override witness.spare.`,
+The removal is refused if it would break the quorum. If the witness cluster would lose its
+ability to survive one witness failure, you must add --override witness.spare.`,
 				example: "  witnessctl witness remove w3 --reason 'moved to another site'",
 			},
 			{

@@ -176,8 +176,9 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 		}
 		if status.isActive() && !details[i].persistent {
 			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. Quorate then "+
-				"cannot restart the VM there, and may be unable to confirm the power-off. Make %s persistent on %s "+
-				"with `virsh define`, and use `--persistent` whenever you migrate it", name, h.Label)
+				"cannot restart the VM there, and may be unable to confirm an interrupted power-off. "+
+				"Make %s persistent on %s with `virsh define`, and use `--persistent` whenever you migrate it",
+				name, h.Label)
 		}
 	}
 	if len(runningOn) > 1 {

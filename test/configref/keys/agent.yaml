@@ -22,7 +22,7 @@
   default: /var/lib/witness-agent
   example: /srv/witness-agent
 - key: watchdog
-  text: The watchdog device for self-fencing. No other process may use this device. With a hardware watchdog, a failover is safe even if no fence device is reachable.
+  text: The watchdog device for self-fencing. No other process may use this device. A hardware watchdog allows a safe failover even if no fence device is reachable.
   example: /dev/watchdog0
 - key: watchdog_timeout
   text: The timeout that the agent sets on the watchdog, from 1s to 10m. It must be at least `stop_timeout`. A failover that relies on the watchdog waits for twice this timeout.

@@ -152,7 +152,7 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 	}
 	if !quorum.isQuorate() {
 		return 0, fmt.Errorf("%[2]s might still have quorum, so SBD might not reset it. The other partition (%[1]s) "+
-			"has too few votes for a quorum",
+			"has not reported that it has quorum",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.

@@ -71,7 +71,7 @@ func (c *Config) validate() error {
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {
 			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. Specify the command's new name, or "+
-				"remove the command from `rename_commands`", name))
+				"remove the command from `rename_commands`. The agent cannot use a disabled command", name))
 		}
 	}
 	return errors.Join(errs...)
