@@ -152,7 +152,7 @@ func (l *Lease) validateAndBuildDriver(seen map[string]bool) (problems []string)
 	seen[l.Name] = true
 	if l.Member == "" {
 		problems = append(problems,
-			"member: the setting is missing. Set it to this host's member name from the Quorate configuration")
+			"the setting `member` is missing. Set it to this host's member name from the Quorate configuration")
 	}
 	l.Timeout = cmp.Or(l.Timeout, 10*time.Minute)
 	if l.Timeout < time.Second {

@@ -26,7 +26,8 @@ leases:
 	must.NoError(t,
 		lab.CheckContains(err.Error(), "line 2: unknown setting witneses", "reset: the value must be `sysrq` or `none`",
 			`watchdog: the value must be a device such as /dev/watchdog0, not "/tmp/dog"`, "lease ../up: name:",
-			"lease one: member:", "unknown setting or driver scrip", "must have exactly one of", "lease one: name:",
+			"lease one: the setting `member`",
+			"unknown setting or driver scrip", "must have exactly one of", "lease one: name:",
 			"lease one: script: unknown setting comand",
 			"lease two: script: command: must start with the absolute path of a program", "unknown setting up",
 			"lease 5: name:"))

@@ -49,7 +49,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "automatic failover is unavailable for a cluster",
-		IfIgnored:   "if the primary fails, the cluster stays down until an operator intervenes",
+		IfIgnored:   "after a failure of the primary, the cluster stays down until an operator intervenes",
 		Impact:      "The cluster is running, but it would not fail over automatically if its primary failed.",
 		LikelyCauses: "No replica can be promoted, the cluster is in maintenance mode, " +
 			"or the primary cannot be fenced.",
@@ -94,7 +94,7 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "all synchronous standbys are at the primary's site",
-		IfIgnored:   "if the primary's site fails, an operator must intervene, and acknowledged commits may be lost",
+		IfIgnored:   "a failure of the primary's site needs an operator, and acknowledged commits may be lost",
 		Impact: "Committed transactions can be lost if the primary's site fails, " +
 			"because they may not have reached another site yet.",
 		LikelyCauses: "The standbys at other sites are all asynchronous, or the cluster has members at only one " +
@@ -260,7 +260,7 @@ var serviceKinds = []Kind{
 		Severity:     Warning,
 		Title:        "two machines claim to be the same cluster member",
 		IfIgnored:    "requests from the machine that wrongly claims to be the member are rejected",
-		Impact:       "Two machines claim to be the same cluster member. The witnesses reject the second machine's requests.",
+		Impact:       "Two machines claim to be the same cluster member. The witnesses reject the second one.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Clears:       "two minutes after the second machine has stopped sending requests under the member's name",
 		Steps: "Stop witness-agent on the machine that wrongly claims to be the member, or correct `member` " +

@@ -171,18 +171,18 @@ func TestOneAdminCannotActAsTwoUsers(t *testing.T) {
 	}{
 		"the author creates an approver": {
 			func(f *fixture) { f.addUser("anna", "eve", access.RoleApprover) },
-			"anna", "eve", "of eve comes from anna",
+			"anna", "eve", "anna issued the credential of eve",
 		},
 		"the approver creates an author": {
 			func(f *fixture) { f.addUser("anna", "eve", access.RoleAdmin) },
-			"eve", "anna", "of eve comes from anna",
+			"eve", "anna", "anna issued the credential of eve",
 		},
 		"the author creates an admin who creates an approver": {
 			func(f *fixture) {
 				f.addUser("anna", "eve", access.RoleAdmin)
 				f.addUser("eve", "fay", access.RoleApprover)
 			},
-			"anna", "fay", "of fay comes from anna",
+			"anna", "fay", "anna issued the credential of fay",
 		},
 		"one admin creates both": {
 			func(f *fixture) {
@@ -196,7 +196,7 @@ func TestOneAdminCannotActAsTwoUsers(t *testing.T) {
 				f.MustApply(access.RevokeToken{ID: "ben", By: "anna"})
 				f.issueToken("anna", "ben")
 			},
-			"anna", "ben", "of ben comes from anna",
+			"anna", "ben", "anna issued the credential of ben",
 		},
 		"the author adds a login to a real approver": {
 			func(f *fixture) {
@@ -204,9 +204,12 @@ func TestOneAdminCannotActAsTwoUsers(t *testing.T) {
 				cmd.Principal.Logins = []string{"private@example.org"}
 				f.MustApply(f.sendAs("anna", "", cmd))
 			},
-			"anna", "ben", "of ben comes from anna",
+			"anna", "ben", "anna issued the credential of ben",
 		},
-		"the author issued the token before the policy": {func(*fixture) {}, "root", "ben", "of ben comes from root"},
+		"the author issued the token before the policy": {
+			func(*fixture) {},
+			"root", "ben", "root issued the credential of ben",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, twoPerson)

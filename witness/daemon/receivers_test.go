@@ -36,6 +36,7 @@ func TestReceiverTestUsesSecretURLWithoutRevealingIt(t *testing.T) {
 	_, checked := c.callAPI(0, "POST", "/v1/config/validate?receivers=true",
 		strings.Replace(fmt.Sprintf(config, "X", untrusted.URL), "X/hush", `"********"`, 1))
 	must.Contain(t, string(checked), `"valid":false`, `"line":3`, "is not trusted")
-	must.Equal(t, bytes.Contains(checked, []byte("chat")), false, string(checked))
+	must.Contain(t, string(checked), `"receiver_tests":{"chat":true,"typo":false}`)
+	must.Equal(t, bytes.Count(checked, []byte("chat")), 1, string(checked))
 	must.Equal(t, bytes.Contains(bytes.Join([][]byte{tested, shown, checked}, nil), []byte("hush")), false)
 }

@@ -601,9 +601,8 @@ descriptions:
   health.Health.Status: >-
     the health status, which says how well the cluster is protected now
   health.ScenarioOutcomes.Host: >-
-    the outcome if the primary's host fails. The value `untested` means that failover is automatic but relies on an
-    untested fence device. The value `assumed` means that failover is automatic, but risks split-brain because the old
-    primary is only assumed to have stopped
+    how the cluster would fail over if the primary's host failed, such as `automatic` or `manual`. `untested` means
+    automatic, but with an untested fence device. `assumed` means automatic, but with a risk of split-brain
   hw.Disk.MinLifetimeYears: >-
     estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
   hw.Report.SecureBoot: >-

@@ -195,7 +195,7 @@ var changeEffects = map[string]string{
 	"external_records.ttl":     "clients can cache a DNS response for this long",
 
 	"+providers":         "external records can use this DNS provider",
-	"-providers":         "external records can no longer use this DNS provider",
+	"-providers":         "this DNS provider is removed, so Quorate can no longer update records there",
 	"providers.driver":   "the external records of this provider are written again with the new settings",
 	"providers.settings": "the external records of this provider are written again with the new settings",
 

@@ -11,9 +11,9 @@ import (
 )
 
 var hostHardwareMetrics = map[string]metric{
-	"host_hardware_health": newGauge("Health of the host's power supplies or storage. "+
-		"The series with the value 1 has the current health in its label: ok, degraded or unknown. "+
-		"Absent if the host is not monitored.", "host", "area", "health"),
+	"host_hardware_health": newGauge("Health of the host's power supplies or storage. The label health is ok, "+
+		"degraded or unknown, and the value is 1 for the current state. Absent if the host is not "+
+		"monitored.", "host", "area", "health"),
 	"host_hardware_redundant": newGauge("1 if the host's power supplies or storage are redundant, and 0 if not. "+
 		"Absent if the redundancy is unknown.", "host", "area"),
 	"host_hardware_read_timestamp_seconds": newGauge(

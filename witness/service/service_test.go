@@ -122,7 +122,7 @@ hosts:
   - {name: b1, addresses: [10.0.0.2], depends_on: [service:e, service:z]} # host "b1" has a circular | service "z"
 third_parties:
   - {name: s, kind: bank, check: nothing} # "bank" is not | check "nothing"
-  - {name: t, check: lag} # monitors a database cluster
+  - {name: t, check: lag} # monitor only database clusters
 checks: [{name: lag, driver: lag, cluster: wiki}]
 tiers:
   - {name: u, alert_severity: loud, max_backup_age: 2d, backup_retention: 1d} # "loud" is not | is shorter than

@@ -315,7 +315,7 @@ func writePrimaryAndPolicy(w io.Writer, c *adminapi.ClusterView) {
 			fencing, fastFailover, onUnconfirmed)
 	}
 	if c.Mode != "" {
-		writes := "not synchronous: no replica can be promoted, because it might lack acknowledged writes"
+		writes := "synchronous replication is suspended. No replica can be promoted until it resumes"
 		if c.Mode == api.ModeSync {
 			writes = "synchronous: a replica receives each write before it is acknowledged"
 		}

@@ -65,10 +65,11 @@ func TestChangeReview(t *testing.T) {
 	// Neither her own credential nor one that she issues lets anna approve.
 	approve := []string{"change", "approve", id, "--reason", "checked"}
 	anna.ExpectCtl(t, exitRefused, "a different user must approve or review", "", approve...)
-	anna.AddPrincipal(t, "eve", "approver").ExpectCtl(t, exitRefused, "of eve comes from anna", "", approve...)
+	eve := anna.AddPrincipal(t, "eve", "approver")
+	eve.ExpectCtl(t, exitRefused, "anna issued the credential of eve", "", approve...)
 	annaAsBen := *anna
 	annaAsBen.Token = regexp.MustCompile(`qt_\S+`).FindString(anna.Ctl(t, "access", "token", "create", "ben"))
-	annaAsBen.ExpectCtl(t, exitRefused, "of ben comes from anna", "", approve...)
+	annaAsBen.ExpectCtl(t, exitRefused, "anna issued the credential of ben", "", approve...)
 
 	// The pending change survives the loss of the Raft leader.
 	leader := w.WaitLeader(t)

@@ -63,12 +63,12 @@ func CheckFiles(configs []Config) error {
 
 func (c *Config) checkSettings(leaseMembers map[string]string) (problems []string) {
 	if c.Cluster == "" {
-		problems = append(problems, "cluster: the setting is missing. Set it to the name of the cluster")
+		problems = append(problems, "the setting `cluster` is missing. Set it to the name of the cluster")
 	}
 	leaseMember, isLease := leaseMembers[c.Cluster]
 	if c.Member == "" {
 		problems = append(problems,
-			"member: the setting is missing. Set it to this host's member name from the Quorate configuration")
+			"the setting `member` is missing. Set it to this host's member name from the Quorate configuration")
 	} else if isLease && c.Member != leaseMember {
 		problems = append(problems, fmt.Sprintf("member: the value must be %q, to match the member name that "+
 			"`leases` sets for the cluster %s", leaseMember, c.Cluster))
@@ -106,7 +106,7 @@ func isBaseURL(text string) bool {
 // entries, and the addresses of c are added to it.
 func (c *Config) checkAddresses(seen map[netip.Addr]bool) (problems []string) {
 	if len(c.Addresses) == 0 {
-		return []string{"addresses: the setting is missing. List at least one IPv4 or IPv6 address"}
+		return []string{"the setting `addresses` is missing. List at least one IPv4 or IPv6 address"}
 	}
 	for _, text := range c.Addresses {
 		ip, err := netip.ParseAddr(text)

@@ -20,7 +20,8 @@ func TestAllErrorsAreReported(t *testing.T) {
 		{Cluster: "web", Member: "n1", Addresses: []string{"2001:DB8:0::1"}},
 	}
 	text := errors.Join(Validate(configs, map[string]string{"shop": "a"}), CheckFiles(configs)).Error()
-	must.Contain(t, text, "entry 1: cluster:", "entry 1: member:", "entry 1: addresses:", `value must be "a"`,
+	must.Contain(t, text, "entry 1: the setting `cluster`", "entry 1: the setting `member`",
+		"entry 1: the setting `addresses`", `value must be "a"`,
 		"interface: the", "must not have a prefix length", `"db1" is not an`, "127.0.0.1 is a reserved address",
 		"do not use Patroni", "patroni: `url`", "patroni: ca:", "cannot load the client certificate",
 		"entry 3: addresses: 2001:DB8:0::1 is listed twice")

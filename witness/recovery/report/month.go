@@ -252,7 +252,8 @@ func listLimitations(r *availability.ServiceMonth) (out []string) {
 	addIf(r.IncidentCount > len(r.Incidents), "Only %d of %d incidents are listed. "+
 		"The total downtime includes all incidents.",
 		len(r.Incidents), r.IncidentCount)
-	addIf(r.ChangeCount > len(r.Changes), "Only %d of %d changes of primary are listed.", len(r.Changes), r.ChangeCount)
+	addIf(r.ChangeCount > len(r.Changes), "Only %d of %d failovers and switchovers are "+
+		"listed.", len(r.Changes), r.ChangeCount)
 	addIf(max(len(p.Clusters), len(p.ThirdParties)) >= availability.MaxNames,
 		"Each list of clusters or third parties shows at most %d names.", availability.MaxNames)
 	return out

@@ -24,7 +24,7 @@ func FormatSeconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seco
 
 // Describe returns a text for the operator with the recovery time and the data loss of the outage.
 func (o *Outage) Describe() string {
-	text := fmt.Sprintf("%s (resolution %s)", o.describeRecoveryTime(), FormatSeconds(o.Resolution))
+	text := fmt.Sprintf("%s (measured in steps of %s)", o.describeRecoveryTime(), FormatSeconds(o.Resolution))
 	if o.Caveat != "" {
 		text += ", because " + o.Caveat
 	}
@@ -38,7 +38,8 @@ func (o *Outage) Describe() string {
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
 			l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf(". Lost %s from %s (last acknowledged: %d, last surviving: %d), covering %s of writes",
+		text += fmt.Sprintf(". Lost %s written by %s (last acknowledged: %d, last surviving: %d), covering %s of "+
+			"writes",
 			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived,
 			FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.

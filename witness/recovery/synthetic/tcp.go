@@ -51,7 +51,7 @@ func (t *TCP) RunStep(ctx context.Context, input recovery.StepInput) recovery.Ou
 	case !slices.Contains(input.Step.Checks, recovery.CheckLoss):
 		return recovery.Outcome{
 			OK:   true,
-			Text: "the data was not checked, because a tcp endpoint only opens connections",
+			Text: "the data was not checked, because `driver: tcp` tests only that the port is open",
 		}
 	}
 	outage, err := t.Measure(ctx, change)
@@ -71,7 +71,7 @@ func (t *TCP) RunStep(ctx context.Context, input recovery.StepInput) recovery.Ou
 				"If " + t.DescribeTarget() + " is a proxy, point the endpoint at the service itself",
 		}
 	}
-	outage.Caveat = "a tcp endpoint only opens connections and does not test writes"
+	outage.Caveat = "`driver: tcp` tests only that the port is open, and sends no writes"
 	return recovery.Outcome{
 		OK:          true,
 		Text:        outage.Describe(),

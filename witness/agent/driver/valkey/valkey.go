@@ -61,12 +61,12 @@ func (c *Config) validate() error {
 			"Use the value of the server's `unixsocket` setting, such as /run/valkey/valkey-server.sock", c.Socket))
 	}
 	if len(c.StartCommand) == 0 {
-		errs = append(errs, errors.New("start: the setting is missing. "+
+		errs = append(errs, errors.New("the setting `start` is missing. "+
 			"Set it to the command that starts the server, such as [systemctl, start, valkey-server]"))
 	}
 	if c.User != "" && c.PasswordFile == "" {
 		errs = append(errs,
-			fmt.Errorf("password_file: the setting is missing, so the agent cannot log in as the user %q", c.User))
+			fmt.Errorf("the setting `password_file` is missing, so the agent cannot log in as the user %q", c.User))
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {
