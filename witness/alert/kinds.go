@@ -33,6 +33,8 @@ const (
 	AccessControlDisabled   = "access-control-disabled"
 	ClusterDown             = "cluster-down"
 	Failover                = "failover"
+	DataLost                = "data-lost"
+	DataPossiblyLost        = "data-possibly-lost"
 	Unprotected             = "unprotected"
 	Partial                 = "partial"
 	EvidenceLost            = "evidence-lost"

@@ -2,6 +2,15 @@ package alert
 
 import "time"
 
+// These parts of the runbook are the same for a known and a possible data loss.
+const (
+	dataLossClears = "one hour after the member's report, whether or not any data has been recovered"
+	dataLossSteps  = "Run `witnessctl events`, and read the `data-lost` event. It describes the affected writes.\n" +
+		"Keep a copy of the old primary's data, or of the snapshot that its agent saved, before you rebuild " +
+		"that member.\n" +
+		"Compare the copy with the current primary, and repeat any missing writes that you still need."
+)
+
 // serviceKinds lists the kinds of condition for clusters, fence devices, plans, DNS and alerting.
 var serviceKinds = []Kind{
 	// These kinds concern clusters. A site failure is detected within their NotifyAfter, so that it
@@ -41,6 +50,30 @@ var serviceKinds = []Kind{
 			"Run `witnessctl cluster history CLUSTER` to find out why the primary failed.\n" +
 			"Run `witnessctl cluster explain CLUSTER` to see whether Quorate will power the old primary's host back " +
 			"on automatically. If not, power the host on with `witnessctl fence on HOST`.",
+	},
+	{
+		ID:           DataLost,
+		Severity:     Critical,
+		SkipResolved: true,
+		Title:        "the primary of a cluster is missing data",
+		IfIgnored:    "the writes stay missing, even after this alert is resolved",
+		Impact:       "A member of a lease cluster had writes that the current primary lacks.",
+		LikelyCauses: "The cluster failed over before the old primary had replicated its last writes.",
+		Clears:       dataLossClears,
+		Steps:        dataLossSteps,
+	},
+	{
+		ID:           DataPossiblyLost,
+		Topic:        DataLost,
+		Severity:     Warning,
+		SkipResolved: true,
+		Title:        "the primary of a cluster may be missing data",
+		IfIgnored:    "if writes were lost, they stay missing, even after this alert is resolved",
+		Impact:       "A member of a lease cluster may have had writes that the current primary lacks.",
+		LikelyCauses: "The old primary crashed or lost power, and its agent cannot tell whether all writes had " +
+			"been replicated.",
+		Clears: dataLossClears,
+		Steps:  dataLossSteps,
 	},
 	{
 		ID:          Unprotected,

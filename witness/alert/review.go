@@ -9,7 +9,7 @@ import (
 )
 
 // Review summarizes the alerts that were raised in one month and had at least one receiver. Test
-// alerts and purely informational alerts ([Kind.SkipResolved]) are not counted.
+// alerts and the alerts about earlier reviews are not counted.
 type Review struct {
 	Month          string                 `json:"month" doc:"month in UTC, such as 2027-03"`
 	Alerts         int                    `json:"alerts"`
@@ -42,7 +42,7 @@ func (b *State) Review(month string, now time.Time) Review {
 	indexByKey := map[[2]string]int{}
 	for id, a := range b.All() {
 		kind := a.Stages[0].Kind
-		if len(a.Deliveries) == 0 || a.IsTest() || KindOf(kind).SkipResolved {
+		if len(a.Deliveries) == 0 || a.IsTest() || kind == AlertsUnacknowledged {
 			continue
 		}
 		if time.UnixMilli(a.RaisedAt).UTC().Format(MonthLayout) != month {

@@ -70,6 +70,7 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 	out = append(out, residencyConditions(c)...)
 	out = append(out, placementConditions(v, c)...)
 	out = append(out, protectionConditions(state, c, &h, out)...)
+	out = append(out, dataLossConditions(v, c)...)
 	if key, used := state.QuotaUsage(c); used >= quotaWarningRatio {
 		out = append(out, clusterQuotaCondition(c, key, used))
 	}

@@ -159,7 +159,7 @@ func (c *Notifier) executeRequest(
 		return delivered, target.send(ctx, s.buildDigest(due))
 	}
 	m := s.buildMessage(due[0], due[0].Delivery(recv.Name))
-	// The resolution of a purely informational alert is of no use to an operator. It is recorded as
+	// The resolution of an alert about a past event is of no use to an operator. It is recorded as
 	// delivered, but sent only to the drivers whose receivers are programs.
 	alwaysGetsResolution := isPagerDuty || recv.Driver == alert.DriverWebhook
 	if m.isResolution() && alert.KindOf(m.currentStage().Kind).SkipResolved && !alwaysGetsResolution {

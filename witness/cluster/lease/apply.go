@@ -281,10 +281,12 @@ func storeReport(tx cluster.Tx, m *MemberUpdate) {
 	}
 	if report.LostWrites != "" && report.LostWrites != previous.LostWrites {
 		text := message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", report.LostWrites)
-		if strings.HasPrefix(report.LostWrites, api.PossibleLossPrefix) {
+		uncertain := strings.HasPrefix(report.LostWrites, api.PossibleLossPrefix)
+		if uncertain {
 			text = message.New("lease.data-possibly-lost",
 				"member", m.Member, "cluster", c.Name, "loss", report.LostWrites)
 		}
+		replica.Loss = Loss{Text: text, Uncertain: uncertain, Epoch: c.Epoch, At: tx.State.Now}
 		tx.Emit(entry.Event{
 			Kind: "data-lost", Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
 			Epoch:   c.Epoch,

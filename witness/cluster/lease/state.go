@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // This file defines what the witnesses remember about a lease cluster. The promotion rules in
@@ -231,6 +232,24 @@ type Replica struct {
 	// Invariant: it is replaced but never cleared, so readers must check [Conflict.IsCurrent]. It
 	// affects no promotion.
 	Conflict Conflict `json:"conflict,omitzero"`
+
+	// Loss is the latest data loss that the member has reported, or zero if there has been none.
+	//
+	// Invariant: it is replaced but never cleared, so that its alert survives a restart of the
+	// agent. It affects no promotion.
+	Loss Loss `json:"loss,omitzero"`
+}
+
+// Loss records that a member had writes that the primary lacks, or may lack.
+type Loss struct {
+	// Text describes the loss for operators.
+	Text message.Message `json:"text"`
+	// Uncertain is true if the member does not know whether any writes were lost.
+	Uncertain bool `json:"uncertain,omitempty"`
+	// Epoch is the epoch in which the loss was reported.
+	Epoch uint64 `json:"epoch"`
+	// At is the cluster time at which the loss was reported.
+	At entry.Time `json:"at"`
 }
 
 // Switchover is an operator's request for a certain member to become the next primary. It applies
