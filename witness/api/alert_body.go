@@ -12,6 +12,8 @@ type AlertsBody struct {
 type AlertBody struct {
 	Meta
 	Alert *Alert `json:"alert"`
+	// Cleared is set only in the response to a GET request for an open alert.
+	Cleared []string `json:"cleared,omitempty" doc:"the subjects of the open alert's conditions that are known to have cleared"`
 }
 
 // AcknowledgeRequest acknowledges an alert, which stops its escalation.

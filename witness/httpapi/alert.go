@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness"
@@ -12,6 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 type alertsInput struct {
@@ -73,7 +75,37 @@ func (a *API) getAuthorizedAlert(
 }
 
 func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (api.AlertBody, error) {
-	return a.getAuthorizedAlert(ctx, s, in.ID, access.PermissionRead)
+	body, err := a.getAuthorizedAlert(ctx, s, in.ID, access.PermissionRead)
+	if err == nil && body.Alert.IsOpen() {
+		body.Cleared = a.findClearedSubjects(ctx, a.viewOf(s), body.Alert.Conditions)
+	}
+	return body, err
+}
+
+// findClearedSubjects returns the subjects of an alert's stored conditions that are known to have
+// cleared. A follower does not see every problem that the Raft leader sees, so it judges only the
+// health of clusters. A witness without a quorum judges nothing.
+func (a *API) findClearedSubjects(ctx context.Context, v witness.View, stored []api.Condition) (out []string) {
+	if v.NoQuorumFor > 0 {
+		return nil
+	}
+	healths := map[string]health.Health{}
+	for i := range stored {
+		if name := stored[i].Cluster; v.State.Cluster(name) != nil {
+			healths[name] = v.Health(name)
+		}
+	}
+	current := a.opts.Conditions(ctx, v, healths)
+	node := a.backend.NodeInfo()
+	for i := range stored {
+		subject := stored[i].Subject
+		canJudge := node.Leader == node.Name || subject == alert.Subject(alert.ClusterDown, stored[i].Cluster)
+		isPresent := slices.ContainsFunc(current, func(c alert.Condition) bool { return c.Subject == subject })
+		if canJudge && !isPresent {
+			out = append(out, subject)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(out)))
 }
 
 // acknowledgeAlert records that the caller is handling an alert, and returns the updated alert.

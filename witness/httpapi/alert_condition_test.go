@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"testing"
@@ -52,4 +53,28 @@ func TestManyClustersHideNoWitness(t *testing.T) {
 	got := expectJSON[adminapi.StatusBody](d, http.StatusOK, "GET", "/v1/status", "").Conditions
 	must.Equal(t, len(got), 101)
 	must.Equal(t, got[len(got)-1].Kind, alert.CertificateExpiring)
+}
+
+func TestOpenAlertNamesItsClearedConditions(t *testing.T) {
+	d := newDemo(t)
+	degraded := alert.NewCondition(alert.Degraded, "demo", "pg3 is down")
+	degraded.Cluster = "demo"
+	d.mustApply(alert.Revision{
+		NotificationType: alert.NotificationRaised,
+		Assessment: alert.Assessment{
+			RootCause:  degraded.Subject,
+			Severity:   alert.Warning,
+			Conditions: []alert.Condition{degraded, alert.NewCondition(alert.ReceiverFailing, "ops", "no response")},
+		},
+	})
+	id := expectJSON[api.AlertsBody](d, http.StatusOK, "GET", "/v1/alerts", "").Alerts[0].ID
+	path := fmt.Sprint("/v1/alerts/", id)
+	getCleared := func() string {
+		return fmt.Sprint(expectJSON[api.AlertBody](d, http.StatusOK, "GET", path, "").Cleared)
+	}
+	must.Equal(t, getCleared(), "[cluster/demo receiver-failing/ops]")
+	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Leader = "w2" })
+	must.Equal(t, getCleared(), "[cluster/demo]", "a follower does not see failed deliveries")
+	d.mem.Delete(t, "members/pg3")
+	must.Equal(t, getCleared(), "[]")
 }

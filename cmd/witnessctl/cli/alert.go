@@ -139,6 +139,12 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 		fmt.Fprintf(w, "Affected clusters: %s\n", textutil.JoinFirst(al.Clusters, 20))
 	}
 	for _, c := range al.Conditions {
+		if slices.Contains(body.Cleared, c.Subject) {
+			fmt.Fprintf(w, "[cleared] %s (%s)\n", c.Describe(), c.Kind)
+			fmt.Fprintln(w, "    This condition is no longer detected. "+
+				"The alert is resolved when all of its conditions have stayed cleared for a while.")
+			continue
+		}
 		fmt.Fprintf(w, "%s (%s)\n", c.Describe(), c.Kind)
 		if al.IsOpen() {
 			fmt.Fprintf(w, "    If no action is taken: %s\n", c.IfIgnored)

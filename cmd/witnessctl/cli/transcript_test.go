@@ -251,6 +251,8 @@ func (fx *fixture) triggerEvent(what string) {
 			},
 		})
 		fx.applyCommand(alert.Delivered{Alert: fx.mem.State().Index, Notification: 1, Receiver: "pager", Via: "w1"})
+		// An alert about a healthy cluster would be shown as cleared.
+		fx.mem.Delete(fx.t, "members/pg3")
 	case "w2 dies":
 		fx.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
 	default:
