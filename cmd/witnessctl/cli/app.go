@@ -169,6 +169,9 @@ func (a *app) promptLine(question string, secret bool) (string, error) {
 		return string(raw), err
 	}
 	text, err := a.readLine()
+	if secret {
+		fmt.Fprintln(a.err) // Piped input is not echoed, so the line of the prompt is still open.
+	}
 	if text = strings.TrimRight(text, "\r\n"); text == "" && err != nil {
 		return "", fmt.Errorf("cannot read your answer to the prompt from standard input: %w", err)
 	}

@@ -244,7 +244,8 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	writeClusterDNS(w, body)
 	writeClusterRouting(w, body)
 	if r := c.LastRelease; r != nil {
-		fmt.Fprintf(w, "old primary %s, which was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
+		fmt.Fprintf(w, "old primary %s, which was the primary in epoch %d (when that epoch ended: %s)\n",
+			r.Member, r.Epoch, r.Text)
 	}
 	if c.Transition != nil {
 		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n",

@@ -334,7 +334,7 @@ func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *ap
 			staleUntil = time.Time{}
 		}
 		if !isBack || time.Now().Before(staleUntil) {
-			return obstacle(h.Host + " has not been seen running since its power-off"), nil
+			return obstacle(h.Host + " was power-cycled, and can take several minutes to boot"), nil
 		}
 		return noObstacle, nil
 	})

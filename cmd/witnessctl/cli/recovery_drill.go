@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -253,7 +254,8 @@ func writeDrillHistory(w io.Writer, body *api.DrillHistoryBody, limit int) {
 	}
 	t.write(w)
 	for _, text := range body.NotTested {
-		fmt.Fprintf(w, "Not tested in %d: %s\n", body.Year, text)
+		component, kinds, _ := strings.Cut(text, ": ")
+		fmt.Fprintf(w, "Drill kinds that have not passed in %d for %s: %s\n", body.Year, component, kinds)
 	}
 }
 

@@ -182,7 +182,7 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	if e.Who.Ticket != "" {
 		ticket = " [" + e.Who.Ticket + "]"
 	}
-	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s%s%s\n",
+	fmt.Fprintf(w, "Execution %d of plan %s (mode: %s): %s\nStarted %s by %s%s%s\n",
 		e.ID, e.Plan, e.Mode, formatExecutionState(e),
 		formatTime(e.Started), e.Who, formatReasonSuffix(e.Who.Reason), ticket)
 	writeStepTable(w, body)

@@ -329,7 +329,7 @@ func dryRunRefusal(body *api.ExecutionBody) *api.Error {
 // effect on each cluster, and the duration of earlier executions.
 func writeExecutionForecast(w io.Writer, body *api.ExecutionBody) {
 	e := body.Execution
-	fmt.Fprintf(w, "Steps of plan %s (%s):\n", e.Plan, e.Mode)
+	fmt.Fprintf(w, "Steps of plan %s (mode: %s):\n", e.Plan, e.Mode)
 	for _, s := range e.Steps {
 		current := ""
 		if s.Outcome.Text != "" {

@@ -32,6 +32,8 @@ automatic, how long the failover would take, and how much data would be lost. Th
 covers three scenarios: the primary's host fails, that host and its BMC fail together, or
 the primary's site fails.
 
+A severe problem is marked with "!", and a problem that can wait is marked with "?".
+
 With --watch, the command shows a live overview until you press q or Ctrl-C. The overview
 lists required actions, running operations, clusters, and the latest events. If the
 output is not a terminal, the overview is printed after each change. If a witness fails
