@@ -39,7 +39,8 @@ func On(ctx context.Context, host Host, t Timing) Result {
 			fmt.Sprintf("%s is powered on. All of its fence devices report on.", host.Name))
 	case !op.commandSent && failed == len(op.evidence.Devices):
 		return op.buildResult(Refused, EvidenceUnknown, 0, fmt.Sprintf(
-			"%s was not powered on because no device accepted the command. %s.", host.Name, op.describeFailures()))
+			"No fence device accepted the command to power on %s. If the host is off, power it on manually. %s.",
+			host.Name, op.describeFailures()))
 	default:
 		return op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
 			"%s may still be off. %s. Check these devices, then power the host on again.",

@@ -22,7 +22,8 @@ const maxBody = 1 << 20
 
 var (
 	errPinMismatch = errors.New("the BMC's certificate does not match the pinned fingerprint. " +
-		"Someone may be intercepting the connection. If the certificate was renewed, update the fingerprint")
+		"Someone may be intercepting the connection. If the certificate was renewed, " +
+		"update the fingerprint in the device's `cert_sha256` or `spki_sha256` setting")
 	errForeignOrigin    = errors.New("refusing to send credentials because the BMC redirects to another address")
 	errTooManyRedirects = errors.New("the BMC returned too many redirects")
 )

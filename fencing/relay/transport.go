@@ -130,4 +130,5 @@ func (d *Device) connectionError(ctx context.Context, err error) error {
 }
 
 var errPinMismatch = errors.New("the relay's certificate does not match the pinned fingerprint. " +
-	"Someone may be intercepting the connection. If the certificate was renewed, update the fingerprint")
+	"Someone may be intercepting the connection. If the certificate was renewed, " +
+	"update the fingerprint in the device's `cert_sha256` setting")

@@ -17,7 +17,8 @@ var (
 	instanceUUIDPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 	errVSpherePinMismatch = fmt.Errorf("%w: the vSphere server's certificate does not match the pinned fingerprint. "+
-		"Someone may be intercepting the connection. If the certificate was renewed, update the fingerprint",
+		"Someone may be intercepting the connection. If the certificate was renewed, "+
+		"update the fingerprint in the device's `cert_sha256` or `spki_sha256` setting",
 		fencing.ErrPermanent)
 )
 
