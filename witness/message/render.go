@@ -48,18 +48,28 @@ func catalogEntries(yield func(code, source string) bool) {
 
 // templateFuncs lists the functions that catalog templates can call.
 var templateFuncs = template.FuncMap{
-	"because": textutil.ReasonSuffix,
-	"comment": CommentSentence,
-	"person":  textutil.OrUnnamedUser,
-	"span":    textutil.FormatAge,
-	"days":    textutil.FormatDays,
-	"join":    strings.Join,
-	"domain":  func(name string) string { return strings.TrimSuffix(name, ".") },
-	"action":  ActionName,
-	"signal":  describeSignal,
-	"count":   func(n int64, noun string) string { return textutil.FormatCount(int(n), noun) },
-	"clock":   func(t time.Time) string { return t.Format("15:04:05 UTC") },
-	"date":    func(t time.Time) string { return t.Format("2006-01-02 15:04") },
+	"because":    textutil.ReasonSuffix,
+	"comment":    CommentSentence,
+	"person":     textutil.OrUnnamedUser,
+	"span":       textutil.FormatAge,
+	"days":       textutil.FormatDays,
+	"join":       strings.Join,
+	"list":       joinWithAnd,
+	"trimPrefix": strings.TrimPrefix,
+	"domain":     func(name string) string { return strings.TrimSuffix(name, ".") },
+	"action":     ActionName,
+	"signal":     describeSignal,
+	"count":      func(n int64, noun string) string { return textutil.FormatCount(int(n), noun) },
+	"clock":      func(t time.Time) string { return t.Format("15:04:05 UTC") },
+	"date":       func(t time.Time) string { return t.Format("2006-01-02 15:04") },
+}
+
+// joinWithAnd lists names for a sentence, as in "a, b and c".
+func joinWithAnd(names []string) string {
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return strings.Join(names, "")
 }
 
 // String renders the message in English. If this version cannot render the message, for example in
