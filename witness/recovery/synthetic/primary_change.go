@@ -215,6 +215,16 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 	}
 }
 
+// findMilestone returns the last phase with the given name, or nil. For "decided" it returns the
+// first, because a blocked failover repeats that phase for each fencing attempt.
+func findMilestone(transition *cluster.Transition, name string) *cluster.Phase {
+	first := slices.IndexFunc(transition.Phases, func(p cluster.Phase) bool { return p.Name == name })
+	if name == "decided" && first >= 0 {
+		return &transition.Phases[first]
+	}
+	return transition.Phase(name)
+}
+
 // buildPhases returns the milestones of a primary change in chronological order, from the cluster's
 // history and the DNS server. Their times count from the last confirmed write before the outage.
 func (c *Client) buildPhases(change PrimaryChange, o *Outage) (out []recovery.Phase) {
@@ -229,7 +239,7 @@ func (c *Client) buildPhases(change PrimaryChange, o *Outage) (out []recovery.Ph
 			{"fenced", "fenced"},
 			{"promoted", "promoted"},
 		} {
-			if p := transition.Phase(names[0]); p != nil {
+			if p := findMilestone(transition, names[0]); p != nil {
 				add(names[1], c.toClientTime(p.At))
 			}
 		}
