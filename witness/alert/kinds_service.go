@@ -260,7 +260,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a host cannot be fenced",
-		IfIgnored:   "a failover away from this host will need manual intervention",
+		IfIgnored:   "without synchronous replication or a watchdog, a failover from this host may need an operator",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
 		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +

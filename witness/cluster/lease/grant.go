@@ -501,7 +501,8 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	mustBeConnected := isRestored(c) || (hasData && !lossAccepted)
 	if mustBeConnected && !isConnected {
 		return fmt.Errorf("%s has not reported to the witnesses, and may be running or have newer data. "+
-			"Start its agent. If you cannot, run `witnessctl fence off %s`. "+
+			"This is normal until the agents on all hosts have started. "+
+			"Only if you cannot start the agent of %[1]s, run `witnessctl fence off %[2]s`. "+
 			"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`",
 			otherSpec.Name, otherSpec.Host)
 	}
