@@ -78,7 +78,8 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	}
 	for _, e := range evidence {
 		if e.Lost {
-			reason := fmt.Sprintf("a failover can no longer rely on %s to prevent split-brain. Reason: %s",
+			reason := fmt.Sprintf("a failover can no longer rely on %s. "+
+				"This safeguard against split-brain is unavailable. Reason: %s",
 				DescribeEvidence(e.Kind), e.Reason)
 			assessments = append(assessments, Assessment{
 				Cause:     health.CauseEvidenceLost,

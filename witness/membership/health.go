@@ -28,7 +28,7 @@ func (v View) WitnessHealth() health.Health {
 		deliberate := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
 		h := health.New("", health.CauseNoQuorum, "check the status on the other witnesses. "+
 			"If none has a quorum, start the witnesses that are down and check the network between them",
-			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters,
+			"%s has had no contact with a quorum of the %d witnesses for %s, so it is read-only%s", v.Self(), voters,
 			textutil.FormatAge(v.NoQuorumFor), formatImpairments(deliberate))
 		if len(deliberate) > 0 {
 			h.NextSteps = deliberate[0].NextSteps()
