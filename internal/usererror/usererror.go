@@ -1,6 +1,7 @@
 // Package usererror prints the error with which a program exits. The first line is a short summary,
 // and the details follow on indented lines. A line is broken only after a sentence or a colon, so
-// that every phrase can still be found with a search.
+// that every phrase can still be found with a search. [Fold] shortens the result lines of a command
+// in a similar way.
 package usererror
 
 import (

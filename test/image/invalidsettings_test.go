@@ -50,7 +50,8 @@ func (r *dhcpRack) checkInvalidSettings() {
 		"machine %s has the address 10.0.2.11, so this machine (%s) will not use that address",
 		machineMAC(1), machineMAC(4),
 	))
-	r.pollCtlOutput("doctor", fmt.Sprintf(`machine %s tried to use the address 10.0.2.11, which belongs to w1 \(%s\)`,
+	r.pollCtlOutput("doctor", fmt.Sprintf(
+		`machine %s tried to use the address 10.0.2.11,(\n  -)? which belongs to w1 \(%s\)`,
 		machineMAC(4), machineMAC(1)))
 	for _, c := range [][3]string{
 		{"address", "10.0.2.12/24", machineMAC(2).String() + " has the address"},

@@ -149,7 +149,7 @@ func (r *dhcpRack) checkDuplicateAddress() {
 	must.NoError(r.t, err)
 	const warning = "two machines have the address 10.0.2.13: w3"
 	r.waitForScreen(3, warning)
-	r.pollCtlOutput("doctor", warning)
+	r.pollCtlOutput("doctor", `two machines have the address 10.0.2.13:(\n  -)? w3`)
 	r.pollCtlOutput("status", warning)
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 )
@@ -65,7 +66,7 @@ func (r *Result) WriteText(w io.Writer) {
 		} else if isAdvice(&finding) {
 			label = "advice"
 		}
-		fmt.Fprintf(w, "%s %s: %s\n", label, finding.Kind, finding.Describe())
+		fmt.Fprintln(w, usererror.Fold(fmt.Sprintf("%s %s: %s", label, finding.Kind, finding.Describe())))
 		isHandledAutomatically := slices.Contains([]string{alert.Suspect, alert.Failover, alert.Switchover},
 			finding.Kind)
 		switch {

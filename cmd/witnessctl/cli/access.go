@@ -136,7 +136,7 @@ func (a *app) fetchAccess(ctx context.Context) (*api.AccessBody, error) {
 func writeAccess(w io.Writer, body *api.AccessBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	if body.AccessControlDisabled {
-		fmt.Fprintln(w, "Access control is disabled because no principal (user or service account) exists. "+
+		writeLine(w, "Access control is disabled because no principal (user or service account) exists. "+
 			"Any client on an unencrypted port has full access.")
 		return
 	}
@@ -149,7 +149,7 @@ func writeAccess(w io.Writer, body *api.AccessBody) {
 	t.write(w)
 	fmt.Fprintf(w, "%s available\n", formatCount(body.BreakGlassCodes, "break-glass code"))
 	if len(body.UnenforcedClusters) > 0 {
-		fmt.Fprintf(w, "Access control is not enforced for the clients of: %s. They can connect without credentials. "+
+		writeLinesf(w, "Access control is not enforced for the clients of: %s. They can connect without credentials. "+
 			"Give these clients credentials, and then run `witnessctl access enforce CLUSTER`.\n",
 			strings.Join(body.UnenforcedClusters, ", "))
 	}
@@ -182,7 +182,7 @@ func formatLastUsed(t time.Time) string {
 
 func writeCaller(w io.Writer, body *api.CallerBody) {
 	if body.Caller.AccessControlDisabled {
-		fmt.Fprintln(w,
+		writeLine(w,
 			"You have full access. Access control is disabled because no principal (user or service account) exists.")
 		return
 	}

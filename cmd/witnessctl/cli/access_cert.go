@@ -100,8 +100,8 @@ func (a *app) issueCert(c *cobra.Command) action {
 		report := issuedCertReport{name, files.CA, files.Cert, files.Key, cert.NotAfter}
 		return a.print(report, func(w io.Writer) {
 			fmt.Fprintf(w,
-				"Wrote the certificate %s and the key %s for %q, valid until %s. The CA certificate is %s.\n",
-				report.Cert, report.Key, name, report.Until.Local().Format(time.DateOnly), report.CA)
+				"Wrote the certificate for %q, valid until %s.\n  Certificate: %s\n  Key: %s\n  CA certificate: %s\n",
+				name, report.Until.Local().Format(time.DateOnly), report.Cert, report.Key, report.CA)
 		})
 	}
 }

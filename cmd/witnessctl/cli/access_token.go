@@ -163,7 +163,7 @@ func (a *app) useBreakGlassCode(ctx context.Context, _ []string) error {
 		return err
 	}
 	if body.ReadOnly {
-		fmt.Fprintln(a.err, "This witness has no quorum (it cannot reach a majority of the witnesses). Until the "+
+		writeLine(a.err, "This witness has no quorum (it cannot reach a majority of the witnesses). Until the "+
 			"quorum is restored, the token gives only read access, and only on this witness.")
 	}
 	return a.print(body, func(w io.Writer) { fmt.Fprintln(w, body.Token) })

@@ -115,21 +115,21 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 
 // writeNextSteps prints what the operator must do on the nodes to complete the adoption.
 func (o *corosyncAdoptionReport) writeNextSteps(w io.Writer) {
-	fmt.Fprintf(w, "%s is configured on the witnesses. Run %s as root on every node, in any order:\n\n",
+	fmt.Fprintf(w, "%s is configured on the witnesses.\nRun %s as root on every node, in any order:\n\n",
 		o.Cluster, o.Script)
 	for _, n := range o.Nodes {
 		fmt.Fprintf(w, "  ssh root@%s sh < %s\n", n, o.Script)
 	}
-	fmt.Fprintf(w, "\nThen delete the script, which contains the cluster's private key. "+
+	fmt.Fprintf(w, "\nThen delete the script, which contains the cluster's private key.\n"+
 		"Run `witnessctl qnetd status` to check that the quorum device is voting.\n")
 	fmt.Fprint(w, "The script sets up SBD on each node that has a watchdog. Automatic failover after a site failure\n"+
 		"needs both SBD and the fence agent fence_witness (docs/guides/pacemaker.md).\n"+
 		"Run `witnessctl status` to check that both are set up.\n")
 	for _, note := range o.Notes {
-		fmt.Fprintf(w, "Note: %s.\n", note)
+		writeLinesf(w, "Note: %s.\n", note)
 	}
 	if len(o.Unfenced) > 0 {
-		fmt.Fprintf(w, "The witnesses cannot fence %s, because no BMC address was given. "+
+		writeLinesf(w, "The witnesses cannot fence %s, because no BMC address was given. "+
 			"Run this command again with --bmc, or see docs/guides/fence-devices.md.\n", strings.Join(o.Unfenced, ", "))
 	}
 }

@@ -474,11 +474,11 @@ func (p *pairAdoption) writeSuccess(w io.Writer) {
 		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
 	}
 	if name := p.found.Config.Clusters[0].SentinelName; name != "" {
-		fmt.Fprintf(w, "Sentinel clients keep the master name %s. Replace their Sentinel addresses with the "+
+		writeLinesf(w, "Sentinel clients keep the master name %s. Replace their Sentinel addresses with the "+
 			"`sentinel.listen` addresses of the witnesses (docs/guides/client-routing.md).\n", name)
 	}
 	for _, note := range p.found.Notes {
-		fmt.Fprintf(w, "Note: %s.\n", note)
+		writeLinesf(w, "Note: %s.\n", note)
 	}
 }
 

@@ -83,7 +83,7 @@ func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step pairproto.
 	}
 	for _, warning := range response.Warnings {
 		if !slices.Contains(h.report.Warnings, warning) {
-			fmt.Fprintf(newEscapingWriter(p.app.err), "Warning for host %s: %s\n", h.report.Name, warning)
+			writeLinesf(newEscapingWriter(p.app.err), "Warning for host %s: %s\n", h.report.Name, warning)
 		}
 	}
 	h.report.Add(pairproto.Findings{Problems: response.Problems, Warnings: response.Warnings})

@@ -182,7 +182,8 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 
 // writeNextSteps prints the steps with which the operator moves Patroni to the witnesses.
 func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
-	fmt.Fprintf(w, "%s is configured on the witnesses. The database hosts are unchanged until you run the script %s.\n",
+	fmt.Fprintf(w,
+		"%s is configured on the witnesses.\nThe database hosts are unchanged until you run the script %s.\n",
 		o.Cluster, o.Script)
 	fmt.Fprintf(w, "Failover after the loss of the primary's site will be "+
 		"%s.\n\n", siteFailoverOutcomes[o.SiteFailover])
@@ -211,7 +212,7 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 		fmt.Fprintf(w, "     witnessctl cluster test-fencing %s\n", o.Cluster)
 	}
 	for _, note := range o.Notes {
-		fmt.Fprintf(w, "Note: %s.\n", note)
+		writeLinesf(w, "Note: %s.\n", note)
 	}
 }
 

@@ -107,7 +107,7 @@ func writeAlerts(w io.Writer, body *api.AlertsBody, includesResolved bool) {
 	}
 	switch {
 	case body.Receivers == 0:
-		fmt.Fprintln(w, "Alerting is off, because no alert receiver is configured. "+
+		writeLine(w, "Alerting is off, because no alert receiver is configured. "+
 			"Check for problems with `witnessctl status`. To add a receiver, see docs/guides/alerts.md.")
 	case len(body.Alerts) == 0 && includesResolved:
 		fmt.Fprintln(w, "No alerts have been raised.")
@@ -140,12 +140,12 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 	}
 	for _, c := range al.Conditions {
 		if slices.Contains(body.Cleared, c.Subject) {
-			fmt.Fprintf(w, "[cleared] %s (%s)\n", c.Describe(), c.Kind)
+			writeLinesf(w, "[cleared] %s (%s)\n", c.Describe(), c.Kind)
 			fmt.Fprintln(w, "    This condition is no longer detected. "+
 				"The alert is resolved when all of its conditions have stayed cleared for a while.")
 			continue
 		}
-		fmt.Fprintf(w, "%s (%s)\n", c.Describe(), c.Kind)
+		writeLinesf(w, "%s (%s)\n", c.Describe(), c.Kind)
 		if al.IsOpen() {
 			fmt.Fprintf(w, "    If no action is taken: %s\n", c.IfIgnored)
 			doctor.WriteRemedies(w, c.NextSteps)
@@ -154,12 +154,12 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 	writeAlertHistory(w, al)
 	for _, d := range al.Deliveries {
 		if d.LastDelivered < d.LastDue {
-			fmt.Fprintf(w, "The latest notification has not been delivered to %s yet. "+
+			writeLinesf(w, "The latest notification has not been delivered to %s yet. "+
 				"Test the receiver with `witnessctl alert test %[1]s`.\n", d.Receiver)
 		}
 	}
 	if len(al.Deliveries) == 0 {
-		fmt.Fprintln(w,
+		writeLine(w,
 			"No receiver matches this alert, so no notification was sent. Check these settings of each receiver: "+
 				"`min_severity`, `tiers`, `clusters`, `during` and `escalation_delay`.")
 	}

@@ -74,14 +74,14 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 		t.write(w)
 	}
 	if body.Omitted > 0 {
-		fmt.Fprintf(w, "%d more measurements are not shown. "+
+		writeLinesf(w, "%d more measurements are not shown. "+
 			"Give the name of a cluster, check, host or witness to narrow the list.\n", body.Omitted)
 	}
 	for _, analysis := range body.TTLAnalyses {
 		writeTTLAnalysis(w, analysis)
 	}
 	if len(body.TTLAnalyses) > 0 && len(body.UnreachableWitnesses) > 0 {
-		fmt.Fprintf(w, "\nThe lease TTL analysis above is incomplete. It needs the measurements of every witness, "+
+		writeLinesf(w, "\nThe lease TTL analysis above is incomplete. It needs the measurements of every witness, "+
 			"but %s did not respond.\n",
 			strings.Join(body.UnreachableWitnesses, " and "))
 	}

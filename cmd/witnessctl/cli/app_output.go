@@ -251,15 +251,22 @@ func writeReadOnlyNote(w io.Writer, m *api.Meta) {
 	if m.ReadOnly {
 		// A witness that has never had contact reports an age that can overflow a Duration.
 		age := time.Duration(min(m.Age, math.MaxInt32) * float64(time.Second))
-		fmt.Fprintf(w, "READ-ONLY: %s has had no contact with a quorum of witnesses "+
+		writeLinesf(w, "READ-ONLY: %s has had no contact with a quorum of witnesses "+
 			"for %s. This output may be outdated.\n",
 			m.Node, textutil.FormatAge(age))
 	}
 }
 
-// detailMark starts the continuation lines of a message. A message can contain text from a database
-// host, and the mark keeps such text from looking like a command to run.
-const detailMark = "  - "
+// detailMark starts the continuation lines of a message.
+const detailMark = usererror.DetailMark
+
+// writeLinesf is like fmt.Fprintf, but prints a long line as a summary with the details below it.
+func writeLinesf(w io.Writer, format string, args ...any) {
+	fmt.Fprint(w, usererror.Fold(fmt.Sprintf(format, args...)))
+}
+
+// writeLine is like fmt.Fprintln, but prints a long line as a summary with the details below it.
+func writeLine(w io.Writer, args ...any) { fmt.Fprint(w, usererror.Fold(fmt.Sprintln(args...))) }
 
 // writeMessage prints the first sentence of a message after a label, and the details below it.
 func writeMessage(w io.Writer, label, text string) {

@@ -167,7 +167,7 @@ func writeChange(w io.Writer, body *adminapi.ChangeBody) {
 func writeChangeContent(w io.Writer, body *adminapi.ChangeBody) {
 	switch c := &body.Change; {
 	case c.RestoredFrom != "":
-		fmt.Fprintf(w, "The witnesses were restored from %s. "+
+		writeLinesf(w, "The witnesses were restored from %s. "+
 			"Configuration changes that are newer than the restored data are lost, and Quorate cannot list them.\n"+
 			"To find them, compare the output of `witnessctl config show` with your "+
 			"configuration files.\n", c.RestoredFrom)

@@ -102,7 +102,7 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 		if len(changed) < len(p.Findings) {
 			note = ". Only new or changed results are listed"
 		}
-		fmt.Fprintf(w, "Safety rules checked in the %q phase. The rule %q determined the outcome%s:\n",
+		writeLinesf(w, "Safety rules checked in the %q phase. The rule %q determined the outcome%s:\n",
 			p.Name, p.Rule, note)
 		writeFindings(w, changed, p.Rule)
 		for _, f := range changed {
@@ -194,7 +194,7 @@ func findTransition(h *api.ClusterHistory, selector string) (*api.Transition, er
 func writeHistory(w io.Writer, history *api.ClusterHistory) {
 	writeReadOnlyNote(w, &history.Meta)
 	if r := history.Removed; r != nil {
-		fmt.Fprintf(w, "%s was removed from the configuration on %s, in epoch %d, by %s\n",
+		writeLinesf(w, "%s was removed from the configuration on %s, in epoch %d, by %s\n",
 			history.Cluster, formatTime(r.Time), r.Epoch, orDash(r.By))
 	}
 	if len(history.Transitions) == 0 {

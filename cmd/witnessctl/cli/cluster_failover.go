@@ -405,10 +405,10 @@ func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 		if view.Lease != nil {
 			ttl = " (TTL " + textutil.FormatAge(time.Duration(view.Lease.TTL)*time.Second) + ")"
 		}
-		fmt.Fprintf(w, "warning: the fence device of %s is untested, so it might power off the wrong "+
+		writeLinesf(w, "warning: the fence device of %s is untested, so it might power off the wrong "+
 			"machine\n", r.Host)
-		fmt.Fprintf(w,
-			"warning: because the fence device is untested, the failover may wait until the lease of %s has "+
+		writeLinesf(w,
+			"warning: because the fence device is untested,\n  the failover may wait until the lease of %s has "+
 				"expired%s\n",
 			r.PreviousPrimary, ttl)
 	}

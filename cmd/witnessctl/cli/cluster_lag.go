@@ -27,7 +27,7 @@ func writeLag(w io.Writer, body *api.LagBody) {
 		}
 	}
 	if to == 0 {
-		fmt.Fprintf(w, "no lag data is available. No replica has reported its replication progress since witness %s "+
+		writeLinesf(w, "no lag data is available. No replica has reported its replication progress since witness %s "+
 			"was started\n",
 			body.Node)
 		return
@@ -59,6 +59,6 @@ func writeLag(w io.Writer, body *api.LagBody) {
 	}
 	t.write(w)
 	barPeriod := time.Duration(width) * time.Millisecond
-	fmt.Fprintf(w, "The chart shows the lag from %s to %s. Each bar covers %s. Witness %s took the measurements.\n",
+	writeLinesf(w, "The chart shows the lag from %s to %s. Each bar covers %s. Witness %s took the measurements.\n",
 		formatTime(time.UnixMilli(from)), formatTime(time.UnixMilli(to)), barPeriod, body.Node)
 }

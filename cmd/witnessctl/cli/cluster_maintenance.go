@@ -70,10 +70,10 @@ func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 			}
 			return a.print(&response, func(w io.Writer) {
 				if response.Maintenance {
-					fmt.Fprintf(w, "%s is in maintenance mode. "+
+					writeLinesf(w, "%s is in maintenance mode. "+
 						"It does not fail over until you run `witnessctl cluster resume %[1]s`.\n", args[0])
 				} else {
-					fmt.Fprintf(w, "%s is no longer in maintenance mode. "+
+					writeLinesf(w, "%s is no longer in maintenance mode. "+
 						"Check its health with `witnessctl cluster show %[1]s`.\n", args[0])
 				}
 			})

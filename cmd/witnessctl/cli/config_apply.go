@@ -282,7 +282,7 @@ func writeConfigChanges(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 	last := ""
 	for _, l := range plan.Losses {
 		if l.Name != last {
-			fmt.Fprintf(w, "! %s %s is in use: %s. If you apply this change:\n", l.Kind, l.Name, l.CurrentState)
+			writeLinesf(w, "! %s %s is in use: %s. If you apply this change:\n", l.Kind, l.Name, l.CurrentState)
 			last = l.Name
 		}
 		fmt.Fprintf(w, "    - %s\n", l.Text)

@@ -155,16 +155,16 @@ func (a *app) validateConfig(c *cobra.Command) action {
 			return err
 		}
 		return a.print(checked, func(w io.Writer) {
-			fmt.Fprintf(w, "%s %s\n", strings.Join(mapSlice(files, displayFileName), ", "),
+			writeLinesf(w, "%s %s\n", strings.Join(mapSlice(files, displayFileName), ", "),
 				summarizeValidation(&checked, online))
 			if online {
-				fmt.Fprintln(w, summarizeReceiverTests(checked.ReceiverTests))
+				writeLine(w, summarizeReceiverTests(checked.ReceiverTests))
 			}
 			for _, f := range checked.Warnings {
-				fmt.Fprintf(w, "warning: %s\n", f)
+				writeLinesf(w, "warning: %s\n", f)
 			}
 			for _, name := range host.UnconfirmedLosses(checked.Losses, nil) {
-				fmt.Fprintf(w, "warning: this change is disruptive for %s, which is in use. "+
+				writeLinesf(w, "warning: this change is disruptive for %s, which is in use. "+
 					"To see the effects, run `witnessctl apply --dry-run`\n", name)
 			}
 		})

@@ -208,7 +208,7 @@ func writeTrace(w io.Writer, t *api.DNSTrace) {
 	for _, st := range t.Steps {
 		fmt.Fprintf(w, "%s: %s\n", st.Name, st.Source)
 		if st.Reason != "" {
-			fmt.Fprintf(w, "  Raft log entry %d: %s\n", st.Index, st.Reason)
+			writeLinesf(w, "  Raft log entry %d: %s\n", st.Index, st.Reason)
 		}
 	}
 }

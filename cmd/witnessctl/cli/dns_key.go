@@ -228,7 +228,7 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
 		case k.DS != "" && k.Stage == "incoming":
 			// If the DS record were added too early, resolvers would treat the zone as forged.
-			fmt.Fprintf(w, "Do not add the DS record yet, or DNSSEC validation could fail. Wait %s, and then add "+
+			writeLinesf(w, "Do not add the DS record yet, or DNSSEC validation could fail. Wait %s, and then add "+
 				"this DS record to the parent zone: %s\n", formatSeconds(k.SecondsLeft), k.DS)
 		}
 	}

@@ -72,7 +72,7 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 			if !f.Expires.IsZero() {
 				until = "for another " + formatSeconds(f.Expires.Sub(body.Now).Seconds())
 			}
-			fmt.Fprintf(w, "pool %s: the manual override \"%s\" applies %s. It was set by %s%s\n",
+			writeLinesf(w, "pool %s: the manual override \"%s\" applies %s. It was set by %s%s\n",
 				p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, formatReasonSuffix(f.Reason))
 		}
 	}

@@ -68,7 +68,7 @@ func (a *app) showPropagation(ctx context.Context, args []string) error {
 		// responded.
 		cause := cmp.Or(errors.Unwrap(err), err)
 		cause = cmp.Or(errors.Unwrap(cause), cause) // The next error would repeat the address.
-		fmt.Fprintf(a.err, "warning: the results of the witness at %s are missing, because the query failed: %v\n",
+		writeLinesf(a.err, "warning: the results of the witness at %s are missing, because the query failed: %v\n",
 			failed[i], cause)
 	}
 	changes := mergePropagations(bodies, args)

@@ -83,7 +83,7 @@ they made earlier.`,
 // collector.
 func writeAudit(w io.Writer, body *api.AuditBody) {
 	writeReadOnlyNote(w, &body.Meta)
-	fmt.Fprintf(w, "the latest event in the audit log is number %d, with hash "+
+	fmt.Fprintf(w, "the latest event in the audit log is number %d,\n  with hash "+
 		"%s\n", body.LastSeq, orDash(body.HeadHash))
 	if body.ArchivedSeq == 0 {
 		fmt.Fprintf(w, "witness %s has archived no events\n", body.Node)

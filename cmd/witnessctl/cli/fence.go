@@ -364,7 +364,7 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 		for _, text := range h.Warnings {
 			if !printed[text] {
 				printed[text] = true
-				fmt.Fprintf(w, "? %s\n", text)
+				writeLinesf(w, "? %s\n", text)
 			}
 		}
 	}

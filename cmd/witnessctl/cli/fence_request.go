@@ -74,7 +74,7 @@ func withOverrideAdvice(err error) error {
 
 // writePreview prints the result of each safety rule in a dry run.
 func writePreview(w io.Writer, body *adminapi.RequestStatusBody) {
-	fmt.Fprintf(w, "dry run: %s\n", body.DryRunSummary)
+	writeLinesf(w, "dry run: %s\n", body.DryRunSummary)
 	t := &table{head: []string{"Rule", "Result", "Details"}}
 	for _, f := range body.Preview.Findings {
 		t.add(f.Rule, f.Verdict, f.Text)

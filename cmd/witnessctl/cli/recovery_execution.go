@@ -189,7 +189,7 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	writeUnmetRules(w, e)
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Timeline of cluster %s, measured by step %q. Times are in seconds, counted from the last "+
+			writeLinesf(w, "Timeline of cluster %s, measured by step %q. Times are in seconds, counted from the last "+
 				"write before the outage:\n",
 				s.Cluster, s.ID)
 			for _, p := range m.Phases {
@@ -203,7 +203,7 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 		fmt.Fprintf(w, "Paused at +%s for %s by %s%s\n", offset, duration, p.By, formatReasonSuffix(p.Reason))
 	}
 	if p := e.Paused; p != nil {
-		fmt.Fprintf(w,
+		writeLinesf(w,
 			"Paused by %s%s\nThe execution will be aborted at %s unless you resume it. "+
 				"To resume it, run `witnessctl execution resume %d --reason TEXT`.\n",
 			p.By, formatReasonSuffix(p.Reason), formatTime(p.Until), e.ID)
@@ -314,7 +314,7 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 			_ = a.withServer(server).send(ctx, request, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "The abort is queued, because witness %s cannot reach the Raft leader. The execution will "+
+			writeLinesf(w, "The abort is queued, because witness %s cannot reach the Raft leader. The execution will "+
 				"be aborted as soon as a leader is elected.\nIf the execution has paused client connections, %[1]s "+
 				"resumes them now.\n",
 				body.Node)
@@ -512,7 +512,7 @@ func wasRefusedByRule(step *api.ExecutionStep) bool {
 // ended.
 func writeExecutionResult(w io.Writer, e *api.Execution) {
 	if e.IsOpen() {
-		fmt.Fprintf(w, "Execution %d has not finished. Follow it with `witnessctl execution show %[1]d --follow`.\n",
+		writeLinesf(w, "Execution %d has not finished. Follow it with `witnessctl execution show %[1]d --follow`.\n",
 			e.ID)
 		return
 	}

@@ -345,7 +345,7 @@ func writeExecutionForecast(w io.Writer, body *api.ExecutionBody) {
 		case "no":
 			result = "not met"
 		}
-		fmt.Fprintf(w, "Precondition (%s): %s\n", result, f.Text)
+		writeLinesf(w, "Precondition (%s): %s\n", result, f.Text)
 	}
 	for _, f := range body.Forecasts {
 		writeClusterImpact(w, e, f)

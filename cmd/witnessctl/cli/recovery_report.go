@@ -115,7 +115,7 @@ func (a *app) sendReportNote(ctx context.Context, id string, request api.ReportN
 	request.Reason = a.reason
 	return sendAndPrint(ctx, a, postCall(apiPath("reports", id, "notes"), request),
 		func(w io.Writer, done *api.CommitResponse) {
-			fmt.Fprintf(w, "Your note was added to report %s (Raft log entry %d). "+
+			writeLinesf(w, "Your note was added to report %s (Raft log entry %d). "+
 				"Download the report again to get a copy with the note.\n",
 				id, done.ID)
 		})
@@ -142,8 +142,8 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 	if err == nil {
 		err = a.print(result, func(w io.Writer) {
 			if result.Error == "" {
-				fmt.Fprintf(w, "%s (witness cluster %s, as of audit log event %d at "+
-					"%s)\n", result.Title, result.WitnessCluster,
+				fmt.Fprintf(w, "%s\n  (witness cluster %s, as of audit log event %d at %s)\n",
+					result.Title, result.WitnessCluster,
 					result.Head.Seq, formatTime(time.UnixMilli(result.Head.Wall)))
 			}
 			for _, id := range result.UnknownKeys {

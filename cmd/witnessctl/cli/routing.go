@@ -111,7 +111,7 @@ func writeAddressChecks(w io.Writer, body *api.RoutingBody) {
 func writeRouting(w io.Writer, body *api.RoutingBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	if len(body.Addresses)+len(body.Routers)+len(body.SentinelNames) == 0 {
-		fmt.Fprintln(w, "There are no service addresses, routers or Sentinel names to show. "+
+		writeLine(w, "There are no service addresses, routers or Sentinel names to show. "+
 			"See docs/guides/client-routing.md.")
 		return
 	}

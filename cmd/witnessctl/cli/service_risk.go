@@ -55,7 +55,7 @@ func (a *app) showRisks(c *cobra.Command) action {
 func writeRisks(w io.Writer, body *adminapi.RisksBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	if body.Services == 0 {
-		fmt.Fprintln(w, "No service is defined, or you are not permitted to view any. To define a service, see "+
+		writeLine(w, "No service is defined, or you are not permitted to view any. To define a service, see "+
 			"docs/guides/services.md.")
 		return
 	}
@@ -150,7 +150,7 @@ func writeRiskHistory(w io.Writer, body *adminapi.RiskHistoryBody) {
 	}
 	t.write(w)
 	if !body.Complete {
-		fmt.Fprintln(w, "Some risks may be missing from this list. "+
+		writeLine(w, "Some risks may be missing from this list. "+
 			"The risk history has reached its size limit, or the witnesses have been restored.")
 	}
 }

@@ -54,7 +54,7 @@ func (a *app) componentNames(ctx context.Context) ([]string, error) {
 // writeWhatIf prints the summary, a table each for the clusters and the services, and the reasons.
 func writeWhatIf(w io.Writer, body *adminapi.WhatIfBody) {
 	writeReadOnlyNote(w, &body.Meta)
-	fmt.Fprintln(w, body.Summary)
+	writeLine(w, body.Summary)
 	if len(body.LostWitnesses) > 0 {
 		fmt.Fprintln(w, "Lost witnesses:", strings.Join(body.LostWitnesses, ", "))
 	}
@@ -70,7 +70,7 @@ func writeWhatIf(w io.Writer, body *adminapi.WhatIfBody) {
 			line := fmt.Sprintf("%s: %s.", impacts[i].Source, strings.TrimSuffix(impacts[i].Reason, "."))
 			if impacts[i].Source != "" && !isShown[line] {
 				isShown[line] = true
-				fmt.Fprintln(w, escape.Line(line))
+				writeLine(w, escape.Line(line))
 			}
 		}
 	}

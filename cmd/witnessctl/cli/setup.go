@@ -366,5 +366,5 @@ func printInvitations(out io.Writer, first string, tokens []string) {
 			token, suggestWitnessName(first, i+1))
 	}
 	fmt.Fprintf(out,
-		"\nEach token can be used once. Treat it like a password, because it lets any machine join as a witness.\n")
+		"\nEach token can be used once.\nTreat it like a password, because it lets any machine join as a witness.\n")
 }

@@ -329,13 +329,13 @@ func (o *initOptions) writeNextSteps(w io.Writer, report *initReport) {
 		first := report.Witnesses[0]
 		if first.useSystemd {
 			fmt.Fprintf(w,
-				"Witness %s is the Raft leader. witnessctl authenticates as %q with the certificate in %s.\n",
+				"Witness %s is the Raft leader.\nYou are authenticated as %q with the certificate in %s.\n",
 				first.Name, adminName, report.Client)
 			printInvitations(w, first.Name, report.Invitations)
 			return
 		}
 		fmt.Fprintf(w,
-			"Witness %s is set up in %s. witnessctl authenticates as %q with the certificate in %s.\nNext steps:\n\n",
+			"Witness %s is set up in %s.\nYou are authenticated as %q with the certificate in %s.\nNext steps:\n\n",
 			first.Name, first.Dir, adminName, report.Client)
 		fmt.Fprintf(w, "  witnessd --config %s\n", filepath.Join(first.Dir, daemonFile))
 		fmt.Fprintln(w, "  witnessctl status")
@@ -343,7 +343,7 @@ func (o *initOptions) writeNextSteps(w io.Writer, report *initReport) {
 		return
 	}
 	fmt.Fprintln(w,
-		"Copy each directory listed below to /etc/quorate on that witness's machine, and delete the local copy. Then "+
+		"Copy each directory listed below to /etc/quorate on that witness's machine, and delete the local copy.\nThen "+
 			"start witnessd on each machine:")
 	fmt.Fprintln(w)
 	for _, n := range report.Witnesses {

@@ -99,18 +99,18 @@ func (a *app) runJoin(c *cobra.Command) action {
 // writeNextSteps prints the state of the new witness and what the operator must do next.
 func (j *joinReport) writeNextSteps(out io.Writer) {
 	if j.useSystemd {
-		fmt.Fprintf(out, "Witness %s is now a voter in witness cluster %s. The witnesses are %s.\n",
+		fmt.Fprintf(out, "Witness %s is now a voter in witness cluster %s.\nThe witnesses are %s.\n",
 			j.Name, j.cluster, strings.Join(j.Witnesses, ", "))
 	} else {
 		fmt.Fprintf(out,
-			"Witness %s is set up in %s for witness cluster %s. Start it with:\n\n  witnessd --config %s\n\n"+
+			"Witness %s is set up in %s for witness cluster %s.\nStart it with:\n\n  witnessd --config %s\n\n"+
 				"The other witnesses then add it automatically. Check the progress with `witnessctl status`.\n",
 			j.Name, j.Dir, j.cluster, filepath.Join(j.Dir, daemonFile))
 	}
 	if j.Client != "" {
-		fmt.Fprintf(out, "On this machine, witnessctl now logs in with the witness's certificate (configured in "+
-			"%s).\nThat certificate lets you run read-only commands and remove this witness.\nFor anything else, use "+
-			"your own certificate or token.\n", j.Client)
+		fmt.Fprintf(out, "On this machine, you are now authenticated with the witness's certificate.\n"+
+			"That certificate lets you run read-only commands and remove this witness.\n"+
+			"For anything else, use your own certificate or token.\nThe client configuration is in %s.\n", j.Client)
 	}
 }
 

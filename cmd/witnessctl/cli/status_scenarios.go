@@ -78,7 +78,7 @@ func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, alread
 	alreadyShown = slices.Clone(alreadyShown)
 	for i, s := range f.Scenarios {
 		if i == 0 || s.Summary != f.Scenarios[i-1].Summary {
-			fmt.Fprintln(w, s.Summary)
+			writeLine(w, s.Summary)
 		}
 		steps := slices.DeleteFunc(slices.Clone(s.NextSteps), func(step api.Remedy) bool {
 			return slices.Contains(alreadyShown, step)
@@ -87,6 +87,6 @@ func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, alread
 		alreadyShown = append(alreadyShown, steps...)
 	}
 	for _, warning := range f.Warnings {
-		fmt.Fprintln(w, "warning:", warning)
+		writeLine(w, "warning:", warning)
 	}
 }

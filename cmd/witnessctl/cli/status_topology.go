@@ -42,7 +42,7 @@ func (a *app) showTopology(c *cobra.Command) action {
 			}
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintln(w, body.Summary)
+			writeLine(w, body.Summary)
 			t := &table{head: []string{"Single point of failure", "Stops", "Cause and remedy"}}
 			for _, p := range body.SinglePoints {
 				t.add(p.Kind+" "+p.Name, p.Stops, p.Text)

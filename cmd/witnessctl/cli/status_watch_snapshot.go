@@ -76,7 +76,7 @@ func (v *statusSnapshot) writePendingApprovals(w io.Writer) {
 		if g.Request != 0 {
 			approve = fmt.Sprint("fence approve ", g.Request)
 		}
-		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n",
+		writeLinesf(w, "? %s (requested by %s, %s left)\n",
 			g.Text, g.By, textutil.FormatAge(time.Duration(g.SecondsLeft)*time.Second))
 		doctor.WriteRemedies(w, []api.Remedy{
 			{
@@ -90,7 +90,7 @@ func (v *statusSnapshot) writePendingApprovals(w io.Writer) {
 // writeOperationsAndAlerts prints the running operations and the open alerts.
 func (v *statusSnapshot) writeOperationsAndAlerts(w io.Writer) {
 	for _, r := range v.Running {
-		fmt.Fprintln(w, "…", r.Text)
+		writeLine(w, "…", r.Text)
 	}
 	writeMore(w, v.RunningTotal-len(v.Running), "witnessctl cluster list")
 	for _, al := range v.Alerts {
@@ -98,7 +98,7 @@ func (v *statusSnapshot) writeOperationsAndAlerts(w io.Writer) {
 		if al.AcknowledgedBy != "" {
 			ackState = "acknowledged by " + al.AcknowledgedBy
 		}
-		fmt.Fprintf(w, "alert %d (%s, %s): %s\n", al.ID, al.Severity, ackState, al.Text)
+		writeLinesf(w, "alert %d (%s, %s): %s\n", al.ID, al.Severity, ackState, al.Text)
 	}
 	writeMore(w, v.AlertsTotal-len(v.Alerts), "witnessctl alert list")
 }

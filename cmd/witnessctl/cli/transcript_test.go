@@ -125,13 +125,16 @@ func (fx *fixture) runCommand(line string) string {
 	return text
 }
 
-// checkFirstLines fails if the first line of an error, or of the output of `witnessctl status`, is
-// too long. An error starts with the name of the program, and can come after a warning or a
-// progress message.
+// summaryPattern matches the first line of a finding, a forecast or the result of a dry run.
+var summaryPattern = regexp.MustCompile(`(?m)^(advice |ERROR witness-|warning:? |If |dry run: |\? |… ).*`)
+
+// checkFirstLines fails if the first line of an error, of the output of `witnessctl status`, or of a
+// result that matches summaryPattern is too long. An error starts with the name of the program, and
+// can come after a warning or a progress message.
 func checkFirstLines(t testing.TB, args []string, stdout, stderr string) {
 	t.Helper()
 	const limit = 100
-	var firstLines []string
+	firstLines := summaryPattern.FindAllString(stdout, -1)
 	for _, line := range strings.Split(stderr, "\n") {
 		if strings.HasPrefix(line, ProgramName+": ") {
 			firstLines = append(firstLines, line)

@@ -130,7 +130,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 // writeBackups prints the status of the backups that one witness keeps on its own disk.
 func writeBackups(w io.Writer, body *api.BackupBody) {
 	if body.Recipients == 0 {
-		fmt.Fprintln(w, "Backups are disabled, because `backup.recipients` lists no encryption key. "+
+		writeLine(w, "Backups are disabled, because `backup.recipients` lists no encryption key. "+
 			"Create a key with `witnessctl backup key create`.")
 		return
 	}
@@ -237,7 +237,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 				"It contains %s, %s, %s, %s and %s. All secrets can be decrypted.\n", out.StateHash,
 				clusters, hosts, storedKeys, events, secrets)
 			if !out.Trusted {
-				fmt.Fprintln(w, "The origin of the backup was not verified. Anyone who knows the public backup key "+
+				writeLine(w, "The origin of the backup was not verified. Anyone who knows the public backup key "+
 					"could have created this file.\nTo verify that a witness signed the backup, "+
 					"save the output of `witnessctl audit keys -o json` and pass that file to --keys.")
 			}

@@ -243,7 +243,7 @@ func (a *app) printMembershipResult(body *adminapi.WitnessesBody, dryRun bool) e
 	if !dryRun || evaluation == nil {
 		if evaluation != nil && a.format == formatTable {
 			for _, w := range evaluation.Warnings {
-				fmt.Fprintln(a.err, "warning:", w)
+				writeLine(a.err, "warning:", w)
 			}
 		}
 		return a.print(body, func(w io.Writer) { writeWitnesses(w, body) })
@@ -261,7 +261,7 @@ func (a *app) printMembershipResult(body *adminapi.WitnessesBody, dryRun bool) e
 		addRow("after", evaluation.After)
 		t.write(w)
 		for _, warning := range evaluation.Warnings {
-			fmt.Fprintln(w, "warning:", warning)
+			writeLine(w, "warning:", warning)
 		}
 	})
 	if err != nil || evaluation.Rule == "" {
@@ -301,7 +301,7 @@ func (a *app) inviteWitnesses(c *cobra.Command) action {
 			request := api.InviteRequest{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
 			err := sendAndPrint(ctx, a, postCall("/v1/invites", request), func(w io.Writer, body *api.InviteResponse) {
 				if i == 0 {
-					fmt.Fprintf(w, "Each token is valid for %s. "+
+					fmt.Fprintf(w, "Each token is valid for %s.\n"+
 						"On a new appliance, paste the token into the setup page. On any other machine, run:\n",
 						formatSeconds(body.TTL))
 				}
@@ -322,7 +322,7 @@ func writePendingWitnesses(w io.Writer, list []api.PendingWitness) {
 	if len(list) == 0 {
 		return
 	}
-	fmt.Fprintln(w, "These witnesses are allowed to join but have not joined yet. "+
+	writeLine(w, "These witnesses are allowed to join but have not joined yet. "+
 		"To prevent one from joining, run `witnessctl witness remove NAME`.")
 	t := &table{head: []string{"Name", "Credential", "Expires", "Issued by", "Used from"}}
 	for _, e := range list {

@@ -58,7 +58,7 @@ func writePlacementCheck(w io.Writer, body *adminapi.PlacementCheckBody) {
 		if r.Fatal {
 			mark = "!!"
 		}
-		fmt.Fprintf(w, "%s %s\n", mark, r.Text)
+		writeLinesf(w, "%s %s\n", mark, r.Text)
 	}
 	if len(body.Risks) == 0 {
 		fmt.Fprintln(w, "No known single point of failure affects more than one witness.")
