@@ -65,6 +65,10 @@ func (p *Pair) CheckInvariants(t testing.TB) (loss Loss) {
 		return nil
 	})
 	p.checkedEvents = len(p.events)
+	if len(loss.Reported) > 0 {
+		// The prefix matches the conditions data-lost and data-possibly-lost, which raise the alerts.
+		p.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, `"kind": "data-`, "status", "-o", "json")
+	}
 	if found := NonPrimaryWrites(writes, p.events); len(found) > 0 {
 		t.Fatalf(
 			"two writers: %d writes were acknowledged by a member that did not have the last grant; the first: %+v",
