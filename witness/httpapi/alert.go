@@ -98,6 +98,12 @@ func (a *API) findClearedSubjects(ctx context.Context, v witness.View, stored []
 	current := a.opts.Conditions(ctx, v, healths)
 	node := a.backend.NodeInfo()
 	for i := range stored {
+		// An unhealthy status can hide the other problems of a cluster, and a condition about a past
+		// event, such as a data loss, expires without being fixed.
+		h, hasCluster := healths[stored[i].Cluster]
+		if (hasCluster && !h.Status.OK()) || alert.KindOf(stored[i].Kind).SkipResolved {
+			continue
+		}
 		subject := stored[i].Subject
 		canJudge := node.Leader == node.Name || subject == alert.Subject(alert.ClusterDown, stored[i].Cluster)
 		isPresent := slices.ContainsFunc(current, func(c alert.Condition) bool { return c.Subject == subject })

@@ -78,3 +78,27 @@ func TestOpenAlertNamesItsClearedConditions(t *testing.T) {
 	d.mem.Delete(t, "members/pg3")
 	must.Equal(t, getCleared(), "[]")
 }
+
+func TestConditionThatIsNoLongerCheckedIsNotCleared(t *testing.T) {
+	d := newDemo(t)
+	evidence := alert.NewCondition(alert.EvidenceLost, "demo/sync", "synchronous_mode is off")
+	evidence.Cluster = "demo"
+	loss := alert.NewCondition(alert.DataLost, "demo/pg2/epoch-1", "row 7 is missing")
+	loss.Cluster = "demo"
+	d.mustApply(alert.Revision{
+		NotificationType: alert.NotificationRaised,
+		Assessment: alert.Assessment{
+			RootCause:  evidence.Subject,
+			Severity:   alert.Warning,
+			Conditions: []alert.Condition{evidence, loss},
+		},
+	})
+	id := expectJSON[api.AlertsBody](d, http.StatusOK, "GET", "/v1/alerts", "").Alerts[0].ID
+	getCleared := func() string {
+		return fmt.Sprint(expectJSON[api.AlertBody](d, http.StatusOK, "GET", fmt.Sprint("/v1/alerts/", id), "").Cleared)
+	}
+	must.Equal(t, getCleared(), "["+evidence.Subject+"]", "lost data stays lost when its condition expires")
+	d.mem.Delete(t, "members/pg2")
+	d.mem.Delete(t, "members/pg3")
+	must.Equal(t, getCleared(), "[]", "an unhealthy status can hide other problems")
+}
