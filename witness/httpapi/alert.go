@@ -83,8 +83,8 @@ func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (a
 }
 
 // findClearedSubjects returns the subjects of an alert's stored conditions that are known to have
-// cleared. A follower does not see every problem that the Raft leader sees, so it judges only the
-// health of clusters. A witness without a quorum judges nothing.
+// cleared. It judges only the health of clusters, because any other problem can be invisible to this
+// witness, or hidden by a worse problem. A witness without a quorum judges nothing.
 func (a *API) findClearedSubjects(ctx context.Context, v witness.View, stored []api.Condition) (out []string) {
 	if v.NoQuorumFor > 0 {
 		return nil
@@ -96,16 +96,10 @@ func (a *API) findClearedSubjects(ctx context.Context, v witness.View, stored []
 		}
 	}
 	current := a.opts.Conditions(ctx, v, healths)
-	node := a.backend.NodeInfo()
 	for i := range stored {
-		// An unhealthy status can hide the other problems of a cluster, and a condition about a past
-		// event, such as a data loss, expires without being fixed.
-		h, hasCluster := healths[stored[i].Cluster]
-		if (hasCluster && !h.Status.OK()) || alert.KindOf(stored[i].Kind).SkipResolved {
-			continue
-		}
 		subject := stored[i].Subject
-		canJudge := node.Leader == node.Name || subject == alert.Subject(alert.ClusterDown, stored[i].Cluster)
+		h, hasCluster := healths[stored[i].Cluster]
+		canJudge := hasCluster && h.Status.OK() && subject == alert.Subject(alert.ClusterDown, stored[i].Cluster)
 		isPresent := slices.ContainsFunc(current, func(c alert.Condition) bool { return c.Subject == subject })
 		if canJudge && !isPresent {
 			out = append(out, subject)

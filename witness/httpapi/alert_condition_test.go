@@ -72,7 +72,7 @@ func TestOpenAlertNamesItsClearedConditions(t *testing.T) {
 	getCleared := func() string {
 		return fmt.Sprint(expectJSON[api.AlertBody](d, http.StatusOK, "GET", path, "").Cleared)
 	}
-	must.Equal(t, getCleared(), "[cluster/demo receiver-failing/ops]")
+	must.Equal(t, getCleared(), "[cluster/demo]", "a new leader does not know about failed deliveries")
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Leader = "w2" })
 	must.Equal(t, getCleared(), "[cluster/demo]", "a follower does not see failed deliveries")
 	d.mem.Delete(t, "members/pg3")
@@ -97,7 +97,7 @@ func TestConditionThatIsNoLongerCheckedIsNotCleared(t *testing.T) {
 	getCleared := func() string {
 		return fmt.Sprint(expectJSON[api.AlertBody](d, http.StatusOK, "GET", fmt.Sprint("/v1/alerts/", id), "").Cleared)
 	}
-	must.Equal(t, getCleared(), "["+evidence.Subject+"]", "lost data stays lost when its condition expires")
+	must.Equal(t, getCleared(), "[]", "lost data stays lost when its condition expires")
 	d.mem.Delete(t, "members/pg2")
 	d.mem.Delete(t, "members/pg3")
 	must.Equal(t, getCleared(), "[]", "an unhealthy status can hide other problems")
