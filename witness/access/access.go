@@ -83,7 +83,7 @@ type Grant struct {
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters that are entirely at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
 	As      string `json:"as,omitempty" doc:"limits the fencer role to fencing requests that are made on behalf of this host"`
-	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME so that the client can act only as this member of the cluster"`
+	Member  string `json:"member,omitempty" doc:"the name of the only cluster member that the client may act as; used only with a cluster role"`
 }
 
 // String formats the grant in the syntax that `witnessctl access grant` accepts.

@@ -483,7 +483,7 @@ descriptions:
     release was planned
   api.MemberReport.HasAllWrites: >-
     true if this member was the primary, has restarted, and still has every write that it sent to its replicas. The
-    member can then be promoted again, unless a replica is ahead of the reported `position`
+    witnesses check this claim against the positions of the replicas before they promote the member again
   api.MemberReport.LostWrites: >-
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event

@@ -1859,7 +1859,7 @@
   required: true
   example: postgres
 - key: endpoints[].cluster
-  text: The cluster to which the endpoint belongs. The recovery plan that Quorate generates for that cluster uses the endpoint. Every driver except `webhook` requires this key.
+  text: The cluster to which the endpoint belongs. Quorate adds the endpoint's steps, such as draining a load balancer, to the recovery plan that it generates for that cluster. Every driver except `webhook` requires this key.
   typical: true
   example: shop
 - key: endpoints[].settings

@@ -391,7 +391,7 @@ func TestLocationIsDroppedWithItsSource(t *testing.T) {
 func TestInvalidHypervisorLevels(t *testing.T) {
 	for want, edit := range map[string]func(*witness.Config){
 		"needs a `libvirt` or `proxmox` device": func(c *witness.Config) { c.Devices[0].Driver = "ec2" },
-		"as its host name":       func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
+		"as its host name":                      func(c *witness.Config) { c.Devices[1].Hypervisor = "kvm" },
 		"Give this device a higher `level`":     func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 9 },
 		"Give each hypervisor its own level":    func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
 		"cannot power off a hypervisor":         func(c *witness.Config) { c.Devices[1].Driver = "manual" },
