@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -120,7 +121,7 @@ func (p *addressProbe) queryPatroni(ctx context.Context, scheme, address string)
 	}
 	response, err := transport.RoundTrip(req)
 	if err != nil {
-		return synthetic.Identity{}, err
+		return synthetic.Identity{}, cmp.Or(ctx.Err(), err)
 	}
 	defer response.Body.Close()
 	var status struct {
@@ -131,7 +132,7 @@ func (p *addressProbe) queryPatroni(ctx context.Context, scheme, address string)
 		} `json:"patroni"`
 	}
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxPatroniResponse)).Decode(&status); err != nil {
-		return synthetic.Identity{}, err
+		return synthetic.Identity{}, cmp.Or(ctx.Err(), err)
 	}
 	if status.StartTime == "" {
 		return synthetic.Identity{}, errors.New("the response lacks the start time of PostgreSQL")

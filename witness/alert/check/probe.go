@@ -254,7 +254,8 @@ func (c *Checker) newHTTPProbe(s *settingsParser) probe {
 		r.Text = fmt.Sprintf("%s returned HTTP status %d", req.URL.Host, got)
 		if err != nil {
 			r.Refused = got == http.StatusUnauthorized || got == http.StatusForbidden
-			return fmt.Errorf("the HTTP request to %s failed: %w", req.URL.Host, err)
+			// A timeout closes the connection, and the transport may notice the closed connection first.
+			return fmt.Errorf("the HTTP request to %s failed: %w", req.URL.Host, cmp.Or(ctx.Err(), err))
 		}
 		return nil
 	}
