@@ -95,7 +95,7 @@ run: ## start the demo environment, keep it running, and print commands to try
 	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
 	$(BIN)/witness-demo --stay
 
-integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|virtual|dns|security|api|tenants|onboarding|patronistack|pairs|recovery|services|alerts|routing|webui|peers|sample|all
+integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|virtual|dns|security|api|tenants|onboarding|patronistack|pairs|recovery|services|alerts|routing|storage|webui|peers|sample|all
 	test/integration.sh $(RUN)
 
 bench: ## run the benchmarks against comparable software, or against the commit AGAINST=rev. SHORT=1 shortens them. Writes out/bench.jsonl (requires root)

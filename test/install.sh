@@ -3,8 +3,8 @@
 # does not upgrade or change installed packages, and it starts no service.
 #
 # The argument "peers", which test/root.sh passes, omits the packages that only the fencing, image,
-# onboarding, API, alert and web UI tests need. QUORATE_PACKAGES lists additional packages, such as
-# those for benchmarks.
+# onboarding, API, alert, storage and web UI tests need. QUORATE_PACKAGES lists additional packages,
+# such as those for benchmarks.
 set -eu
 
 packages="
@@ -36,6 +36,9 @@ packages="$packages $vip_manager"
 	ansible-core python3-urllib3
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
 	chromium fonts-dejavu-core
+	ctdb samba samba-vfs-modules smbclient rsync lsof socat galera-4 galera-arbitrator-4
+	ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse ceph-common python3-rbd python3-cephfs
+	glusterfs-server glusterfs-client attr
 "
 # A Node.js from another source is kept, because Debian's packages would conflict with it.
 [ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"
@@ -97,7 +100,8 @@ fi
 # list_server_pids prints the process ID of each running server that belongs to these packages.
 list_server_pids() {
 	for name in etcd postgres patroni named nsd knotd gdnsd unbound pdns_server snmpd snmptrapd ipmi_sim \
-		ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd haproxy prometheus prometheus-aler; do
+		ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd haproxy prometheus prometheus-aler \
+		smbd nmbd ctdbd glusterd garbd; do
 		pgrep -x "$name" || true
 	done | sort
 }
@@ -129,6 +133,11 @@ if [ -d /run/systemd/system ]; then
 	case " $missing " in
 	*" vip-manager2 "*) systemctl disable --now vip-manager >/dev/null 2>&1 || true ;;
 	esac
+	for pair in samba:smbd samba:nmbd ctdb:ctdb glusterfs-server:glusterd galera-arbitrator-4:garb; do
+		case " $missing " in
+		*" ${pair%:*} "*) systemctl disable --now "${pair#*:}" >/dev/null 2>&1 || true ;;
+		esac
+	done
 	case " $missing " in
 	*" bind9 "*) systemctl disable --now named >/dev/null 2>&1 || true ;;
 	esac

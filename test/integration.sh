@@ -147,6 +147,11 @@ routing)
 	default_to_serial
 	export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-7}"
 	;;
+storage)
+	found=$(find_packages test/storage)
+	enable_full_run
+	export PART_TIMEOUT="${PART_TIMEOUT:-2h}"
+	;;
 patronistack)
 	found=./test/patronistack
 	enable_full_run
@@ -167,8 +172,9 @@ others) found=$others ;;
 esac
 
 # Each of these tests runs alone after all other parts, because the load of those parts would make it fail. The
-# first two use all CPU cores and check that no lease expires. The emulated appliance needs a whole core.
-exclusive_tests='TestTenantsDoNotAffectFailover|TestManyLeases|TestAppliance'
+# first two use all CPU cores and check that no lease expires. The emulated appliance needs a whole core,
+# and the last test compares latencies.
+exclusive_tests='TestTenantsDoNotAffectFailover|TestManyLeases|TestAppliance|TestBenchGalera'
 
 # list_parts PEERS PATTERN PACKAGES prints one line "RANK PEERS PACKAGE TESTS" for each part. Parts
 # with a lower rank start first. The parts contain only integration tests, because `make test` runs
