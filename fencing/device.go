@@ -24,17 +24,20 @@ const (
 	PowerUnknown    PowerState = "unknown"
 )
 
-// EvidenceKind describes how it is known that a host is off.
+// EvidenceKind describes how it is known that a host is fenced.
 type EvidenceKind string
 
 // These are the kinds of evidence, strongest first. This package produces EvidenceObservedOff,
-// EvidenceFeedsOff and EvidenceUnknown. The other two come from a watchdog's timeout and from an
-// operator, and are defined here so that all evidence is recorded in one format.
+// EvidenceFeedsOff, EvidenceStorage and EvidenceUnknown. The other two come from a watchdog's timeout
+// and from an operator, and are defined here so that all evidence is recorded in one format.
 const (
 	// EvidenceObservedOff means that the machine's own power state was read as Off.
 	EvidenceObservedOff EvidenceKind = "observed-off"
 	// EvidenceFeedsOff means that every power feed of the machine was read as Off.
 	EvidenceFeedsOff EvidenceKind = "feeds-off"
+	// EvidenceStorage means that a storage system rejects all I/O of the machine, which keeps
+	// running. Such a device reads Off while it rejects the machine, and On otherwise.
+	EvidenceStorage EvidenceKind = "storage"
 	// EvidenceSelfFenced means that so much time has passed that the machine's watchdog must have
 	// fired.
 	EvidenceSelfFenced EvidenceKind = "self-fenced"

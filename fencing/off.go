@@ -49,6 +49,11 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 				i+1, joinDeviceNames(level), err))
 			continue
 		}
+		if kind == EvidenceStorage {
+			return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
+				"%s is fenced from its storage, and may still be running. Fencing level %d (%s) confirmed this %s.",
+				host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
+		}
 		return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
 			"%s is confirmed off. Fencing level %d (%s) reported off %s.",
 			host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
@@ -194,8 +199,9 @@ func (op *operation) closeDevice(ctx context.Context, dev Device) {
 
 // confirmLevel reports whether every device of a level has confirmed the power-off, and returns the
 // weakest kind of evidence among them. EvidenceObservedOff (the machine's own state was read) is
-// stronger than EvidenceFeedsOff (its outlets were read). A device whose driver does not state what
-// its Off reading means does not count, and is added to op.failureReasons.
+// stronger than EvidenceFeedsOff (its outlets were read), and EvidenceStorage is the weakest. A
+// device whose driver does not state what its Off reading means does not count, and is added to
+// op.failureReasons.
 func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 	kind := EvidenceObservedOff
 	for _, r := range runs {
@@ -204,7 +210,11 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 			return EvidenceUnknown, false
 		case r.evidenceKind == EvidenceObservedOff:
 		case r.evidenceKind == EvidenceFeedsOff:
-			kind = EvidenceFeedsOff
+			if kind != EvidenceStorage {
+				kind = EvidenceFeedsOff
+			}
+		case r.evidenceKind == EvidenceStorage:
+			kind = EvidenceStorage
 		default:
 			op.failureReasons = append(op.failureReasons,
 				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing. The "+
