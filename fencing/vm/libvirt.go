@@ -3,10 +3,8 @@ package vm
 import (
 	"cmp"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"net"
 	"net/url"
 	"path"
@@ -17,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/knownhosts"
 	"github.com/quorate/quorate/internal/options"
 )
 
@@ -243,41 +242,8 @@ func parseLibvirtURI(uri string) (LibvirtTransport, LibvirtHost, error) {
 // parseHostKeys gives each host its SSH keys, from lines in the format that ssh-keyscan prints. It
 // ignores the keys of other hosts.
 func (c *LibvirtConfig) parseHostKeys(errs *options.Errors, lines string) {
-	keys := map[string][][]byte{}
-	for i, line := range strings.Split(lines, "\n") {
-		fields := strings.Fields(line)
-		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
-			continue
-		}
-		key, ok := decodeHostKey(fields)
-		if !ok {
-			errs.Add("host_keys: line %d must have the form HOST TYPE KEY, as ssh-keyscan prints it", i+1)
-			continue
-		}
-		for name := range strings.SplitSeq(strings.ToLower(fields[0]), ",") {
-			if !strings.HasPrefix(name, "[") {
-				name = "[" + name + "]:22"
-			}
-			keys[name] = append(keys[name], key)
-		}
-	}
+	keys := knownhosts.Parse(errs, lines)
 	for i, host := range c.Hosts {
-		name, port, _ := net.SplitHostPort(host.Address) // parseLibvirtURI has built the address.
-		c.Hosts[i].Keys = keys[fmt.Sprintf("[%s]:%s", name, port)]
-		if len(c.Hosts[i].Keys) == 0 {
-			errs.Add("host_keys: there is no SSH host key for %s. "+
-				"Add the output of `ssh-keyscan -t ed25519 -p %s %s`", host.Label, port, name)
-		}
+		c.Hosts[i].Keys = keys.Require(errs, host.Address, host.Label)
 	}
-}
-
-// decodeHostKey returns the key from the fields of a known_hosts line. A key starts with its own
-// type, which must equal the type in the line.
-func decodeHostKey(fields []string) (key []byte, ok bool) {
-	if len(fields) < 3 {
-		return nil, false
-	}
-	const lengthSize = 4
-	key, err := base64.StdEncoding.DecodeString(fields[2])
-	return key, err == nil && len(key) > lengthSize && strings.HasPrefix(string(key[lengthSize:]), fields[1])
 }

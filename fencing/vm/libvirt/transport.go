@@ -3,20 +3,19 @@
 package libvirt
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/fencing/vm"
+	"github.com/quorate/quorate/internal/sshpin"
 )
 
 // newPermanentError returns a formatted error that wraps [fencing.ErrPermanent].
@@ -79,34 +78,9 @@ func openSSHStream(conn net.Conn, config *vm.LibvirtConfig, host vm.LibvirtHost)
 
 // newSSHConfig returns a client configuration that accepts only the pinned keys of the host.
 func newSSHConfig(config *vm.LibvirtConfig, host vm.LibvirtHost) (*ssh.ClientConfig, error) {
-	client := &ssh.ClientConfig{
-		User: config.User,
-		HostKeyCallback: func(_ string, _ net.Addr, key ssh.PublicKey) error {
-			if slices.ContainsFunc(host.Keys, func(pinned []byte) bool { return bytes.Equal(pinned, key.Marshal()) }) {
-				return nil
-			}
-			return newPermanentError("the SSH host key %s is not in `host_keys`. "+
-				"If the key of the hypervisor has changed, update that setting", ssh.FingerprintSHA256(key))
-		},
-	}
-	// A server has keys of several types, and must be asked for one that is pinned.
-	for _, pinned := range host.Keys {
-		key, err := ssh.ParsePublicKey(pinned)
-		if err != nil {
-			return nil, newPermanentError("`host_keys` contains an invalid key. Copy it again.\n%w", err)
-		}
-		algorithms := []string{key.Type()}
-		if key.Type() == ssh.KeyAlgoRSA {
-			algorithms = []string{ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256}
-		}
-		client.HostKeyAlgorithms = append(client.HostKeyAlgorithms, algorithms...)
-	}
-	if config.ClientKey != "" {
-		signer, err := ssh.ParsePrivateKey([]byte(config.ClientKey))
-		if err != nil {
-			return nil, newPermanentError("`client_key` must be an SSH private key without a passphrase")
-		}
-		client.Auth = append(client.Auth, ssh.PublicKeys(signer))
+	client, err := sshpin.NewConfig(config.User, config.ClientKey, host.Keys, newPermanentError)
+	if err != nil {
+		return nil, err
 	}
 	if config.Password != "" {
 		client.Auth = append(client.Auth, ssh.Password(config.Password))
