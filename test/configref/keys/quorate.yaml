@@ -614,6 +614,58 @@
 - key: devices[].settings(vsphere).name
   like: devices[].settings(redfish).name
 
+- key: devices[].settings(ceph)
+  text: Fences a host from its Ceph storage by adding it to the OSD blocklist. The host keeps running.
+- key: devices[].settings(ceph).fsid
+  text: The ID of the Ceph cluster, as shown by `ceph fsid`.
+  required: true
+  example: 6f1c2a9e-3b7d-4e58-9a10-5c2d8e7f4b31
+- key: devices[].settings(ceph).monitors
+  text: The monitors of all sites as `HOST` or `HOST:PORT`, separated by commas.
+  required: true
+  example: 10.0.1.31, 10.0.2.31, 10.0.3.31
+- key: devices[].settings(ceph).user
+  text: The cephx user with which the witnesses log in.
+  required: true
+  example: client.quorate
+- key: devices[].settings(ceph).secret
+  text: The key of `user`, as shown by `ceph auth get-key`.
+  required: true
+  example: CHANGE-ME
+- key: devices[].settings(ceph).addresses
+  text: Every IPv4 and IPv6 address from which the host can connect to Ceph, separated by commas. Networks and names are not accepted.
+  required: true
+  example: 10.0.1.21
+- key: devices[].settings(ceph).clients
+  text: The cephx users with which the host accesses its data, separated by commas. No other host may use them. Fencing is refused if one of them is connected from an address that is not in `addresses`.
+  required: true
+  example: client.db1
+- key: devices[].settings(ceph).pools
+  text: Every pool to which the host can write, separated by commas. If it is set, an outage of other pools and their file systems does not delay fencing. Otherwise all pools count.
+  example: rbd
+- key: devices[].settings(ceph).ssh_hosts
+  text: The admin hosts on which `ceph` runs, as `HOST` or `HOST:PORT`, separated by commas. One working host is enough. Without this setting, `ceph` runs on the witness.
+  typical: true
+  example: ceph1.example.org
+- key: devices[].settings(ceph).ssh_user
+  text: The SSH account on the admin hosts. It needs no privileges. `ssh_hosts` requires this setting.
+  typical: true
+  example: fence
+- key: devices[].settings(ceph).client_key
+  text: The private SSH key of `ssh_user` in PEM format, without a passphrase. `ssh_hosts` requires this setting.
+  typical: true
+  example: "-----BEGIN OPENSSH PRIVATE KEY----- …"
+- key: devices[].settings(ceph).host_keys
+  text: The SSH host keys of the admin hosts, one on each line, as `ssh-keyscan` prints them. `ssh_hosts` requires this setting.
+  typical: true
+  example: ceph1.example.org ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g
+- key: devices[].settings(ceph).call_timeout
+  text: The timeout for one run of `ceph`.
+  default: 10s
+  example: 20s
+- key: devices[].settings(ceph).name
+  like: devices[].settings(redfish).name
+
 - key: devices[].settings(manual)
   text: Tells an operator how to power the host off by hand. The driver switches nothing. The operator confirms the power-off with `witnessctl fence confirm-off`.
 - key: devices[].settings(manual).instructions

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/dnsfailover/provider"
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/fencing/agent"
+	"github.com/quorate/quorate/fencing/ceph"
 	"github.com/quorate/quorate/fencing/gpio"
 	"github.com/quorate/quorate/fencing/ipmi"
 	"github.com/quorate/quorate/fencing/manual"
@@ -39,6 +40,7 @@ import (
 func All(node string, lines gpio.Lines) map[string]fence.Driver {
 	all := map[string]fence.Driver{
 		"agent": func(settings map[string]string) (fencing.Device, error) { return agent.Open(settings) },
+		"ceph":  func(settings map[string]string) (fencing.Device, error) { return ceph.Open(settings) },
 		"gpio": func(settings map[string]string) (fencing.Device, error) {
 			return gpio.Open(settings, node, lines)
 		},
