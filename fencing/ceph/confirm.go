@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // A host must never be reported as fenced while one of its writes can still be applied (safety rule
@@ -18,6 +19,10 @@ import (
 // noOSD marks an empty position in the acting set of an erasure-coded pool.
 const noOSD = math.MaxInt32
 
+// mapRequestDelay is how long an OSD may lag before it is told to fetch the map. Heartbeats normally
+// spread a map sooner, and the request cannot finish while the OSD is cut off from the monitors.
+const mapRequestDelay = 10 * time.Second
+
 // progress records what has been confirmed for one set of entries. A daemon never returns to an
 // older map, so a later reading only queries the daemons that remain.
 type progress struct {
@@ -25,6 +30,7 @@ type progress struct {
 	expiries []int64
 	// epoch is the first epoch in which the device saw the entries.
 	epoch  uint64
+	seenAt time.Time
 	passed map[string]bool
 }
 
@@ -38,7 +44,7 @@ func (d *Device) confirmFence(ctx context.Context, m *osdMap) error {
 		expiries = append(expiries, m.Blocklist[formatEntry(ip)].value.UnixMicro())
 	}
 	if !slices.Equal(expiries, d.progress.expiries) {
-		d.progress = progress{expiries: expiries, epoch: m.Epoch, passed: map[string]bool{}}
+		d.progress = progress{expiries: expiries, epoch: m.Epoch, seenAt: time.Now(), passed: map[string]bool{}}
 	}
 	pools, err := m.selectPools(d.pools)
 	if err != nil {
@@ -109,8 +115,10 @@ func (d *Device) confirmOSD(ctx context.Context, m *osdMap, name string) error {
 	for _, ip := range d.addresses {
 		// An entry with another expiry time is from an earlier fence, and the OSD is about to remove it.
 		if entry := formatEntry(ip); !active[entry].value.Equal(m.Blocklist[entry].value) {
-			// An idle OSD would otherwise learn of the map only from a later heartbeat.
-			err := d.runCommand(ctx, nil, "tell", name, "get_latest_osdmap")
+			var err error
+			if time.Since(d.progress.seenAt) > mapRequestDelay {
+				err = d.runCommand(ctx, nil, "tell", name, "get_latest_osdmap")
+			}
 			return errors.Join(fmt.Errorf("%s does not have the blocklist entry yet", name), err)
 		}
 	}

@@ -88,7 +88,7 @@ func TestEveryCapabilityIsNeeded(t *testing.T) {
 	expectCheck(t, f.config, "errors: [] warnings: []")
 	caps := readDocumentedCaps(t)
 	weaker := map[string]string{"osd": "allow rwx", "mds": "allow rw", "mgr": "allow command fsid"}
-	weaker["mon"] = `allow command "osd dump", allow service mon r`
+	weaker["mon"] = "allow service mon r"
 	for i := 1; i < len(caps); i += 2 {
 		grants := strings.Split(caps[i], ", ")
 		for j := range grants {

@@ -150,6 +150,15 @@ func TestCephFS(t *testing.T) {
 	}
 }
 
+func TestIPv6(t *testing.T) {
+	f := newFixture(t, func(_ *fixture, o *cephlab.Options) { o.IPv6 = true })
+	w := f.startWriter(t, "rbd")
+	incomplete := f.config
+	incomplete.Addresses = f.db.IP()
+	expectRefusal(t, incomplete, "connected from "+cephlab.IPv6(f.db))
+	w.fenceAndVerify(t, func() {})
+}
+
 // TestHyperconvergedHost fences a host that also runs a monitor and an OSD, which keep working.
 func TestHyperconvergedHost(t *testing.T) {
 	f := newFixture(t, func(f *fixture, o *cephlab.Options) {

@@ -51,8 +51,9 @@ func newFixture(t *testing.T, customize func(*fixture, *cephlab.Options)) *fixtu
 	f.config = ceph.Config{
 		FSID: f.FSID, Monitors: strings.Join(f.Monitors, ","),
 		User: "quorate", Secret: f.AddClient(t, "quorate", readDocumentedCaps(t)...),
-		Addresses: f.db.IP() + ", fd00:77::6", Clients: "db",
-		Program: []string{"ip", "netns", "exec", f.witness.Namespace(), "ceph"}, Dial: f.witness.DialContext,
+		Addresses: f.db.IP() + ", " + cephlab.IPv6(f.db), Clients: "db",
+		CallTimeout: 45 * time.Second, // The test machine may be overloaded.
+		Program:     []string{"ip", "netns", "exec", f.witness.Namespace(), "ceph"}, Dial: f.witness.DialContext,
 	}
 	return f
 }
@@ -78,7 +79,8 @@ func (f *fixture) switchDevice(
 ) {
 	t.Helper()
 	lab.Wait(t, cephlab.Timeout, "the confirmation", func(ctx context.Context) error {
-		result := operation(ctx, fencetest.NewHost(openDevice(t, f.config)), fencing.Timing{})
+		timing := fencing.Timing{OperationTimeout: cephlab.Timeout}
+		result := operation(ctx, fencetest.NewHost(openDevice(t, f.config)), timing)
 		must.Equal(t, strings.Contains(fmt.Sprintf("%+v", result), f.config.Secret), false, "the key is exposed")
 		if result.Outcome != fencing.Confirmed {
 			t.Log(result.Reason)

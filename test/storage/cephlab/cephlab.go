@@ -40,6 +40,8 @@ type Options struct {
 	Admin *lab.Host
 	// BlueStore keeps the data in files. By default it is in memory, and a killed OSD loses it.
 	BlueStore bool
+	// IPv6 gives every existing host of the lab its [IPv6] address, and makes Ceph use only those.
+	IPv6 bool
 	// Config has additional lines for the global section of ceph.conf, which override the defaults.
 	Config string
 }
@@ -55,6 +57,7 @@ type Cluster struct {
 	Admin *lab.Host
 
 	dir     string
+	isIPv6  bool
 	daemons map[string]*daemon
 }
 

@@ -53,6 +53,13 @@ func Start(t testing.TB, l *lab.Lab, o Options) *Cluster {
 		FSID: newUUID(), Admin: cmp.Or(o.Admin, o.Nodes[0].Host),
 		dir: must.Get(os.MkdirTemp(l.DataDir(), "ceph"))(t), daemons: map[string]*daemon{},
 	}
+	if o.IPv6 {
+		c.isIPv6 = true
+		o.Config += "\nms bind ipv4 = false\nms bind ipv6 = true"
+		for _, h := range l.Hosts() {
+			h.Run(t, "ip", "address", "add", IPv6(h)+"/64", "dev", "eth0", "nodad")
+		}
+	}
 	c.writeConfig(t, o)
 	keyring := lab.WriteFile(t, c.dir, "keyring", buildKeyring(o.Nodes))
 	for _, n := range o.Nodes {
@@ -81,6 +88,17 @@ func Start(t testing.TB, l *lab.Lab, o Options) *Cluster {
 	return c
 }
 
+// IPv6 returns the address that a host has if Options.IPv6 is set.
+func IPv6(h *lab.Host) string { return "fd00::" + strings.ReplaceAll(h.IP(), ".", ":") }
+
+// formatIP returns the address of a host's daemons, in a form to which a port can be appended.
+func (c *Cluster) formatIP(h *lab.Host) string {
+	if c.isIPv6 {
+		return "[" + IPv6(h) + "]"
+	}
+	return h.IP()
+}
+
 // writeConfig writes ceph.conf and the initial monitor map.
 func (c *Cluster) writeConfig(t testing.TB, o Options) {
 	t.Helper()
@@ -90,9 +108,9 @@ func (c *Cluster) writeConfig(t testing.TB, o Options) {
 	for _, n := range o.Nodes {
 		osds += n.OSDs
 		if n.Monitor {
-			vector := fmt.Sprintf("[v2:%[1]s:3300,v1:%[1]s:6789]", n.Host.IP())
+			vector := fmt.Sprintf("[v2:%[1]s:3300,v1:%[1]s:6789]", c.formatIP(n.Host))
 			vectors = append(vectors, vector)
-			c.Monitors = append(c.Monitors, n.Host.IP()+":3300")
+			c.Monitors = append(c.Monitors, c.formatIP(n.Host)+":3300")
 			monmaptool = append(monmaptool, "--addv", n.Host.Name(), vector)
 		}
 	}
@@ -117,7 +135,7 @@ func (c *Cluster) addDaemon(t testing.TB, h *lab.Host, kind, id string, mkfs []s
 		argv := append([]string{"ceph-" + kind, "-i", id, "--mkfs"}, mkfs...)
 		must.Get(h.Exec(t.Context(), lab.Command{Argv: argv, Env: c.Env()}))(t)
 	}
-	argv := append([]string{"ceph-" + kind, "-d", "-i", id, "--public-addr", h.IP()}, args...)
+	argv := append([]string{"ceph-" + kind, "-d", "-i", id, "--public-addr", c.formatIP(h)}, args...)
 	c.daemons[name] = &daemon{host: h, argv: argv}
 	c.StartDaemons(t, h)
 }
