@@ -83,7 +83,10 @@ func TestOSDWithoutTheMap(t *testing.T) {
 	f.Ceph(t, "osd", "pool", "set", "single", "size", "1", "--yes-i-really-mean-it")
 	f.Ceph(t, "osd", "set", "nodown")
 	w := f.startWriter(t, "rados")
-	var placement struct{ Up []int }
+	var placement struct {
+		PGID string
+		Up   []int
+	}
 	must.NoError(t, json.Unmarshal([]byte(f.Ceph(t, "osd", "map", "single", "object", "-f", "json")), &placement))
 	id := placement.Up[0]
 	name := fmt.Sprint("osd.", id)
@@ -96,11 +99,11 @@ func TestOSDWithoutTheMap(t *testing.T) {
 	}
 
 	f.addEntries(t)
-	expectUnconfirmed(t, f.config, name+" does not have the blocklist entry")
+	expectUnconfirmed(t, f.config, name)
 	expectWrites()
 
 	f.Ceph(t, "osd", "down", name)
-	expectUnconfirmed(t, f.config, "(stale")
+	expectUnconfirmed(t, f.config, "may still serve placement group "+placement.PGID)
 	expectWrites()
 
 	// A host that used only the replicated pool would be fenced now.

@@ -61,7 +61,7 @@ def keep_writing(slot):
         except (rados.Error, rbd.Error, cephfs.Error):
             result = "rejected"
         os.write(1, f"\n{result} {slot} {started}\n".encode())
-        time.sleep(0.1)
+        time.sleep(0.25)
 
 
 if action == "write":
