@@ -18,6 +18,7 @@ const retryDelay = 200 * time.Millisecond
 // a blocked log must not delay a change of the address.
 type address struct {
 	ip            netip.Addr
+	prefixLength  int    // It is 0 for the full length.
 	interfaceName string // It is "" if the interface follows from the subnet.
 	log           *slog.Logger
 
@@ -27,9 +28,16 @@ type address struct {
 	announceProblem Problem // The result of the last announcement.
 }
 
+// ipWithPrefix returns the address with its prefix length, which is the full length by default. Such
+// an IPv4 address is in no subnet, so the kernel does not prefer it as a source address, and removes
+// no secondary addresses along with it.
+func (a *address) ipWithPrefix() netip.Prefix {
+	return netip.PrefixFrom(a.ip, cmp.Or(a.prefixLength, a.ip.BitLen()))
+}
+
 // reconcile performs the next step. It returns when the following step is due, and any problem.
 func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt time.Duration, _ Problem) {
-	found, err := locateAddress(a.ip)
+	found, err := locatePrefix(a.ipWithPrefix())
 	if err != nil {
 		return selffence.Now() + retryDelay,
 			newProblem("the virtual IP cannot be managed, because this host's addresses cannot be listed", err)
@@ -47,14 +55,14 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 	step := a.placement.Next(now, claim, found.presence)
 	switch {
 	case step.Lifetime > 0:
-		if err := setAddress(a.ip, link, step.Lifetime); err != nil {
+		if err := setAddress(a.ipWithPrefix(), link, step.Lifetime); err != nil {
 			a.placement.Reset()
 			return now + retryDelay,
 				newProblem("clients cannot reach the primary, because the virtual IP cannot be assigned", err)
 		}
 		a.link = link
 	case step.Remove:
-		if err := removeAddress(a.ip, found.link); err != nil {
+		if err := removeAddress(a.ipWithPrefix(), found.link); err != nil {
 			return now + retryDelay,
 				newProblem("the virtual IP cannot be removed, so it stays on this host for a few seconds until the "+
 					"address expires", err)

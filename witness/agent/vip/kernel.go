@@ -32,7 +32,13 @@ type location struct {
 
 // locateAddress looks for ip on all interfaces. The agent recognizes its own addresses by their
 // full prefix length and their short lifetime.
-func locateAddress(ip netip.Addr) (found location, err error) {
+func locateAddress(ip netip.Addr) (location, error) {
+	return locatePrefix(netip.PrefixFrom(ip, ip.BitLen()))
+}
+
+// locatePrefix is like locateAddress for an address that the agent adds with any prefix length.
+func locatePrefix(prefix netip.Prefix) (found location, err error) {
+	ip := prefix.Addr()
 	family := netlink.FAMILY_V6
 	if ip.Is4() {
 		family = netlink.FAMILY_V4
@@ -42,7 +48,7 @@ func locateAddress(ip netip.Addr) (found location, err error) {
 		all, err = netlink.AddrList(nil, family)
 	}
 	for _, a := range all {
-		ones, bits := a.Mask.Size()
+		ones, _ := a.Mask.Size()
 		// An unlimited lifetime is the highest 32-bit value.
 		lifetime := time.Duration(uint32(a.ValidLft)) * time.Second
 		switch {
@@ -50,7 +56,7 @@ func locateAddress(ip netip.Addr) (found location, err error) {
 			if a.Contains(ip.AsSlice()) && !slices.Contains(found.subnetLinks, a.LinkIndex) {
 				found.subnetLinks = append(found.subnetLinks, a.LinkIndex)
 			}
-		case ones != bits || lifetime > core.MaxLifetime:
+		case ones != prefix.Bits() || lifetime > core.MaxLifetime:
 			found.isForeign = true
 		default:
 			found.presence = core.Usable
@@ -63,30 +69,32 @@ func locateAddress(ip netip.Addr) (found location, err error) {
 	return found, err
 }
 
-// hostAddress returns ip with its full prefix length. Such an IPv4 address is in no subnet, so the
-// kernel does not prefer it as a source address, and removes no secondary addresses along with it.
-func hostAddress(ip netip.Addr, link int) *netlink.Addr {
-	mask := net.CIDRMask(ip.BitLen(), ip.BitLen())
+func netlinkAddress(prefix netip.Prefix, link int) *netlink.Addr {
+	ip := prefix.Addr()
+	mask := net.CIDRMask(prefix.Bits(), ip.BitLen())
 	return &netlink.Addr{IPNet: &net.IPNet{IP: ip.AsSlice(), Mask: mask}, LinkIndex: link}
 }
 
 // setAddress adds an address with a lifetime, or replaces its lifetime.
-func setAddress(ip netip.Addr, link int, lifetime time.Duration) error {
-	a := hostAddress(ip, link)
+func setAddress(prefix netip.Prefix, link int, lifetime time.Duration) error {
+	a := netlinkAddress(prefix, link)
 	a.ValidLft = int(lifetime / time.Second)
-	if ip.Is4() {
+	if prefix.Addr().Is4() {
 		a.PreferedLft = a.ValidLft
 	} else {
 		// Without a preferred lifetime, the address is deprecated. It accepts connections, but is
 		// not chosen as a source address (RFC 6724, section 5, rule 3).
-		a.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
+		a.Flags = unix.IFA_F_NODAD
+		if prefix.IsSingleIP() {
+			a.Flags |= unix.IFA_F_NOPREFIXROUTE
+		}
 	}
 	return netlink.AddrReplace(nil, a)
 }
 
 // removeAddress removes an address, unless its lifetime has just ended.
-func removeAddress(ip netip.Addr, link int) error {
-	if err := netlink.AddrDel(nil, hostAddress(ip, link)); !errors.Is(err, unix.EADDRNOTAVAIL) {
+func removeAddress(prefix netip.Prefix, link int) error {
+	if err := netlink.AddrDel(nil, netlinkAddress(prefix, link)); !errors.Is(err, unix.EADDRNOTAVAIL) {
 		return err
 	}
 	return nil
