@@ -162,6 +162,13 @@ func (l *Lease) validateAndBuildDriver(seen map[string]bool) (problems []string)
 	if l.BusyTimeout < time.Second {
 		problems = append(problems, "busy_timeout: must be at least 1s")
 	}
+	if _, ok := l.Sections["ctdb"]; ok {
+		const key = "driver ctdb" // No valid lease name contains a space.
+		if seen[key] {
+			problems = append(problems, "ctdb: only one lease on a host can use this driver")
+		}
+		seen[key] = true
+	}
 	driverCount := 0
 	for _, name := range textutil.SortedKeys(l.Sections) {
 		var err error

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"github.com/quorate/quorate/witness/agent/driver/ctdb"
 	"github.com/quorate/quorate/witness/agent/driver/mariadb"
 	"github.com/quorate/quorate/witness/agent/driver/pacemaker"
 	"github.com/quorate/quorate/witness/agent/driver/script"
@@ -15,4 +16,5 @@ var drivers = map[string]driverFactory{
 	"redis":   newDriverFactory(valkey.New),
 
 	"pacemaker": newDriverFactory(pacemaker.New),
+	"ctdb":      newDriverFactory(ctdb.New),
 }

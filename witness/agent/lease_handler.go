@@ -84,6 +84,11 @@ func (h *leaseHandler) run(ctx context.Context) error {
 	defer close(h.exited)
 	defer h.virtualIPs.Set(0, 0)
 	go h.runReconciler(ctx)
+	if runner, ok := h.Driver.(driver.Runner); ok {
+		running, stop := context.WithCancel(context.WithoutCancel(ctx))
+		defer stop()
+		go runner.Run(running, func() time.Duration { return time.Duration(h.writableUntil.Load()) }, h.log)
+	}
 	shutdown := ctx.Done()
 	cancelJob := func() {}
 	defer func() { cancelJob() }()

@@ -5,6 +5,7 @@ package driver
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/quorate/quorate/witness/api"
@@ -52,6 +53,14 @@ type Reconciler interface {
 	// Reconcile is called about once a second, concurrently with the other methods. Its error is
 	// logged and has no other effect.
 	Reconcile(ctx context.Context) error
+}
+
+// Runner is a driver that works continuously, and needs the deadline of the lease for that.
+type Runner interface {
+	// Run is called once, concurrently with the other methods. Its context ends after the agent's
+	// last job. writableUntil returns when the demotion must begin, on CLOCK_BOOTTIME, or 0 if this
+	// member may not be the primary now.
+	Run(ctx context.Context, writableUntil func() time.Duration, log *slog.Logger)
 }
 
 // LeaseAware is a driver that needs the name of its lease. SetLease is called once, before any

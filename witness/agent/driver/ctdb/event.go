@@ -1,0 +1,73 @@
+package ctdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/driver/ctdb/permit"
+	"github.com/quorate/quorate/witness/agent/selffence"
+	"github.com/quorate/quorate/witness/agent/vip"
+)
+
+const (
+	// takeTimeout is how long the event takeip waits for the permit of another node to expire.
+	takeTimeout = 2 * permit.Duration
+	// maxSilence is how long the agent or the issuer of permits may be silent and still count as
+	// running.
+	maxSilence = 4 * time.Second
+)
+
+// HandleEvent handles the arguments of a CTDB event script, and ignores events that do not concern
+// the agent. CTDB marks the node as unhealthy if monitor fails, and bans it if takeip keeps failing.
+func (d RunDir) HandleEvent(ctx context.Context, event string, args []string) error {
+	if event == "monitor" {
+		return d.checkAgentRunning()
+	}
+	if event != "takeip" && event != "releaseip" {
+		return nil
+	}
+	if len(args) != 3 {
+		return fmt.Errorf("the event %s requires an interface, an address and a prefix length", event)
+	}
+	prefix, err := netip.ParsePrefix(args[1] + "/" + args[2])
+	if err != nil {
+		return fmt.Errorf("the event %s has an invalid address: %w", event, err)
+	}
+	name := fileAddress + prefix.Addr().String()
+	if event == "releaseip" {
+		return d.removeFile(name)
+	}
+	if err := d.writeFile(name, publicAddress{Prefix: prefix, Interface: args[0]}); err != nil {
+		return err
+	}
+	return d.awaitAddress(ctx, prefix.Addr())
+}
+
+// awaitAddress waits until the agent has added an address, because later event scripts need it.
+//
+// It succeeds without the address while the lease holder is silent. A failure would make CTDB ban
+// the healthy nodes, which are about to take over. The agent then adds the address later.
+func (d RunDir) awaitAddress(ctx context.Context, ip netip.Addr) error {
+	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
+	defer cancel()
+	isOver := func() bool {
+		isPresent, _ := vip.IsPresent(ip)
+		return isPresent || selffence.Now() > d.readHeartbeat().RepliedAt+maxSilence
+	}
+	if !pollUntil(ctx, pollInterval/4, isOver) {
+		return fmt.Errorf("this node cannot serve the public address %s. Either another node still has the "+
+			"address, or witness-agent cannot add it. Run `witnessctl cluster show` and read the warnings", ip)
+	}
+	return d.checkAgentRunning()
+}
+
+func (d RunDir) checkAgentRunning() error {
+	if at := d.readHeartbeat().At; at == 0 || selffence.Now() > at+maxSilence {
+		return errors.New("this node cannot serve public addresses, because witness-agent is stopped or hangs. " +
+			"Restart the agent, and check that agent.yaml has a lease with a `ctdb` section")
+	}
+	return nil
+}

@@ -1,0 +1,126 @@
+package ctdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/selffence"
+)
+
+const (
+	// electionTimeout is how long CTDB may take to lead after a promotion. An election may wait
+	// until CTDB has declared the old leader dead, which takes up to 30 seconds by default.
+	electionTimeout = 40 * time.Second
+	// leaderTimeout is how long a leader may omit its announcements.
+	leaderTimeout = 12 * time.Second
+)
+
+const unhealthyText = "this node serves no clients, because CTDB reports it as unhealthy or disabled. " +
+	"Run `ctdb nodestatus` and `ctdb event status legacy monitor`"
+
+// Status reports the node as the primary if its ctdbd may take the cluster lock or may be leading.
+func (g *gateway) Status(ctx context.Context) (driver.Status, error) {
+	var promoted process
+	var leader leaderRecord
+	if err := errors.Join(g.dir.readFile(filePromoted, &promoted), g.dir.readFile(fileLeader, &leader)); err != nil {
+		return driver.Status{}, err
+	}
+	isPrimary := !promoted.hasExited() || !leader.Daemon.hasExited() && !leader.Recovery.hasExited()
+	state, err := queryDaemon(ctx, g.Socket)
+	if isNotRunning(err) && !isPrimary {
+		// In maintenance mode, the agent releases the lease of a stopped service without a demotion.
+		g.updateActivity(func(a *activity) { a.issuer = nil })
+		return driver.Status{Role: driver.RoleStopped}, nil
+	} else if err != nil {
+		return driver.Status{}, err
+	}
+	node := nodeState{state, g.readActivity(), CheckSettings(g.ConfigDir), isPrimary}
+	return node.buildStatus(selffence.Now()), nil
+}
+
+// nodeState is everything that determines the status of a node whose ctdbd responds.
+type nodeState struct {
+	daemonState
+	activity
+	findings  Findings
+	isPrimary bool
+}
+
+func (n nodeState) buildStatus(now time.Duration) driver.Status {
+	status := driver.Status{
+		Role:           driver.RoleReplica,
+		Instance:       fmt.Sprint(n.pid),
+		StartsReadOnly: len(n.findings.Errors) == 0,
+		Warnings:       slices.Concat(n.listWarnings(now), n.addressProblems, n.findings.Warnings),
+	}
+	if err := n.checkEligible(now); err != nil {
+		status.IneligibleReason = err.Error()
+	}
+	if n.isPrimary {
+		status.Role = driver.RolePrimary
+		for member, at := range n.peers {
+			if now > max(at, n.promotedAt)+maxSilence {
+				status.Unreachable = append(status.Unreachable, member)
+			}
+		}
+		slices.Sort(status.Unreachable)
+		if n.inRecovery || n.ledAt < n.promotedAt {
+			status.WritesBlocked = "CTDB is electing its leader or recovering its databases. " +
+				"If this lasts for more than a minute, read CTDB's log"
+		}
+	}
+	return status
+}
+
+// checkEligible returns an error if the node cannot be the leader. A node that is disconnected from
+// the leader stays eligible, because every node is in that state after the leader has failed.
+func (n nodeState) checkEligible(now time.Duration) error {
+	announcementDue := n.ledAt + leaderTimeout
+	if n.ledAt < n.promotedAt {
+		announcementDue = n.promotedAt + electionTimeout
+	}
+	// Without a leader, an unhealthy node must be able to lead, because no node becomes healthy
+	// before the first recovery.
+	followsLeader := !n.isPrimary && !n.inRecovery && now <= n.repliedAt+maxSilence
+	switch {
+	case len(n.findings.Errors) > 0:
+		return errors.New(n.findings.Errors[0])
+	case !isOwnLockHelper(n.clusterLock):
+		return errors.New("the running ctdbd does not use `witness-agent ctdb-lock` as its cluster lock. " +
+			"Stop CTDB on all nodes, so that it starts with the new ctdb.conf")
+	case n.heartbeatFailed:
+		return fmt.Errorf("the agent cannot write to %s. Check that /run has free space", DefaultRunDir)
+	case !n.canLead:
+		return errors.New("the node has `leader capability = false` in ctdb.conf")
+	case n.flags&flagStopped != 0:
+		return errors.New("the node was stopped with `ctdb stop`. To undo that, run `ctdb continue`")
+	case n.flags&flagBanned != 0:
+		return errors.New("the node is banned by CTDB. Find the cause in CTDB's log, and then run `ctdb unban`")
+	case followsLeader && n.flags&(flagUnhealthy|flagDisabled) != 0:
+		return errors.New(unhealthyText)
+	case n.isPrimary && now > announcementDue:
+		return errors.New("the node holds the lease, but does not act as the CTDB leader. " +
+			"Its recovery daemon may hang. Read CTDB's log")
+	}
+	return nil
+}
+
+func (n nodeState) listWarnings(now time.Duration) (warnings []string) {
+	if len(n.disconnected) > 0 {
+		warnings = append(warnings, "CTDB has no connection to "+strings.Join(n.disconnected, ", ")+
+			". Check ctdbd there, and the private network")
+	}
+	if now > n.repliedAt+maxSilence {
+		warnings = append(warnings, "this node cannot serve public addresses, because it cannot reach the "+
+			"primary's agent through CTDB. Run `ctdb nodestatus all`")
+	}
+	if n.isPrimary && n.flags&(flagUnhealthy|flagDisabled) != 0 {
+		warnings = append(warnings, unhealthyText)
+	}
+	return warnings
+}
