@@ -214,7 +214,8 @@ func (k *addressKeeper) reconcileAddresses() error {
 			request.Released = append(request.Released, ip)
 		}
 		if problem := a.kernel.Reconcile(claim); problem.Message != "" {
-			problems = append(problems, strings.TrimSpace(fmt.Sprintf("%s: %s. %s", ip, problem.Message, problem.Cause)))
+			text := fmt.Sprintf("%s: %s. %s", ip, problem.Message, problem.Cause)
+			problems = append(problems, strings.TrimSpace(text))
 		}
 	}
 	slices.Sort(problems)

@@ -29,7 +29,9 @@ func TestCheckSettings(t *testing.T) {
 		dir := t.TempDir()
 		must.NoError(t, os.CopyFS(dir, os.DirFS("../../../../examples/samba-ctdb")))
 		must.NoError(t, os.MkdirAll(filepath.Join(dir, "events/legacy"), 0o755))
-		write := func(name, text string) { must.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755)) }
+		write := func(name, text string) {
+			must.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755))
+		}
 		write("events/legacy/10.quorate.script", "")
 		write("ctdb.conf", "[cluster]\n\tcluster lock = !/bin/sh ctdb-lock\n")
 		write(c.file, c.content)
