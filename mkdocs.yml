@@ -54,6 +54,7 @@ nav:
           - Redis and Valkey: guides/redis.md
           - Operate MariaDB and Redis pairs: guides/database-pairs.md
           - DRBD and storage: guides/storage.md
+          - Samba CTDB: guides/samba-ctdb.md
           - Custom services: guides/custom-services.md
       - guides/fence-devices.md
       - guides/fence-libvirt.md
@@ -127,6 +128,7 @@ nav:
       - dev/etcd.md
       - dev/fencing.md
       - dev/lease-agent.md
+      - dev/ctdb.md
       - dev/leases.md
       - dev/recovery.md
       - dev/releases.md

@@ -26,6 +26,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/driver/ctdb"
 	"github.com/quorate/quorate/witness/agent/driver/mariadb"
 	"github.com/quorate/quorate/witness/agent/driver/pacemaker"
 	"github.com/quorate/quorate/witness/agent/driver/script"
@@ -87,6 +88,7 @@ var formats = []*format{
 			"tasks":              reflect.TypeFor[[]task.Config](),
 			"leases[].mariadb":   reflect.TypeFor[mariadb.Config](),
 			"leases[].pacemaker": reflect.TypeFor[pacemaker.Config](),
+			"leases[].ctdb":      reflect.TypeFor[ctdb.Config](),
 			"leases[].redis":     reflect.TypeFor[valkey.Config](),
 			"leases[].script":    reflect.TypeFor[script.Config](),
 			"leases[].valkey":    reflect.TypeFor[valkey.Config](),

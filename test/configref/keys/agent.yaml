@@ -48,7 +48,7 @@
   example: 7412
 
 - key: leases
-  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker` or `script`. `agent.yaml` must have at least one entry in `leases`, `virtual_ips` or `tasks`."
+  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker`, `ctdb` or `script`. `agent.yaml` must have at least one entry in `leases`, `virtual_ips` or `tasks`."
 - key: leases[].name
   text: "The name of the cluster to which this service belongs. The cluster must have `kind: lease`."
   required: true
@@ -190,6 +190,21 @@
   text: The name of a Pacemaker ticket, for failover between two Pacemaker clusters (as with booth). The witnesses choose the node that runs the resource group, and the agent on that node grants the ticket. Without this key, Pacemaker chooses the node.
   typical: true
   example: shop
+- key: leases[].ctdb
+  text: The driver for a node of a Samba CTDB cluster. The lease holder becomes the CTDB leader, and the agents keep each public address on at most one node. Only one lease on a host can use this driver.
+- key: leases[].ctdb.start
+  text: A command, with its arguments, that starts ctdbd and then exits.
+  default_text: "`[systemctl, start, ctdb]`"
+  typical: true
+  example: [service, ctdb, start]
+- key: leases[].ctdb.socket
+  text: The absolute path of ctdbd's Unix socket.
+  default_text: "`/run/ctdb/ctdbd.socket`"
+  example: /usr/local/var/run/ctdb/ctdbd.socket
+- key: leases[].ctdb.config_dir
+  text: The absolute path of the directory that contains `ctdb.conf`. The agent checks the files in this directory for unsafe settings.
+  default_text: "`/etc/ctdb`"
+  example: /usr/local/etc/ctdb
 - key: leases[].script
   text: The driver for a custom service that your own program controls.
 - key: leases[].script.command
