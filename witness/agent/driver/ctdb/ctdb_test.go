@@ -69,7 +69,8 @@ func TestEligibility(t *testing.T) {
 }
 
 func startProcess(t *testing.T) process {
-	cmd := exec.CommandContext(t.Context(), "sleep", "600")
+	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", "read line")
+	must.Get(cmd.StdinPipe())(t)
 	must.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
 	return must.Get(inspectProcess(cmd.Process.Pid))(t).process
