@@ -69,7 +69,7 @@ func TestEligibility(t *testing.T) {
 }
 
 func startProcess(t *testing.T) process {
-	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", "read line")
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", "read line")
 	must.Get(cmd.StdinPipe())(t)
 	must.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
