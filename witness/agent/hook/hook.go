@@ -106,6 +106,16 @@ func Output(ctx context.Context, argv ...string) (string, error) {
 	return runAndCapture(ctx, math.MaxInt64, argv)
 }
 
+// OutputValue returns the rest of the first output line that starts with "name=", or "".
+func OutputValue(out, name string) string {
+	for line := range strings.Lines(out) {
+		if v, ok := strings.CutPrefix(line, name+"="); ok {
+			return strings.TrimSpace(v)
+		}
+	}
+	return ""
+}
+
 // runAndCapture runs a command in the scope of the context, and returns the last maxOutput bytes of
 // its standard output.
 func runAndCapture(ctx context.Context, maxOutput int64, argv []string) (string, error) {

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/task/memberconfig"
@@ -162,29 +163,41 @@ func (c *Config) buildJobs() map[string]job {
 	return all
 }
 
+// resultName starts the line of standard output with which a command describes its result.
+const resultName = "quorate_result"
+
 // runCommand runs one of Commands, and then its confirmation. Their output may contain secrets, and
-// an outcome is kept for years, so only the exit code leaves this machine.
+// an outcome is kept for years, so only the exit code and the result line leave this machine.
 func (c *Config) runCommand(ctx context.Context, task api.Task) (api.TaskOutcome, error) {
 	name := task.Step.Command
-	failure := func(subject string, err error) error {
-		const format = "%s failed with exit code %d. The error output is in the log of witness-agent on %s"
-		return redactedError{fmt.Sprintf(format, subject, hook.ExitCode(err), c.Host), err}
+	failure := func(subject, out string, err error) error {
+		text := fmt.Sprintf("%s failed with exit code %d", subject, hook.ExitCode(err))
+		if result := resultLine(out); result != "" {
+			return redactedError{text + ": " + result, err}
+		}
+		return redactedError{text + ". The error output is in the log of witness-agent on " + c.Host, err}
 	}
-	if _, err := hook.Run(ctx, c.Commands[name]...); err != nil {
-		return api.TaskOutcome{}, failure(name, err)
+	out, err := hook.Run(ctx, c.Commands[name]...)
+	if err != nil {
+		return api.TaskOutcome{}, failure(name, out, err)
 	}
 	text := name + " ran on " + c.Host
-	if c.Confirm[name] == nil {
-		return api.TaskOutcome{
-			Text: text + ". Its effect was not checked, because agent.yaml has no check for this command under " +
-				"`confirm`",
-		}, nil
+	if c.Confirm[name] != nil {
+		if out, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
+			return api.TaskOutcome{}, failure(name+" exited with 0, but its `confirm` check", out, err)
+		}
+		text += ", and its `confirm` check passed"
 	}
-	if _, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
-		return api.TaskOutcome{}, failure(name+" exited with 0, but its `confirm` check", err)
+	if result := resultLine(out); result != "" {
+		text += ". The command reports: " + result
+	} else if c.Confirm[name] == nil {
+		text += ". Its effect was not checked, because agent.yaml has no check for this command under `confirm`"
 	}
-	return api.TaskOutcome{Text: text + ", and its `confirm` check passed"}, nil
+	return api.TaskOutcome{Text: text}, nil
 }
+
+// resultLine returns the result that a command has printed, with control characters escaped, or "".
+func resultLine(out string) string { return escape.Line(hook.OutputValue(out, resultName)) }
 
 // runRestoreTest restores the latest backup into the scratch directory and checks the copy. It
 // refuses to run on the host of a cluster member unless the copy can be sandboxed, because the copy

@@ -83,7 +83,7 @@ func (s script) Follow(ctx context.Context, _ driver.Holder) (string, error) {
 	if hook.ExitCode(err) == exitUnimplemented {
 		return "", nil
 	}
-	return outputValue(out, "lost"), err
+	return hook.OutputValue(out, "lost"), err
 }
 
 // Status runs the monitor action, whose exit code gives the role and whose name=value lines give
@@ -92,10 +92,15 @@ func (s script) Status(ctx context.Context) (driver.Status, error) {
 	out, err := s.runAction(ctx, "monitor")
 	status := driver.Status{
 		Role:             driver.RoleReplica,
-		Source:           outputValue(out, "source"),
-		IneligibleReason: outputValue(out, "unfit"),
-		Sync:             driver.SyncState(outputValue(out, "sync")),
-		StartsReadOnly:   outputValue(out, "starts") == "read-only",
+		Source:           hook.OutputValue(out, "source"),
+		IneligibleReason: hook.OutputValue(out, "unfit"),
+		Sync:             driver.SyncState(hook.OutputValue(out, "sync")),
+		StartsReadOnly:   hook.OutputValue(out, "starts") == "read-only",
+		LinkError:        hook.OutputValue(out, "link_error"),
+		WritesBlocked:    hook.OutputValue(out, "writes_blocked"),
+	}
+	if warning := hook.OutputValue(out, "warning"); warning != "" {
+		status.Warnings = []string{warning}
 	}
 	switch hook.ExitCode(err) {
 	case 0:
@@ -121,16 +126,6 @@ func (s script) Status(ctx context.Context) (driver.Status, error) {
 		status.Position, err = parsePosition(out)
 	}
 	return status, err
-}
-
-// outputValue returns the rest of the first output line that starts with "name=", or "".
-func outputValue(out, name string) string {
-	for line := range strings.Lines(out) {
-		if v, ok := strings.CutPrefix(line, name+"="); ok {
-			return strings.TrimSpace(v)
-		}
-	}
-	return ""
 }
 
 // parsePosition parses the output of the position action, which is 1 to 32 HISTORY:NUMBER values.

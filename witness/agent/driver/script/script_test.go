@@ -55,6 +55,12 @@ func TestStartsReadOnlyIsReportedByScript(t *testing.T) {
 	}
 }
 
+func TestProblemsAreReportedByScript(t *testing.T) {
+	d := newShellDriver(t, "monitor) echo link_error=a; echo writes_blocked=b; echo warning=c")
+	status := must.Get(d.Status(t.Context()))(t)
+	must.Equal(t, fmt.Sprintln(status.LinkError, status.WritesBlocked, status.Warnings), "a b [c]\n")
+}
+
 func TestFollow(t *testing.T) {
 	h := driver.Holder{Lease: "l", Member: "b", Epoch: 7, Address: "10.0.0.2", Port: 99}
 	d := newShellDriver(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_PRIMARY `+
