@@ -324,7 +324,7 @@ func (v View) checkStartPreconditions(execution *Execution) (out []health.Findin
 				target = v.chooseTarget(execution, state.clusters.Cluster(name), step.To)
 			}
 			// The state in which a later step will find the cluster is not known yet.
-			if !disrupted[name] {
+			if !disrupted[name] && !v.mayBePreparedByCommand(execution, step, target) {
 				findings = append(findings, v.checkStepFeasible(execution, step, target)...)
 			}
 			disrupted[name] = true
@@ -336,6 +336,29 @@ func (v View) checkStartPreconditions(execution *Execution) (out []health.Findin
 		}
 	}
 	return out
+}
+
+// mayBePreparedByCommand reports whether the target of a step cannot be promoted now, but an
+// earlier step runs a command on the target's host that may change this, such as a verification of
+// its data. The feasibility of the step is then checked only when the step starts.
+func (v View) mayBePreparedByCommand(e *Execution, s *Step, target string) bool {
+	c := v.State.clusters.Cluster(s.Cluster)
+	if !s.ChangesPrimary() || !c.Traits().SinglePrimary || c.MemberNamed(target) == nil {
+		return false
+	}
+	// Without a primary, a prepared target would be promoted at once, which would turn a planned
+	// switchover into a failover with data loss.
+	if s.Kind == StepSwitchover && c.LacksLivePrimary() {
+		return false
+	}
+	host := v.State.LocateMember(c.Spec, target).Host
+	isExcluded := v.State.clusters.Host(host).Fenced || v.State.clusters.CheckGroupResidency(c, target) != nil
+	if isExcluded || v.StandbyLag(c, target).IneligibleReason == "" {
+		return false
+	}
+	return slices.ContainsFunc(e.Steps[:slices.Index(e.Steps, s)], func(earlier *Step) bool {
+		return earlier.Command != "" && earlier.Cluster == s.Cluster && earlier.Host == host
+	})
 }
 
 // checkStepFeasible returns the reasons why the switchover or fence request of a disruptive step

@@ -34,3 +34,29 @@ func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
 	env.MustApply(recovery.Stop{Execution: id})
 	must.Contain(t, env.State().Execution(id).Reason.String(), "the primary of db failed")
 }
+
+func TestAPlanMayPrepareItsTargetWithACommand(t *testing.T) {
+	env := newDatabase(t, "ab", "")
+	unverified := replicaReport(100, 1, 0)
+	unverified.Ready = false
+	unverified.Reason = "its copy is not verified"
+	env.expectRenewal("db/b", unverified, api.LeaseActionFollow)
+	verifyOn := func(member string) recovery.StepSpec {
+		host := env.State().Cluster("db").Spec.Member(member).Host
+		return recovery.StepSpec{ID: "verify", Kind: recovery.StepHook, Cluster: "db", Command: "verify", Host: host}
+	}
+	isAccepted := func(steps ...recovery.StepSpec) bool {
+		_, err := env.View().Recovery(time.Time{}).BuildExecution(recovery.StartRequest{
+			Spec: &recovery.PlanSpec{Name: "p", Clusters: []string{"db"}, Steps: steps},
+			Who:  entry.Attribution{By: "anna", Reason: "test"},
+		})
+		return err == nil
+	}
+	move := recovery.StepSpec{ID: "move", Kind: recovery.StepSwitchover, Cluster: "db", To: "b"}
+	must.Equal(t, isAccepted(verifyOn("b"), move), true, "with a command on the target")
+	must.Equal(t, isAccepted(move), false, "without a command")
+	must.Equal(t, isAccepted(verifyOn("a"), move), false, "with a command on another host")
+	must.Equal(t, isAccepted(move, verifyOn("b")), false, "with a later command")
+	env.expireSessions("db/a")
+	must.Equal(t, isAccepted(verifyOn("b"), move), false, "without a primary")
+}
