@@ -55,6 +55,7 @@ nav:
           - Operate MariaDB and Redis pairs: guides/database-pairs.md
           - DRBD and storage: guides/storage.md
           - Samba CTDB: guides/samba-ctdb.md
+          - Hybrid file service: guides/hybrid-file-service.md
           - Custom services: guides/custom-services.md
       - guides/fence-devices.md
       - guides/fence-libvirt.md
