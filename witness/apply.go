@@ -174,6 +174,8 @@ func (tx *applier) applyObservations(o host.Observe) {
 			tx.hostTx().ObservePath(o.Witness, item)
 		case item.Kind == host.SignalUnfinishedStop:
 			tx.hostTx().ObserveUnfinishedStop(item)
+		case item.Kind == host.SignalStorage:
+			tx.clusterTx().ObserveStorage(item)
 		case item.Kind == host.SignalPoweredOn:
 			tx.clusterTx().ObservePoweredOn(item)
 		case item.Kind == host.SignalPower:

@@ -24,6 +24,9 @@ type HostView struct {
 	Devices        []api.DeviceView `json:"devices"`
 	Signals        []api.Signal     `json:"signals" doc:"each witness's latest checks of the host, such as whether the host is reachable"`
 
+	// Blocklist is set if the host is on the Ceph blocklist, or may be. Such a host may be running.
+	Blocklist host.BlocklistState `json:"blocklist,omitempty" enum:"confirmed,unconfirmed"`
+
 	Fenceable string          `json:"fenceable" enum:"yes,no,unknown" doc:"whether at least one witness reports that it is currently able to power the host off"`
 	Fencers   []string        `json:"fencers" doc:"the witnesses that could power the host off"`
 	Paths     []api.FencePath `json:"paths" doc:"each witness's latest check of each fence device"`

@@ -49,6 +49,8 @@ const (
 	ClusterQuotaHigh        = "cluster-quota-high"
 	Unfenceable             = "unfenceable"
 	WrongDevice             = "wrong-device"
+	StorageFenced           = "storage-fenced"
+	StorageFenceLost        = "storage-fence-lost"
 	UntestedDevice          = "untested-device"
 	MemberConflict          = "member-conflict"
 	WeakIdentity            = "weak-identity"

@@ -289,6 +289,37 @@ var serviceKinds = []Kind{
 			"In a Pacemaker cluster, put the node in standby and run `witnessctl fence reboot HOST` instead.",
 	},
 	{
+		ID:          StorageFenced,
+		Topic:       "storage-fence",
+		Severity:    Warning,
+		NotifyAfter: time.Minute,
+		Title:       "a host is blocked from Ceph",
+		IfIgnored:   "no member on this host can be promoted",
+		Impact: "No member on the host can be promoted. The host may still be running, " +
+			"so it can keep a virtual IP and serve stale reads.",
+		LikelyCauses: "The witnesses have fenced the host through Ceph, or have tried to. " +
+			"Alternatively, a Ceph administrator has added the host to the blocklist.",
+		Clears: "when the host is unblocked",
+		Steps: "Reboot the host to close its old connections to Ceph.\n" +
+			"Restore its access with `witnessctl fence unblock HOST`.",
+	},
+	{
+		ID:        StorageFenceLost,
+		Topic:     "storage-fence",
+		Severity:  Critical,
+		Escalates: true,
+		Title:     "a fenced host may be able to write to Ceph again",
+		IfIgnored: "a former primary can corrupt the data of its successor",
+		Impact: "A former primary on the host can corrupt the data of its successor. " +
+			"Promotions are blocked until that former primary has stopped or is fenced again.",
+		LikelyCauses: "A Ceph administrator has removed a blocklist entry, " +
+			"or an attempt to unblock the host was not confirmed.",
+		Clears: "when the host is fenced again or unblocked",
+		Steps: "Fence the host again with `witnessctl fence off HOST --allow-storage`.\n" +
+			"If its service was still running, check the data.\n" +
+			"Reboot the host, and run `witnessctl fence unblock HOST`.",
+	},
+	{
 		ID:           MemberConflict,
 		Severity:     Warning,
 		Title:        "two machines claim to be the same cluster member",

@@ -171,7 +171,7 @@ type FencePathView struct {
 	// Status is the state of the fence path. passive: a manual procedure or a watchdog, which no
 	// witness can switch. wrong: the device reported off while the host was running. none: the host
 	// has no fence device.
-	Status string `json:"status" enum:"tested,untested,wrong,unreachable,passive,none"`
+	Status string `json:"status" enum:"tested,untested,wrong,unreachable,passive,storage,none"`
 	// Text describes the status for operators.
 	Text string `json:"text"`
 }
@@ -258,7 +258,7 @@ type MemberView struct {
 	// Timeline is the PostgreSQL timeline that Patroni reports.
 	Timeline         int64  `json:"timeline,omitempty"`
 	Version          string `json:"version,omitempty" doc:"the Patroni version"`
-	Fenced           bool   `json:"fenced,omitempty" doc:"true if the member's host is confirmed off"`
+	Fenced           bool   `json:"fenced,omitempty" doc:"true if the member's host is confirmed off, or was fenced from Ceph"`
 	Ready            bool   `json:"ready" doc:"true if the member is a working primary, or a replica that can be promoted"`
 	IneligibleReason string `json:"ineligible_reason,omitempty" doc:"why the member cannot be promoted"`
 	Promoted         bool   `json:"promoted,omitempty" doc:"true if the member is the primary and has reported that its promotion is complete"`

@@ -2,9 +2,10 @@ package api
 
 import "time"
 
-// FenceRequest asks the witnesses to power a host off, power it on, or reboot it.
+// FenceRequest asks the witnesses to power a host off, power it on, reboot it, or remove it from
+// the Ceph blocklist.
 type FenceRequest struct {
-	Op string `json:"op" enum:"off,on,reboot"`
+	Op string `json:"op" enum:"off,on,reboot,unblock"`
 	// Host is the name of the host in the configuration.
 	Host string `json:"host" maxLength:"63"`
 	// By is the author of the request; an authenticated principal is recorded under its own name,
@@ -24,6 +25,10 @@ type FenceRequest struct {
 	Timeout string `json:"timeout,omitempty"`
 	DryRun  bool   `json:"dry_run,omitempty" doc:"show which safety rules would allow or refuse the request, without changing anything"`
 
+	// AllowStorage applies to op off. If the host cannot be powered off, it may be fenced from Ceph
+	// instead, and then keeps running.
+	AllowStorage bool `json:"allow_storage,omitempty"`
+
 	// Failover applies to op off. The witness refuses the request unless the host runs this
 	// primary, runs no other primary, and a replica can be promoted.
 	Failover *FailoverTarget `json:"failover,omitempty"`
@@ -37,9 +42,10 @@ type FailoverTarget struct {
 
 // These are the values of [FenceRequest.Op].
 const (
-	OpOff    = "off"
-	OpOn     = "on"
-	OpReboot = "reboot"
+	OpOff     = "off"
+	OpOn      = "on"
+	OpReboot  = "reboot"
+	OpUnblock = "unblock"
 )
 
 // These are the values of [Request.Status].
@@ -81,6 +87,7 @@ type Evidence string
 const (
 	EvidenceObservedOff Evidence = "observed-off" // A device reported the power state as off.
 	EvidenceFeedsOff    Evidence = "feeds-off"    // Every power outlet of the host was reported as off.
+	EvidenceStorage     Evidence = "storage"      // Ceph rejects the I/O of the host, which may be running.
 	// The old primary cannot commit without its synchronous standby.
 	EvidenceSyncReplication Evidence = "sync-replication"
 	EvidenceUnknown         Evidence = "unknown"               // There is no evidence.

@@ -9,7 +9,7 @@ import (
 // over.
 type Request struct {
 	ID uint64 `json:"id,omitempty" doc:"the ID of the request, which is the index of its entry in the Raft log"`
-	// Kind is fence-off, fence-on, reboot, confirm-off or switchover.
+	// Kind is fence-off, fence-on, fence-unblock, reboot, confirm-off or switchover.
 	Kind string `json:"kind"`
 	// Host is the target of every kind except a switchover, which names a Cluster.
 	Host    string `json:"host,omitempty"`
@@ -67,7 +67,7 @@ type Action struct {
 	ID string `json:"id"`
 	// Index is the Raft log index of the decision that created the action.
 	Index uint64 `json:"index"`
-	// Kind is fence-off or fence-on.
+	// Kind is fence-off, fence-on or fence-unblock.
 	Kind    string `json:"kind"`
 	Host    string `json:"host,omitempty"`
 	Cluster string `json:"cluster,omitempty"`

@@ -28,9 +28,10 @@ const (
 const (
 	ActionFenceOff   = "fence-off"
 	ActionFenceOn    = "fence-on"
-	ActionRelease    = "release"    // ActionRelease ends the primary's epoch without a confirmed power-off.
-	ActionRevoke     = "revoke"     // ActionRevoke ends the primary's lease before it expires.
-	ActionSwitchover = "switchover" // ActionSwitchover asks the primary to hand its role to another member.
+	ActionUnblock    = "fence-unblock" // ActionUnblock lifts a storage fence through its device.
+	ActionRelease    = "release"       // ActionRelease ends the primary's epoch without a confirmed power-off.
+	ActionRevoke     = "revoke"        // ActionRevoke ends the primary's lease before it expires.
+	ActionSwitchover = "switchover"    // ActionSwitchover asks the primary to hand its role to another member.
 )
 
 // Action is a power-off or a power-on that was decided in the Raft log, together with its result.
@@ -73,6 +74,9 @@ type Action struct {
 	// Cancelable reports that no device has received a command, and that none will before a
 	// [StartAction] entry is committed.
 	Cancelable bool `json:"revocable,omitempty"`
+
+	// AllowStorage reports that an ActionFenceOff may use the host's storage fence device.
+	AllowStorage bool `json:"allow_storage,omitempty"`
 
 	// DeferIf is copied from the PlannedAction.
 	DeferIf string `json:"defer_if,omitempty"`

@@ -131,6 +131,8 @@ func checkPlannedAction(s *Registry, c *Cluster, decision *Decision, planned *Pl
 		return checkPowerOff(s, c, decision, planned)
 	case ActionFenceOn:
 		return checkPowerOn(s, decision, planned)
+	case ActionUnblock:
+		return checkUnblock(s, decision, planned)
 	case ActionRelease:
 		return checkRelease(s, c, planned)
 	case ActionRevoke:

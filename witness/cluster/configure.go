@@ -86,6 +86,9 @@ func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 				c.Primary, name)
 		}
 	}
+	if err := tx.State.checkStorageDevicesKept(cfg); err != nil {
+		return err
+	}
 	if err := tx.checkLeaderKeysProtectable(specs); err != nil {
 		return err
 	}
@@ -155,7 +158,7 @@ func (tx Tx) checkLeaderKeysProtectable(specs []ClusterSpec) *entry.Error {
 				"cannot enable fencing for cluster %s. Its leader key has no valid lease and would never expire. "+
 					"Let Patroni rewrite the key, or delete it", spec.Name)
 		}
-		if tx.State.Host(host).Fenced && !tx.isLeaseNewerThanFence(host, leader.Lease) {
+		if h := tx.State.Host(host); h.Fenced && (h.IsBlocklisted() || !tx.isLeaseNewerThanFence(host, leader.Lease)) {
 			return entry.Refusedf("config.fenced-primary",
 				"cannot enable fencing for cluster %s yet. Its leader key names %s as the primary, "+
 					"but that member's host %s is fenced. Wait until the leader key has expired",

@@ -292,7 +292,8 @@ func reassignAction(v View, action *Action) *Decision {
 		next = host.PowerOnExecutor(v.Hosts(), action.Host, action.Executor)
 	}
 	decision.Reason = fmt.Sprintf("%s did not report a result in time. The %s of %s is reassigned to %s",
-		describeOldExecutor(action.Executor), message.ActionName(action.Kind), action.Host, describeNewExecutor(next))
+		describeOldExecutor(action.Executor), message.ActionName(FencingKind(action.Kind, action.AllowStorage)),
+		action.Host, describeNewExecutor(next))
 	decision.Actions = []PlannedAction{
 		{Kind: action.Kind, Host: action.Host, Executor: next, Replaces: action.ID, DeferIf: action.DeferIf},
 	}
@@ -312,7 +313,7 @@ func reassignAction(v View, action *Action) *Decision {
 // arrive after a later power-off, so it is not reassigned before the first executor has certainly
 // run out of time.
 func (v View) isExecutorGone(action *Action) bool {
-	return action.Executor != "" && action.Kind != ActionFenceOn && !slices.Contains(v.Available(), action.Executor)
+	return action.Executor != "" && action.Kind == ActionFenceOff && !slices.Contains(v.Available(), action.Executor)
 }
 
 // AbandonedActions returns the pending actions that are overdue and were not reassigned, because

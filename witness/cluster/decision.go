@@ -88,7 +88,7 @@ func (tx Tx) recordInaction(decision *Decision) {
 func (tx Tx) startPlannedAction(decision *Decision, i int) {
 	item := &decision.Actions[i]
 	switch item.Kind {
-	case ActionFenceOff, ActionFenceOn:
+	case ActionFenceOff, ActionFenceOn, ActionUnblock:
 		tx.createPowerAction(decision, item, fmt.Sprintf("%010d.%d", tx.Entry.Index, i))
 	case ActionRelease:
 		// End the primary's epoch without a power-off, on other evidence that it can no longer
@@ -147,6 +147,7 @@ func (tx Tx) createPowerAction(decision *Decision, planned *PlannedAction, id st
 		Cancelable:     cancelable,
 		DeferIf:        planned.DeferIf,
 	}
+	act.AllowStorage = act.Kind == ActionFenceOff && tx.State.mayFenceStorage(act.Host, request, tx.State.Now)
 	act.inheritAttempts(tx.State.Action(planned.Replaces))
 	tx.countPowerOff(planned)
 	tx.State.actions = tx.State.actions.Set(id, act)
@@ -268,6 +269,8 @@ func (tx Tx) applyActionResult(result ActionResult) {
 	if result.Outcome == OutcomeConfirmed && act.Kind == ActionFenceOff {
 		doubt := tx.State.describeInvalidEvidence(act.Host, result.EvidenceKind)
 		switch {
+		case result.EvidenceKind == host.EvidenceStorage:
+			doubt = tx.State.describeInvalidStorageFence(act)
 		case doubt != message.None: // The evidence is not sufficient or not accepted.
 		case tx.State.hasReconnectedSince(act):
 			doubt = message.New("fencing.new-lease", "host", act.Host)
@@ -352,7 +355,8 @@ func (tx Tx) recordOutcome(old *Action, result ActionResult, reason message.Mess
 		Kind: act.Kind + "-" + string(act.Outcome), Severity: level, Cluster: act.Cluster, Host: act.Host,
 		Epoch: act.Epoch, Request: act.Request, Action: act.ID,
 		Message: message.New("fencing.finished",
-			"action", act.Kind, "host", act.Host, "outcome", act.Outcome, "reason", act.Reason),
+			"action", FencingKind(act.Kind, act.AllowStorage), "host", act.Host,
+			"outcome", act.Outcome, "reason", act.Reason),
 	})
 	return &act
 }
@@ -369,7 +373,11 @@ func (tx Tx) closeAction(old *Action, result ActionResult, reason message.Messag
 		}
 		tx.advanceRequest(r, act)
 	}
+	if act.usesStorage() {
+		tx.recordStorageAction(act, result.Paths)
+	}
 	switch {
+	case act.Kind == ActionUnblock:
 	case act.Kind == ActionFenceOff && act.Outcome == OutcomeConfirmed:
 		tx.RecordPowerOffDuration(act.Host, act.EndedAt.Sub(act.PlannedAt))
 		tx.markFenced(act.Host, Release{

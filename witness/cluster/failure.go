@@ -113,11 +113,11 @@ func (f *Failure) NoSuccessorError() error {
 
 // losesDevice reports whether a fence device of a lost host stops answering. A device that does not
 // switch an outlet, as a PDU does, is taken to fail together with the BMC. The BMC of a
-// hypervisor is taken to survive a crash of that hypervisor.
+// hypervisor is taken to survive a crash of that hypervisor, and so is Ceph.
 func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
 	switch f.Scenario {
 	case ScenarioHostAndBMC:
-		return !d.SwitchesOutlet() && d.Hypervisor == ""
+		return !d.SwitchesOutlet() && !d.FencesStorage() && d.Hypervisor == ""
 	case ScenarioSite:
 		return d.SiteFor(h) == f.Site
 	}
@@ -213,6 +213,9 @@ func (v View) SurvivingFenceLevel(c *Cluster, failure *Failure, name string) (of
 			lost = lost || failure.losesDevice(spec, d)
 			if d.SwitchesOutlet() {
 				off.Evidence = host.EvidenceFeedsOff
+			}
+			if d.FencesStorage() {
+				off.Evidence = host.EvidenceStorage
 			}
 		}
 		switch {

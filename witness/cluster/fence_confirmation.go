@@ -15,7 +15,8 @@ import (
 
 // configurableEvidence lists the kinds of evidence that accepted_evidence may name. Evidence is the
 // reason to believe that a failed primary has stopped. host.EvidenceAssumed is not in the list,
-// because it is enabled with on_unconfirmed_fencing or self_fencing.
+// because it is enabled with on_unconfirmed_fencing or self_fencing. host.EvidenceStorage may be
+// named too, but only together with data_on_ceph.
 var configurableEvidence = []host.Evidence{
 	host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSyncReplication, host.EvidenceSelfFenced,
 	host.EvidenceOperator,
@@ -26,6 +27,9 @@ var configurableEvidence = []host.Evidence{
 func (c *ClusterSpec) EffectiveEvidence() []host.Evidence {
 	if len(c.AcceptedEvidence) > 0 {
 		return c.AcceptedEvidence
+	}
+	if c.DataOnCeph != "" {
+		return append(slices.Clip(configurableEvidence), host.EvidenceStorage)
 	}
 	return configurableEvidence
 }
@@ -145,7 +149,9 @@ func (s *Registry) describePrimaryRisk(host string) message.Message {
 func (s *Registry) CheckDevicesTested(host string) (bool, health.Finding) {
 	ok := s.IsFencingTested(host)
 	text := "the fence device of " + host + " has been tested"
-	if !ok {
+	if s.HostSpec(host).HasOnlyStorageDevice(s.Config) {
+		text = host + " has only a Ceph device, which leaves the host running"
+	} else if !ok {
 		text = fmt.Sprintf("the fence device of %[1]s is untested and might control another machine. "+
 			"Even if the device reports that the power is off, %[1]s may %[2]s. "+
 			"Test the device in a maintenance window with `%[3]s`",
@@ -181,7 +187,8 @@ func (s *Registry) UntestedHosts(cluster string) (hosts []string, effect string,
 }
 
 // untestedDevices returns the hosts of a cluster whose fence devices are untested, and the steps
-// that test them. It skips hosts that are fenced or are known to have a wrong device.
+// that test them. It skips hosts that are fenced, are known to have a wrong device, or have only a
+// storage fence device.
 func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Remedy) {
 	isPrimary := func(m *MemberSpec) bool { return c.kind.MemberStatus(s, c, m.Name).IsPrimary }
 	// A replica is tested first, because its power can be cut without a switchover.
@@ -191,7 +198,7 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 		if hasDevice, _ := s.CheckHasDevice(m.Host); !hasDevice || s.IsFencingTested(m.Host) {
 			continue
 		}
-		if len(s.WrongDevices(m.Host)) > 0 || s.Host(m.Host).Fenced {
+		if len(s.WrongDevices(m.Host)) > 0 || s.Host(m.Host).Fenced || s.HostSpec(m.Host).HasOnlyStorageDevice(s.Config) {
 			continue
 		}
 		hosts = append(hosts, m.Host)

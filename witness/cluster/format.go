@@ -20,6 +20,16 @@ func FormatFencing(c *Cluster) string {
 	return fmt.Sprintf("%s is being fenced, because the lease of primary %s %s", c.PendingFence.Host, c.Primary, ended)
 }
 
+// FormatAwaitingFence says that a failover waits for the result of a fencing attempt.
+func FormatAwaitingFence(c *Cluster) string {
+	goal := "confirmed off"
+	if c.Spec.DataOnCeph != "" {
+		goal = "fenced"
+	}
+	return fmt.Sprintf("%s is failing over. A replica will be promoted when %s is %s",
+		c.Name, c.PendingFence.Host, goal)
+}
+
 // FormatUnconfirmed says that a failover is blocked after the given number of attempts to fence the
 // primary.
 func FormatUnconfirmed(c *Cluster, attempts int) string {

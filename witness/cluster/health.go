@@ -191,6 +191,11 @@ func (w *RemediationBuilder) AddIneligible(spec *MemberSpec, reason string) {
 // AddStepsIfHostOff reports whether the host of a member is fenced. If so, it records the member as
 // ineligible and adds the steps that bring the host back.
 func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
+	if h := w.State.Host(spec.Host); h.IsBlocklisted() {
+		w.AddIneligible(spec, "must be unblocked in Ceph")
+		w.NextSteps = append(w.NextSteps, BlocklistSteps(h)...)
+		return true
+	}
 	if !w.State.Host(spec.Host).Fenced {
 		return false
 	}
@@ -204,7 +209,9 @@ func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 	if w.advisePowerOn(spec.Host) {
 		return true
 	}
-	if ok, _ := w.State.CheckHasDevice(spec.Host); ok {
+	if w.State.HostSpec(spec.Host).HasOnlyStorageDevice(w.State.Config) {
+		w.AddStartHostStep(spec, fmt.Sprintf("power %s on manually, because it has only a Ceph device", spec.Host), "")
+	} else if ok, _ := w.State.CheckHasDevice(spec.Host); ok {
 		w.AddStartHostStep(spec, fmt.Sprintf("when you know why %s failed, power it on", spec.Host),
 			"witnessctl fence on "+spec.Host+" --reason 'back in service'")
 	} else {

@@ -124,7 +124,7 @@ func growsBeyondQuota(prev, next *Registry, c *Cluster) bool {
 // CheckInvariants checks the safety rules that are visible in the state next and in the change from
 // prev to next. It returns one line for each violation. The simulator calls it after every entry.
 func CheckInvariants(prev, next *Registry) []string {
-	var out []string
+	out := storageViolations(prev, next)
 	for name, c := range next.clusters.All() {
 		old := prev.Cluster(name)
 		if old != nil && old.Spec == c.Spec && growsBeyondQuota(prev, next, c) {

@@ -262,6 +262,10 @@ func (s *Registry) CheckPromotion(c *Cluster, member string) *entry.Error {
 		return entry.Refuse("promotion.unknown-member",
 			message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
 	}
+	if s.Host(spec.Host).IsBlocklisted() {
+		return entry.Refuse("promotion.fenced",
+			message.New("promotion.blocklisted", "member", member, "host", spec.Host))
+	}
 	if h := s.Host(spec.Host); h.Fenced {
 		return entry.Refuse("promotion.fenced", message.New("promotion.fenced", "member", member, "host", spec.Host))
 	}

@@ -54,8 +54,8 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, requested bool) (b
 		Rule:    "fence.rate",
 		Verdict: health.VerdictOf(ok),
 		Inputs:  fmt.Sprintf("offs=%d limit=%d window=%s", powerOffs, limit, window),
-		Text: fmt.Sprintf("%s was powered off %s in the last %s, and the limit is %d%s",
-			host, textutil.FormatCount(powerOffs, "time"), window, limit, setting),
+		Text: fmt.Sprintf("%s was %s %s in the last %s, and the limit is %d%s",
+			host, s.DescribeFencing(host), textutil.FormatCount(powerOffs, "time"), window, limit, setting),
 	}
 }
 
@@ -83,9 +83,9 @@ func checkFenceSpread(s *Registry, c *Cluster, now entry.Time, host string) (boo
 		Rule:    "fence.blast-radius",
 		Verdict: health.VerdictOf(ok),
 		Inputs:  fmt.Sprintf("hosts=%d members=%d window=%s", hostsPoweredOff, memberCount, window),
-		Text: fmt.Sprintf("fencing %s would mean that %d of the %d hosts of %s were powered off within %s. "+
+		Text: fmt.Sprintf("fencing %s would mean that %d of the %d hosts of %s were %s within %s. "+
 			"The limit is %d hosts",
-			host, hostsPoweredOff, memberCount, c.Name, window, max(memberCount/2, 2)),
+			host, hostsPoweredOff, memberCount, c.Name, s.DescribeFencing(host), window, max(memberCount/2, 2)),
 	}
 }
 
@@ -158,6 +158,10 @@ func CheckBlastRadius(s *Registry, c *Cluster, host string) (bool, health.Findin
 // cluster that are off or being powered off.
 func FormatBlastRadius(ok bool, c *Cluster, host string, off int) string {
 	total := len(c.Spec.Members)
+	if c.Spec.DataOnCeph != "" {
+		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s unfenced. At least half must remain",
+			host, total-off-1, total, c.Name)
+	}
 	if ok {
 		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s powered on", host, total-off-1, total, c.Name)
 	}

@@ -311,6 +311,13 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	}
 	switch {
 	case level.IsHypervisor && verified: // The hypervisor is not powered off in that case.
+	case canPowerOff && level.Evidence == host.EvidenceStorage:
+		if !verified {
+			assessment.Cause = health.CauseUntestedDevice
+			assessment.Reason = fmt.Sprintf("%s would rely on the Ceph blocklist alone. "+
+				"The witnesses cannot verify that the Ceph device lists every storage address of the host", failure)
+			assessment.NextSteps = EvidenceNextSteps(evidence)
+		}
 	case level.IsHypervisor && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
 		assessment.Reason = fmt.Sprintf("%s would rely on an untested fence device. Quorate never tests that device, "+

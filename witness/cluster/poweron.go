@@ -96,6 +96,9 @@ type powerOnBlocker struct {
 
 // checkPowerOnPolicy returns a blocker unless every cluster on the host allows the power-on.
 func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
+	if s.Host(name).IsBlocklisted() {
+		return &powerOnBlocker{rule: rulePowerOnPolicy, reason: "it may be on the Ceph blocklist"}
+	}
 	for c := range s.MembersOnHost(name) {
 		if c.Spec.PowerOn == PowerOnManual {
 			return &powerOnBlocker{rule: rulePowerOnPolicy, reason: c.Name + " has `power_on: manual`"}
@@ -204,7 +207,7 @@ func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
 func (j *Evaluator) explainPowerOns() {
 	s := j.View.State
 	for _, m := range j.Cluster.Spec.Members {
-		if s.Host(m.Host).Fenced {
+		if h := s.Host(m.Host); h.Fenced && !h.IsStorageFenced() {
 			// The decision shares the findings, so they are clipped before the append.
 			j.Verdict.Findings = append(slices.Clip(j.Verdict.Findings), s.explainPowerOn(m.Host, j.View.Now))
 		}

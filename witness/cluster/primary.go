@@ -102,7 +102,7 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 	tx.Put(&c, true)
 }
 
-// markFenced records that a host is confirmed off, and lets each cluster with a member on it react,
+// markFenced records that a host is fenced, and lets each cluster with a member on it react,
 // which releases a primary that ran there.
 //
 // The host stays fenced until it is known to be on again. Until then DNS omits it, and no member on
@@ -116,7 +116,9 @@ func (tx Tx) markFenced(host string, release Release) {
 	h.SignOfLife = message.None
 	h.SignOfLifeIndex = 0
 	tx.SetHost(&h)
-	tx.ForgetUnfinishedStops(host)
+	if !h.IsStorageFenced() {
+		tx.ForgetUnfinishedStops(host)
+	}
 	// Remember which members may have been primary on this host, so that promotions are blocked if
 	// the host turns out to be running.
 	tx.trackFenced(host)
@@ -293,7 +295,7 @@ func (tx Tx) RecordHostRunning(host string, lease int64) {
 		return
 	}
 	mayPredateFence := !tx.isLeaseNewerThanFence(host, lease) && tx.State.Now.Sub(old.FencedAt) <= MaxWriteDelay
-	if mayPredateFence {
+	if mayPredateFence || tx.KeepStorageFence(host) {
 		return
 	}
 	tx.noteRunning(host, message.New("host.member-reports"))

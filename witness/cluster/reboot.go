@@ -32,8 +32,12 @@ func (q *RequestEvaluator) evaluateReboot() {
 	if !q.requireVote() || q.joinReboot() {
 		return
 	}
-	isFenced := q.State.Host(name).Fenced
+	// A reboot leaves a storage fence in place, and closes the old connections to the storage.
+	isFenced := q.State.Host(name).Fenced && !q.State.Host(name).IsStorageFenced()
 	text := name + " is not fenced, so it may be rebooted"
+	if q.State.Host(name).IsStorageFenced() {
+		text = name + " is fenced only from Ceph, so it may be rebooted"
+	}
 	if isFenced {
 		text = name + " is fenced and is meant to stay off, so it cannot be rebooted. " +
 			"Use `witnessctl fence on` to power it on"
@@ -73,6 +77,10 @@ func (s *Registry) isRebootStep(action *Action) bool {
 // fails, because a cluster only waits for the power-off.
 func (tx Tx) advanceRequest(request *Request, action *Action) {
 	switch {
+	case action.Outcome == OutcomeConfirmed && action.EvidenceKind == host.EvidenceStorage && !request.AllowStorage:
+		// The request has joined another action, and its author relies on a power-off.
+		tx.endRequest(request.ID, StatusFailed, RuleStorageOnly,
+			message.New("fencing.storage-only", "host", action.Host))
 	case request.Kind == RequestReboot && action.Kind == ActionFenceOff && action.Outcome == OutcomeConfirmed:
 		tx.editRequest(request.ID, func(request *Request) {
 			request.Status = StatusPending

@@ -83,6 +83,9 @@ type Request struct {
 	// steps were evaluated there.
 	Execution uint64 `json:"execution,omitempty"`
 
+	// AllowStorage lets a RequestFenceOff succeed by a storage fence, which leaves the host running.
+	AllowStorage bool `json:"allow_storage,omitempty"`
+
 	// Failover is set if the purpose of a power-off is to replace a primary. See
 	// [RuleFailoverTarget].
 	Failover *FailoverTarget `json:"failover,omitempty"`
@@ -92,6 +95,7 @@ type Request struct {
 const (
 	RequestFenceOff   = "fence-off"
 	RequestFenceOn    = "fence-on"
+	RequestUnblock    = "fence-unblock"
 	RequestConfirmOff = "confirm-off"
 	RequestSwitchover = "switchover"
 	RequestReboot     = "reboot"
@@ -174,7 +178,8 @@ func (tx Tx) applyRequest(cmd RequestCmd) {
 	tx.Emit(entry.Event{
 		Kind: "requested-" + request.Kind, Cluster: request.Cluster, Host: request.Host, Request: request.ID,
 		Message: message.New("request.created",
-			"by", request.By, "kind", request.Kind, "target", request.Host+request.Cluster, "reason", request.Reason),
+			"by", request.By, "kind", FencingKind(request.Kind, request.AllowStorage),
+			"target", request.Host+request.Cluster, "reason", request.Reason),
 	})
 	switch {
 	// The request was stuck in a connection or in a stopped process, and its author got a response
@@ -238,10 +243,13 @@ func (r *Request) validate(s *Registry) *entry.Error {
 	if r.Host != "" && r.Cluster != "" {
 		problems = append(problems, "a request must name a host or a cluster, not both")
 	}
+	if r.AllowStorage && r.Kind != RequestFenceOff {
+		problems = append(problems, "the field `allow_storage` is allowed only if `op` is `off`")
+	}
 	problems = append(problems, s.OverrideErrors(r)...)
 	missing := false
 	switch r.Kind {
-	case RequestFenceOff, RequestFenceOn, RequestConfirmOff, RequestReboot:
+	case RequestFenceOff, RequestFenceOn, RequestConfirmOff, RequestReboot, RequestUnblock:
 		if s.HostSpec(r.Host) == nil {
 			missing = true
 			problems = append(problems,
@@ -377,7 +385,8 @@ func (tx Tx) endRequest(id uint64, status, rule string, msg message.Message) {
 	}
 	tx.Emit(entry.Event{
 		Kind: "request-" + status, Severity: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id,
-		Action:  r.Action,
-		Message: message.New("request.ended", "kind", r.Kind, "status", status, "result", msg),
+		Action: r.Action,
+		Message: message.New("request.ended",
+			"kind", FencingKind(r.Kind, r.AllowStorage), "status", status, "result", msg),
 	})
 }

@@ -37,6 +37,8 @@ func (v View) EvaluateRequest(request *Request) Verdict {
 		q.evaluateFenceOff()
 	case RequestFenceOn:
 		q.evaluateFenceOn()
+	case RequestUnblock:
+		q.evaluateUnblock()
 	case RequestSwitchover:
 		q.evaluateSwitchover()
 	case RequestConfirmOff:
@@ -164,8 +166,9 @@ func (q *RequestEvaluator) evaluateFenceOff() {
 	if !q.leadsToFailover() || !q.requirePowerOffRules(name) {
 		return
 	}
+	what := message.ActionName(FencingKind(ActionFenceOff, q.Request.AllowStorage))
 	q.Decide("fence.request",
-		fmt.Sprintf("%s requested a power-off of %s%s", q.Request.By, name, message.CommentSentence(q.Request.Reason)),
+		fmt.Sprintf("%s requested a %s of %s%s", q.Request.By, what, name, message.CommentSentence(q.Request.Reason)),
 		PlannedAction{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 
@@ -191,7 +194,7 @@ func (q *RequestEvaluator) requireVote() bool {
 // requirePowerOffRules evaluates the rules that every requested power-off must pass, and reports
 // whether it may start. If not, the verdict already contains the refusal or the wait for approval.
 func (q *RequestEvaluator) requirePowerOffRules(host string) bool {
-	if !q.Require(q.State.CheckHasDevice(host)) {
+	if !q.Require(q.State.CheckHasDevice(host)) || !q.requireSuitableDevice() {
 		return false
 	}
 	start := len(q.Verdict.Findings)
@@ -229,7 +232,7 @@ func (q *RequestEvaluator) RequireApproval() bool {
 // no approval, but it is refused while a failover waits for confirmation that the host is off.
 func (q *RequestEvaluator) evaluateFenceOn() {
 	name := q.Request.Host
-	if !q.requireVote() || q.joinPendingAction(ActionFenceOn) {
+	if !q.requireVote() || q.joinPendingAction(ActionFenceOn) || !q.requireSuitableDevice() {
 		return
 	}
 	if !q.Require(q.State.CheckHasDevice(name)) || !q.Require(checkNoFailoverWaiting(q.State, name)) {

@@ -46,7 +46,7 @@ func (s *Registry) FindByIdempotencyKey(request *Request) *Request {
 // else is refused as a conflict.
 func (r *Request) isRepeatOf(old *Request) bool {
 	sameTarget := old.Host == r.Host && old.Cluster == r.Cluster && old.To == r.To
-	if old.Kind != r.Kind || !sameTarget {
+	if old.Kind != r.Kind || !sameTarget || old.AllowStorage != r.AllowStorage {
 		return false
 	}
 	if !r.KeyPerPrincipal {

@@ -41,6 +41,9 @@ func (s *Registry) overridableRules(request *Request) []string {
 	if request.powersOff() {
 		return slices.Concat(OverridableRules, s.Policy.RuleIDs())
 	}
+	if request.Kind == RequestUnblock {
+		return []string{RuleUnblockStopped}
+	}
 	c := s.Cluster(request.Cluster)
 	if request.Kind == RequestSwitchover && c != nil && c.CanAcceptLoss() {
 		return []string{RuleBehind}

@@ -137,7 +137,7 @@ func (s *Registry) clusterChange(request *Request, c *Cluster, was Precondition)
 		return switchoverChange(request, c, was, now)
 	case RequestConfirmOff:
 		return s.confirmationChange(request, c, was, now)
-	case RequestFenceOn:
+	case RequestFenceOn, RequestUnblock:
 		if c.awaitsFenceOf(request.Host) && was.Role != RoleFailedPrimary {
 			return message.New("change.primary-host-failed", "cluster", c.Name, "host", request.Host)
 		}

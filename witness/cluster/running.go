@@ -78,7 +78,7 @@ func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
 // only evidence that a former primary on the host has stopped. That remains true after Quorate has
 // powered the host on.
 func (s *Registry) ReliesOnPowerOff(hostName string) bool {
-	if s.Host(hostName).SignOfLife != message.None {
+	if h := s.Host(hostName); h.SignOfLife != message.None || h.Blocklist == host.BlocklistConfirmed {
 		return false
 	}
 	return s.findClusterOnHost(hostName, func(c *Cluster, member string) bool {
@@ -162,7 +162,7 @@ func (tx Tx) RecordSignOfLife(hostName string, sign message.Message) {
 // noteRunning records a sign of life of a host that counts as off, and reports whether it did. It
 // ignores the sign while Quorate is powering the host on.
 func (tx Tx) noteRunning(hostName string, sign message.Message) bool {
-	if !tx.State.Host(hostName).IsOff() || tx.State.isPoweringOn(hostName) {
+	if !tx.State.Host(hostName).IsOff() || tx.State.isPoweringOn(hostName) || tx.KeepStorageFence(hostName) {
 		return false
 	}
 	tx.setRunning(hostName, sign)
@@ -219,6 +219,10 @@ func (s *Registry) CheckFencedHosts(c *Cluster, member string) *entry.Error {
 	if f == nil {
 		return nil
 	}
+	if s.Host(f.Host).IsStorageFenced() {
+		return entry.Refuse(RuleHostRunning, message.New("promotion.storage-fence-lost",
+			"cluster", c.Name, "host", f.Host, "member", f.Member))
+	}
 	return entry.Refuse(RuleHostRunning, message.New("promotion.fenced-host-running",
 		"cluster", c.Name, "host", f.Host, "sign", s.Host(f.Host).SignOfLife, "member", f.Member))
 }
@@ -237,8 +241,13 @@ func (j *Evaluator) explainRunning() {
 	}
 }
 
-// blockedHealth returns the health of a cluster whose promotions CheckFencedHosts blocks.
+// blockedHealth returns the health of a cluster whose promotions CheckFencedHosts blocks, or whose
+// primary may have no access to its storage.
 func (v View) blockedHealth(c *Cluster) (h health.Health, blocked bool) {
+	if on := v.State.Host(c.PrimaryHost); on.IsBlocklisted() && !c.LacksLivePrimary() {
+		return health.New(c.Name, health.CausePrimaryUnhealthy, "", "primary %s may be unable to write. Host %s",
+			c.Primary, DescribeBlocklist(on)), true
+	}
 	err := v.State.CheckFencedHosts(c, c.Primary)
 	if err == nil {
 		return h, false
@@ -256,6 +265,9 @@ func (w *RemediationBuilder) adviseRunning() bool {
 	f := w.State.runningFenced(w.Cluster, w.Cluster.Primary)
 	if f == nil {
 		return false
+	}
+	if w.State.Host(f.Host).IsStorageFenced() {
+		return w.AddStepsIfHostOff(&MemberSpec{Name: f.Member, Host: f.Host})
 	}
 	w.AddIneligible(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
 	w.AddStep(fmt.Sprintf("stop the service on %s, then let %s rejoin as a replica. "+

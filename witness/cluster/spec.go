@@ -81,6 +81,10 @@ type ClusterSpec struct {
 	// PowerOn is PowerOnAuto (the default) or PowerOnManual.
 	PowerOn string `json:"power_on,omitempty" yaml:"power_on,omitempty"`
 
+	// DataOnCeph is the fsid of the Ceph cluster that holds all data of this cluster. It allows a
+	// failover after the primary's host was fenced only from that Ceph cluster.
+	DataOnCeph string `json:"data_on_ceph,omitempty" yaml:"data_on_ceph,omitempty"`
+
 	// DependsOn lists the clusters that this one needs. Recovery plans move those first.
 	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"`
 

@@ -45,6 +45,7 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		kind.Validate(v, path, spec)
 		v.OneOf(path+".guest_watchdog", spec.GuestWatchdog, "", GuestWatchdogIgnore, GuestWatchdogAssume)
 		validatePowerOn(v, path, spec, kind)
+		validateStorage(v, path, spec, kind)
 		validateDrift(v, path, spec)
 	}
 	validateSharing(v, list, kinds)
@@ -179,7 +180,7 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 	for i, evidence := range spec.AcceptedEvidence {
 		at := fmt.Sprintf("%s.accepted_evidence[%d]", path, i)
 		switch {
-		case !slices.Contains(configurableEvidence, evidence):
+		case !slices.Contains(configurableEvidence, evidence) && evidence != host.EvidenceStorage:
 			v.Add(at, "in `accepted_evidence`, %q is not one of %s, %s, %s, %s, %s", evidence, host.EvidenceObservedOff,
 				host.EvidenceFeedsOff, host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceOperator)
 		case seen[evidence]:
@@ -200,7 +201,7 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 	byPowerOff := seen[host.EvidenceObservedOff] || seen[host.EvidenceFeedsOff]
 	withoutPowerOff := seen[host.EvidenceSelfFenced] || seen[host.EvidenceSyncReplication] || spec.AllowsAssumption()
 	switch {
-	case withoutPowerOff:
+	case withoutPowerOff, seen[host.EvidenceStorage]:
 	case spec.Fencing == FencingSelf:
 		v.Add(path+".accepted_evidence",
 			"with these settings, cluster %q can never fail over. It has `fencing: self`, but does not accept "+

@@ -101,7 +101,8 @@ func (h *Host) usesDevice(name string) bool {
 type HostState struct {
 	Name string `json:"name"`
 	// Fenced is true if a device or an operator confirmed that the host is off, and the host has
-	// not been seen powered on since.
+	// not been seen powered on since. It is also true after a storage fence, until the host is
+	// unblocked. Code that needs a host without power must use IsOff.
 	Fenced bool `json:"fenced,omitempty"`
 	// FencedAt is the cluster time of that confirmation.
 	FencedAt    entry.Time `json:"fenced_at,omitempty"`
@@ -119,7 +120,7 @@ type HostState struct {
 
 	// SignOfLife describes the first sign of life since the power-off was confirmed that a power-on
 	// by Quorate does not explain. It remains set after Fenced is cleared, and only the next
-	// confirmed power-off clears it.
+	// confirmed power-off clears it. For a storage fence, it describes the loss of that fence.
 	SignOfLife message.Message `json:"running,omitzero"`
 	// SignOfLifeIndex is the index of the log entry that recorded SignOfLife. Evidence from before
 	// that entry is out of date.
@@ -127,12 +128,19 @@ type HostState struct {
 
 	PowerOn AutoPowerOn `json:"power_on,omitzero"`
 
+	// Blocklist is independent of the power state, because a power cycle leaves the entries in place.
+	Blocklist BlocklistState `json:"blocklist,omitempty"`
+	// BlocklistIndex is the index of the last log entry that may have changed the blocklist.
+	BlocklistIndex uint64 `json:"blocklist_index,omitempty"`
+
 	// Location is where the platform of a VM has last reported it to run.
 	Location Location `json:"location,omitzero"`
 }
 
 // IsOff reports whether the host was reported off and nothing has contradicted that since.
-func (h *HostState) IsOff() bool { return h.Fenced && h.SignOfLife == message.None }
+func (h *HostState) IsOff() bool {
+	return h.Fenced && !h.IsStorageFenced() && h.SignOfLife == message.None
+}
 
 // Evidence is the way in which a former primary is known to have stopped.
 type Evidence string
@@ -147,6 +155,9 @@ const (
 	EvidenceObservedOff Evidence = "observed-off"
 	// EvidenceFeedsOff means that all power feeds of the host were read back as Off.
 	EvidenceFeedsOff Evidence = "feeds-off"
+	// EvidenceStorage means that the storage with all the data rejects the I/O of the host, which
+	// may still be running.
+	EvidenceStorage Evidence = "storage"
 	// EvidenceSelfFenced means that the watchdog was known to be armed and has had time to reset
 	// the host.
 	EvidenceSelfFenced Evidence = "self-fenced"
@@ -171,6 +182,9 @@ const (
 
 // ConfirmsPowerOff reports whether the evidence shows that a fence device read the power as Off.
 func (g Evidence) ConfirmsPowerOff() bool { return g == EvidenceObservedOff || g == EvidenceFeedsOff }
+
+// IsFromDevice reports whether a fence device gives the evidence, by a power-off or a storage fence.
+func (g Evidence) IsFromDevice() bool { return g.ConfirmsPowerOff() || g == EvidenceStorage }
 
 // Inventory is the replicated state of all hosts. Fencing and the DNS names of hosts are based on
 // it.
@@ -332,10 +346,10 @@ func (s *Inventory) FencedAddresses() []netip.Addr {
 }
 
 // MarkPoweredOn clears the Fenced mark, so that the host may appear in DNS and its member may be
-// promoted again.
+// promoted again. A storage fence remains in place.
 func (tx Tx) MarkPoweredOn(host string) {
 	h := *tx.State.Host(host)
-	if !h.Fenced {
+	if !h.Fenced || tx.KeepStorageFence(host) {
 		return
 	}
 	h.Fenced = false

@@ -108,6 +108,9 @@ func (tx Tx) ObservePower(witness string, item Observation) {
 	if !spec.usesDevice(item.Device) || tx.State.isOtherHypervisor(old, item.Device) {
 		return
 	}
+	if tx.State.Config.Device(item.Device).FencesStorage() {
+		return // Its readings say nothing about the power of the host.
+	}
 	previous := old.deviceTrust(item.Device)
 	updated := previous
 	switch {
@@ -142,7 +145,7 @@ func (tx Tx) ObservePower(witness string, item Observation) {
 	cluster, _, _ := tx.State.MemberOn(item.Host)
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.device-test"}
 	switch {
-	case updated.WrongReason != "" && old.Fenced:
+	case updated.WrongReason != "" && old.Fenced && !old.IsStorageFenced():
 		// Any failover that waited for this power-off has already been allowed to proceed.
 		ev.Kind = "fenced-host-alive"
 		ev.Severity = entry.SeverityAlert

@@ -167,6 +167,7 @@ func (v *Validator) CheckHosts(list []Host) {
 		}
 		v.checkNATAddresses(path+".nat_addresses", &h)
 		v.checkHypervisorLevels(path, &h)
+		v.checkStorageLevel(path, &h)
 		for j, step := range h.Fence {
 			stepPath := fmt.Sprintf("%s.fence[%d]", path, j)
 			if step.Level < 1 || step.Level > 9 {

@@ -276,7 +276,7 @@ func (a *API) cancelRequest(ctx context.Context, in *cancelInput) (adminapi.Requ
 
 type requestsInput struct {
 	Key   string   `query:"key" maxLength:"500" doc:"return only the request that you sent with this idempotency key. If a query with consistent=1 finds nothing after the request's deadline, the request was not accepted and will never run"`
-	Kind  []string `query:"kind" enum:"fence-off,fence-on,reboot,switchover,confirm-off" doc:"only requests of these kinds"`
+	Kind  []string `query:"kind" enum:"fence-off,fence-on,fence-unblock,reboot,switchover,confirm-off" doc:"only requests of these kinds"`
 	State []string `query:"state" enum:"pending,approval,running,done,refused,failed" doc:"only requests with one of these statuses"`
 	ScopeFilter
 	TimeFilter

@@ -117,6 +117,7 @@ func (a *API) viewHosts(s *witness.State, canRead func(cluster, host string) boo
 			Site:          spec.Site,
 			Addresses:     spec.Addresses,
 			Fenced:        status.IsOff(),
+			Blocklist:     status.Blocklist,
 			Devices:       []api.DeviceView{},
 			Signals:       apiconv.Slice(status.Signals, apiconv.Signal),
 			PendingAction: apiconv.Action(pending[spec.Name]),

@@ -84,12 +84,12 @@ func (a *API) requestFence(ctx context.Context, in *fenceRequestInput) (*request
 		RequestOutcome: api.RequestOutcome{Effect: api.EffectNone},
 		Request:        apiconv.Request(&r),
 		Preview:        apiconv.Preview(&verdict),
-		DryRunSummary:  summarizeDryRun(&v, &verdict) + describeHypervisorRisk(v.State.Config, &r),
+		DryRunSummary:  summarizeDryRun(&v, &verdict, r.AllowStorage) + describeHypervisorRisk(v.State.Config, &r),
 	}}, nil
 }
 
 type fenceHistoryInput struct {
-	Kind  []string `query:"kind" enum:"fence-off,fence-on" doc:"only power actions of these kinds"`
+	Kind  []string `query:"kind" enum:"fence-off,fence-on,fence-unblock" doc:"only power actions of these kinds"`
 	State []string `query:"state" enum:"pending,confirmed,refused,unknown" doc:"only power actions with one of these outcomes"`
 	ScopeFilter
 	TimeFilter
@@ -127,7 +127,7 @@ func fenceNotFoundError(id string) error {
 }
 
 // summarizeDryRun returns one line that says how a previewed request would end.
-func summarizeDryRun(v *witness.View, verdict *cluster.Verdict) string {
+func summarizeDryRun(v *witness.View, verdict *cluster.Verdict, allowStorage bool) string {
 	p := verdict.Decision
 	switch {
 	case p == nil:
@@ -146,7 +146,8 @@ func summarizeDryRun(v *witness.View, verdict *cluster.Verdict) string {
 		if by == "" || len(v.Alive) > 0 && by == v.Alive[0] {
 			by = "the Raft leader"
 		}
-		return fmt.Sprintf("the %s of %s would be executed by %s", message.ActionName(item.Kind), item.Host, by)
+		what := message.ActionName(cluster.FencingKind(item.Kind, allowStorage))
+		return fmt.Sprintf("the %s of %s would be executed by %s", what, item.Host, by)
 	}
 	return verdict.Summary
 }
@@ -155,7 +156,7 @@ func summarizeDryRun(v *witness.View, verdict *cluster.Verdict) string {
 // can power off a hypervisor, and "" otherwise.
 func describeHypervisorRisk(cfg *witness.Config, r *cluster.Request) string {
 	spec := cfg.Host(r.Host)
-	if spec == nil || r.Kind == cluster.RequestFenceOn {
+	if spec == nil || r.Kind == cluster.RequestFenceOn || r.Kind == cluster.RequestUnblock {
 		return ""
 	}
 	hypervisors := spec.FenceHypervisors(cfg)
@@ -175,6 +176,7 @@ func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
 		Requester:      o.Requester,
 		IdempotencyKey: o.IdempotencyKey,
 		Override:       o.Override,
+		AllowStorage:   o.AllowStorage,
 	}
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot

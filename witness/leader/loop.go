@@ -219,8 +219,8 @@ func (l *Loop) executeAction(ctx context.Context, action *cluster.Action) bool {
 	actionCtx, cancel := context.WithTimeout(ctx, l.actionTimeLimit(action))
 	defer cancel()
 	err := l.verifyRightToExecute(actionCtx, action)
-	if err == nil && action.Kind == cluster.ActionFenceOn {
-		// A power-on must also end within the time that remains since it was decided.
+	if err == nil && action.Kind != cluster.ActionFenceOff {
+		// Unfencing must also end within the time that remains since it was decided.
 		began := time.Now()
 		var remaining time.Duration
 		if remaining, err = l.remainingPowerOnTime(actionCtx, action); err == nil && remaining <= 0 {

@@ -32,6 +32,8 @@ func ActionName(kind string) string {
 		return "power-off"
 	case "fence-on":
 		return "power-on"
+	case "fence-unblock":
+		return "blocklist removal"
 	case "confirm-off":
 		return "power-off confirmation"
 	}

@@ -41,7 +41,7 @@ var stateMetrics = map[string]metric{
 	"qnetd_vote_moving": newGauge("1 while the quorum vote of a corosync cluster has been "+
 		"withdrawn from one partition and not yet given to another.", "cluster"),
 	"host_fenced": newGauge(
-		"1 if the host was confirmed off and has not been seen running since.", "host",
+		"1 if the host was confirmed off and has not been seen running since, or was fenced from Ceph.", "host",
 	),
 	"approvals_pending": newGauge(
 		"Number of requests that are waiting for approval by a second user.",
@@ -228,7 +228,7 @@ func putCertificates(put sink, s *witness.State) {
 func switchableDevices(cfg host.Config, spec *host.Host, h *host.HostState) map[string]bool {
 	devices := map[string]bool{}
 	for _, step := range spec.Fence {
-		if spec.LevelHypervisor(cfg, step.Level) == "" {
+		if spec.LevelHypervisor(cfg, step.Level) == "" && !cfg.Device(step.Device).FencesStorage() {
 			devices[step.Device] = true
 		}
 	}

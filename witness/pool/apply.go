@@ -95,7 +95,7 @@ func (tx Tx) unfenceIfReturned(spec *TargetSpec, results []ProbeResult) {
 			up++
 		}
 	}
-	if 2*up > len(results) {
+	if 2*up > len(results) && !tx.KeepStorageFence(spec.Host) {
 		tx.MarkPoweredOn(spec.Host)
 		tx.Emit(entry.Event{
 			Kind: "host-returned", Host: spec.Host,

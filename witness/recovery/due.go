@@ -460,7 +460,9 @@ func (v View) DescribeRejoin(c *cluster.Cluster, members []string) (haveRejoined
 			continue
 		}
 		advice := ""
-		if host := c.Spec.Member(member).Host; v.State.clusters.Host(host).Fenced {
+		if host := c.Spec.Member(member).Host; v.State.clusters.Host(host).IsBlocklisted() {
+			advice = ". Reboot that host, then run `witnessctl fence unblock " + host + " --reason TEXT`"
+		} else if v.State.clusters.Host(host).Fenced {
 			advice = ". Save any data that exists only on that host, then run `witnessctl fence on " + host +
 				" --reason TEXT`"
 		}

@@ -66,10 +66,12 @@ func (b *State) faultPeers(e *Execution, host string) (peers []MemberLocation) {
 }
 
 // activeNetworkFaults returns the steps whose network fault may still be in place. A fenced host
-// has lost its fault together with its power, and its agent cannot respond.
+// has lost its fault together with its power, and its agent cannot respond. That does not apply to
+// a storage fence.
 func (b *State) activeNetworkFaults(e *Execution) []*Step {
 	return slices.DeleteFunc(e.StepsToUndo(StepNetwork, api.FaultBegin), func(s *Step) bool {
-		return b.clusters.Host(s.Host).Fenced
+		state := b.clusters.Host(s.Host)
+		return state.Fenced && !state.IsStorageFenced()
 	})
 }
 

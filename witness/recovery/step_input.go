@@ -93,7 +93,9 @@ func (b *State) StepInput(execution *Execution, step *Step, elapsed entry.Time) 
 		input.Target = b.LocateMember(c.Spec, step.Target)
 		for _, member := range c.Spec.Members {
 			location := b.LocateMember(c.Spec, member.Name)
-			location.Fenced = b.clusters.Host(member.Host).Fenced
+			// The poolers and proxies on a storage-fenced host keep running, so they must be drained.
+			state := b.clusters.Host(member.Host)
+			location.Fenced = state.Fenced && !state.IsStorageFenced()
 			if location.Port == 0 {
 				location.Port = announcedPort(c, member.Name)
 			}

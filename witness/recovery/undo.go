@@ -206,7 +206,7 @@ func (b *State) shouldPowerOn(e *Execution, s *Step) bool {
 	if s.FencedHost == "" {
 		return false
 	}
-	isOff := b.clusters.Host(s.Host).Fenced
+	isOff := b.clusters.Host(s.Host).Fenced && !b.clusters.Host(s.Host).IsStorageFenced()
 	if e.Drill != "" {
 		request := b.clusters.Request(s.Request)
 		return isOff || request != nil && request.Effect() == api.EffectUnknown
@@ -341,7 +341,9 @@ func (tx Tx) describeNextSteps(execution *Execution, manualSteps []message.Messa
 		}
 	}
 	for _, step := range execution.Steps {
-		if step.FencedHost != "" && tx.State.clusters.Host(step.FencedHost).Fenced {
+		if h := tx.State.clusters.Host(step.FencedHost); h.IsStorageFenced() {
+			out = append(out, message.New("remedy.unblock", "host", step.FencedHost))
+		} else if h.Fenced {
 			out = append(out, message.New("remedy.power-on", "host", step.FencedHost))
 		}
 	}

@@ -147,6 +147,9 @@ func (sc *scene) newHostCard(title, name string) *card {
 	if isOff {
 		k.role = "off"
 	}
+	if sc.state.Host(name).IsStorageFenced() {
+		k.role = "fenced"
+	}
 	if !sc.canSee("", name) {
 		return k
 	}
@@ -262,7 +265,7 @@ func (sc *scene) buildSummaryCards() map[string]*card {
 			if m.Name == c.Primary && c.PendingFence == nil {
 				n.primaries++
 			}
-			if sc.state.Host(m.Host).Fenced {
+			if h := sc.state.Host(m.Host); h.Fenced && !h.IsStorageFenced() {
 				n.off++
 			}
 			isElsewhere := func(other cluster.MemberSpec) bool { return sc.siteOf(other.Host) != site }

@@ -269,6 +269,8 @@ func (sc *scene) buildSummary(g *grid, points int) string {
 // primary. In a cluster without a single primary, that means that the member has the quorum vote.
 func (sc *scene) describeRole(c *cluster.Cluster, m *cluster.MemberSpec) (label string, isPrimary bool) {
 	switch status := c.Kind().MemberStatus(&sc.state.Registry, c, m.Name); {
+	case sc.state.Host(m.Host).IsStorageFenced():
+		return "fenced", false
 	case sc.state.Host(m.Host).Fenced:
 		return "off", false
 	case status.IsPrimary && c.PendingFence != nil:

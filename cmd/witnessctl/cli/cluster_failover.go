@@ -241,6 +241,9 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 		return switchover, failoverRefusal("cannot fail over %s with this command. The cluster has the setting "+
 			"`fencing: %s`, so Quorate cannot power off the primary's host",
 			c.Name, c.Policy.Fencing)
+	case !canFence && slices.ContainsFunc(paths, func(p api.FencePathView) bool { return p.Status == "storage" }):
+		return switchover, failoverRefusal("cannot fail over %s with this command, because no device can power "+
+			"off %s. Its Ceph device is used only after the primary has lost its lease", c.Name, c.PrimaryHost)
 	case !canFence:
 		check := api.Remedy{
 			Text:    "to see the fence devices and their errors:",

@@ -191,20 +191,25 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 			report.Hosts = append(report.Hosts, h)
 		}
 	}
-	if report.Hosts = append(report.Hosts, last...); len(report.Hosts) == 0 {
+	report.Hosts = append(report.Hosts, last...)
+	if len(report.Hosts) == 0 && view.Cluster.Policy.DataOnCeph != "" {
+		return nil, fmt.Errorf("cannot test %s automatically, because no device can power its hosts off. "+
+			"To test a Ceph device, follow docs/guides/ceph-fencing.md", t.cluster)
+	}
+	if len(report.Hosts) == 0 {
 		return nil, fmt.Errorf("there is nothing to test, because no host of %s has a fence device", t.cluster)
 	}
 	return report, nil
 }
 
 // firstLevelDevices returns the devices that a power-off of a host tries first, and whether all of
-// them are tested. It skips passive devices, which cannot switch the power. paths must be sorted by
-// fencing level.
+// them are tested. It skips passive and Ceph devices, which cannot switch the power. paths must be
+// sorted by fencing level.
 func firstLevelDevices(paths []api.FencePathView, host string) (devices []string, isTested bool) {
 	level := 0
 	isTested = true
 	for _, p := range paths {
-		canSwitch := p.Device != "" && p.Status != "passive"
+		canSwitch := p.Device != "" && p.Status != "passive" && p.Driver != "ceph"
 		if p.Host != host || !canSwitch {
 			continue
 		}

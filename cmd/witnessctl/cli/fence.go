@@ -76,6 +76,7 @@ powered on again.
 ` + exitHelp,
 				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
 			},
+			a.unblockCommand(),
 			{
 				use:      "confirm-off HOST",
 				args:     cobra.ExactArgs(1),
@@ -217,6 +218,9 @@ func writeFences(w io.Writer, body *adminapi.FencesBody) {
 			fenced = h.PendingAction.Kind + " in progress"
 		case h.Fenced:
 			fenced = fmt.Sprintf("%s for %s", h.FencedEvidence, formatSeconds(h.FencedFor))
+		}
+		if h.Blocklist != host.BlocklistNone {
+			fenced = strings.TrimPrefix(fmt.Sprintf("%s, Ceph blocklist (%s)", fenced, h.Blocklist), "no, ")
 		}
 		var devices, unreachable []string
 		for _, d := range h.Devices {
@@ -391,7 +395,9 @@ func listUntestedDevices(b *adminapi.FencesBody) []string {
 			known := slices.ContainsFunc(h.Trust, func(t api.DeviceTrust) bool {
 				return t.Device == d.Device && (t.FollowsHost || t.WrongReason != "")
 			})
-			if !passive && !known && d.Hypervisor == "" { // No test powers off a hypervisor.
+			// No test powers off a hypervisor or changes the Ceph blocklist.
+			isTestable := d.Hypervisor == "" && d.Driver != host.DriverCeph
+			if !passive && !known && isTestable {
 				out = append(out, d.Device+" ("+h.Name+")")
 			}
 		}

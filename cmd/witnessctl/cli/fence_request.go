@@ -27,9 +27,9 @@ import (
 // the witnesses need for the reboot of a slow cloud instance.
 const powerRequestTimeout = 15 * time.Minute
 
-// requestPowerAction returns the flag definition and the action of `fence off`, `fence on` or
-// `fence reboot`. op is "off", "on" or "reboot". An operation that cuts the power asks for
-// confirmation first.
+// requestPowerAction returns the flag definition and the action of `fence off`, `fence on`,
+// `fence reboot` or `fence unblock`. op is the name of the subcommand. Every operation except a
+// power-on asks for confirmation first.
 func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		options := addRequestFlags(c, powerRequestTimeout)
@@ -42,15 +42,24 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within this time (default 30s)")
 		var yes bool
-		cutsPower := op != "on"
-		if cutsPower {
+		if op == api.OpOff {
+			c.Flags().BoolVar(&request.AllowStorage, "allow-storage", false,
+				"if the host cannot be powered off, add it to the Ceph blocklist instead. The host then keeps running")
+		}
+		if op != api.OpOn {
 			c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 		}
 		return func(ctx context.Context, args []string) error {
-			if cutsPower && !yes && !request.DryRun {
-				if err := a.confirmPowerOff(ctx, args[0]); err != nil {
-					return err
-				}
+			var err error
+			switch {
+			case op == api.OpOn || yes || request.DryRun:
+			case op == api.OpUnblock || request.AllowStorage:
+				err = a.confirmStorageRequest(op, args[0])
+			default:
+				err = a.confirmPowerOff(ctx, args[0])
+			}
+			if err != nil {
+				return err
 			}
 			request.Host = args[0]
 			request.By = a.by

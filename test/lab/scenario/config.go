@@ -27,7 +27,8 @@ func handleConfig(sc *Scenario, in input) {
 // configOptions are the names in a `config` or `corosync` line that are options, not cluster names.
 // An option applies to all clusters on the line.
 var configOptions = strings.Fields(`fast_failover fencing on_unconfirmed_fencing self_fencing_margin devices by
-	accepted_evidence approval fence_limit levels password confirm zone wait_for_all strict_lms vms guest_watchdog`)
+	accepted_evidence approval fence_limit levels password confirm zone wait_for_all strict_lms vms guest_watchdog
+	ceph data_on_ceph`)
 
 // configureClusters replaces the whole configuration with the clusters on one script line, together
 // with their hosts and fence devices. parseMember parses the i-th member of a cluster, and also
@@ -43,6 +44,7 @@ func (sc *Scenario) configureClusters(
 		Fencing:              in.stringOption("fencing", ""),
 		OnUnconfirmedFencing: in.stringOption("on_unconfirmed_fencing", ""),
 		GuestWatchdog:        in.stringOption("guest_watchdog", ""),
+		DataOnCeph:           in.stringOption("data_on_ceph", ""),
 		Zone:                 in.stringOption("zone", ""),
 		Approval:             in.stringOption("approval", ""),
 		FenceLimit:           int(in.intOption(sc, "fence_limit", 0)),
@@ -86,7 +88,7 @@ func (sc *Scenario) configureClusters(
 
 // addHost adds a host and its fence devices to cfg. The host has a BMC on fencing level 1 unless
 // the line has `devices=no`. With `levels=2` it also has two PDUs on level 2. With `vms=yes`, the
-// host is a VM, and the device on level 1 has a VM driver.
+// host is a VM, and the device on level 1 has a VM driver. `ceph=FSID` adds a Ceph device on level 3.
 func addHost(cfg *witness.Config, in input, name, bmc string) {
 	h := host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.0.0.%d", len(cfg.Hosts)+1)}}
 	addFenceDevice := func(level int, dev host.Device) {
@@ -106,6 +108,10 @@ func addHost(cfg *witness.Config, in input, name, bmc string) {
 	if in.stringOption("levels", "1") == "2" {
 		addFenceDevice(2, host.Device{Name: "pdu-a-" + name, Driver: "pdu"})
 		addFenceDevice(2, host.Device{Name: "pdu-b-" + name, Driver: "pdu"})
+	}
+	if fsid := in.stringOption("ceph", ""); fsid != "" {
+		settings := map[string]string{"fsid": fsid, "addresses": h.Addresses[0]}
+		addFenceDevice(3, host.Device{Name: "ceph-" + name, Driver: host.DriverCeph, Settings: settings})
 	}
 	cfg.Hosts = append(cfg.Hosts, h)
 }

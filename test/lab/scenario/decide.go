@@ -34,6 +34,9 @@ func handleObserve(sc *Scenario, in input) {
 		FollowsHost: result == "follows",
 		ObservedAt:  observedAt,
 	}
+	if o.Kind == host.SignalStorage && in.stringOption("outdated", "") == "" {
+		o.AfterFencedIndex = sc.State().Host(o.Host).BlocklistIndex
+	}
 	if o.Kind == host.SignalRenewal {
 		o.Cluster = o.Host
 		o.Host = ""
@@ -91,6 +94,7 @@ func (sc *Scenario) parseRequest(in input) cluster.Request {
 		Requester:      in.stringOption("requester", ""),
 		Timeout:        sc.parseDuration(in.stringOption("timeout", "0s")),
 		Override:       in.listOption("override"),
+		AllowStorage:   in.stringOption("allow_storage", "") == "yes",
 	}
 	if r.Kind == cluster.RequestSwitchover {
 		r.Cluster = in.positionalArg(1)

@@ -59,6 +59,9 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 		if state.Placements[m.Host].Cluster == c.Name && !slices.ContainsFunc(out, isAlreadyReported) {
 			out = append(out, fenceDeviceConditions(v, m.Host)...)
 		}
+		if state.Placements[m.Host].Cluster == c.Name {
+			out = append(out, blocklistConditions(state, m.Host)...)
+		}
 	}
 	if hosts, cost, remedies := state.UntestedHosts(c.Name); len(hosts) > 0 {
 		untested := alert.NewCondition(alert.UntestedDevice, c.Name, "the fence devices of %s are untested. As a "+

@@ -128,6 +128,7 @@ func (t *Evaluator) appendGlobalConditions(out []alert.Condition, v witness.View
 	if v.NoQuorumFor == 0 {
 		for _, name := range hosts.standalone {
 			out = append(out, fenceDeviceConditions(v, name)...)
+			out = append(out, blocklistConditions(s, name)...)
 		}
 		out = append(out, siteConditions(v, &observed, hosts)...)
 		out = append(out, requestConditions(s)...)

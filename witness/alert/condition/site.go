@@ -72,7 +72,8 @@ func hostReachability(v witness.View, name string) (unreachable, connected bool)
 // connected.
 func isHostUnresponsive(v witness.View, name string) bool {
 	s := v.State
-	if unreachable, _ := hostReachability(v, name); unreachable || s.Host(name).Fenced {
+	isOff := s.Host(name).Fenced && !s.Host(name).IsStorageFenced()
+	if unreachable, _ := hostReachability(v, name); unreachable || isOff {
 		return true
 	}
 	for c, member := range s.MembersOnHost(name) {

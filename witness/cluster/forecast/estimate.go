@@ -129,7 +129,7 @@ func (t *trial) isSimilarFailover(run *cluster.Transition) bool {
 	if wasFast := decided != nil && decided.Rule == ruleFast; wasFast != t.fast {
 		return false
 	}
-	if !t.evidence.ConfirmsPowerOff() {
+	if !t.evidence.IsFromDevice() {
 		return true // Failed power-offs do not delay other evidence.
 	}
 	off, _ := t.survivingFenceLevel(t.host)

@@ -267,6 +267,8 @@ func (t *trial) describeWait() string {
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"
 	case t.evidence == host.EvidenceAssumed:
 		return "Primary " + t.member + " would be assumed to have stopped when " + lease + " has expired"
+	case t.evidence == host.EvidenceStorage:
+		return "Host " + t.host + " would be added to the Ceph blocklist when " + lease + " has expired" + unchecked
 	case t.rule == ruleFast:
 		return "Host " + t.host + " would be fenced as soon as its failure is detected" + unchecked
 	case !t.original.Traits().SinglePrimary:

@@ -95,7 +95,7 @@ func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Evidence) {
 	s.Evidence = evidence
 	isGuestWatchdog := evidence == host.EvidenceSelfFenced && t.before.State.IsVM(t.host)
 	s.Assumption = evidence == host.EvidenceUnfenced || evidence == host.EvidenceAssumed || isGuestWatchdog
-	if off, _ := t.survivingFenceLevel(t.host); evidence.ConfirmsPowerOff() {
+	if off, _ := t.survivingFenceLevel(t.host); evidence.IsFromDevice() {
 		s.Untested = !off.Tested
 	}
 }

@@ -175,7 +175,13 @@ func (t *trial) advance() bool {
 			}
 		}
 	}
-	inProgress := t.Health(t.original.Name).Status == health.Failover
+	status := t.Health(t.original.Name)
+	inProgress := status.Status == health.Failover
+	if status.Cause == health.CauseFencingUnconfirmed {
+		// The attempts before the end of the lease may not use a storage fence device, so they fail.
+		level, _ := t.survivingFenceLevel(t.host)
+		inProgress = level.Evidence == host.EvidenceStorage
+	}
 	isBlocked := !inProgress && t.currentCluster().IsPrimaryDown()
 	if isBlocked && len(t.events) == 0 {
 		return false
@@ -273,6 +279,7 @@ func (t *trial) powerOffDuration(name string) time.Duration {
 // host that is not isolated has lost its power, which is the slower case with an untested BMC.
 func (t *trial) powerOffEndEvent(act *cluster.Action) scheduledEvent {
 	off, possible := t.survivingFenceLevel(act.Host)
+	possible = possible && (off.Evidence != host.EvidenceStorage || act.AllowStorage)
 	end := cluster.ActionResult{
 		Action:       act.ID,
 		Executor:     t.Self(),

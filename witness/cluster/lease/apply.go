@@ -174,7 +174,7 @@ func applyMemberUpdate(tx cluster.Tx, update MemberUpdate) {
 	// A new session would invalidate the result of the power-off, for which other leases may wait.
 	if own.Session == 0 && tx.State.PendingPowerOff(hostName) != nil {
 		tx.Err = entry.Refusedf("lease.fencing",
-			"the agent cannot register with the witnesses, because its host %s is being powered off",
+			"the agent cannot register with the witnesses, because its host %s is being fenced",
 			hostName)
 		return
 	}

@@ -124,8 +124,7 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 			wait("fence.pending", "%s", cluster.RetryingText(c, failed))
 			return
 		}
-		wait("fence.pending", "%[2]s is failing over. A replica will be promoted when %[1]s is confirmed off",
-			pending.Host, c.Name)
+		wait("fence.pending", "%s", cluster.FormatAwaitingFence(c))
 		return
 	}
 	// The primary's host has rebooted and has asked to release the lease. That release is deferred

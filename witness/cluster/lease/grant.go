@@ -136,10 +136,12 @@ func checkRunning(s *cluster.Registry, c *cluster.Cluster, member string) error 
 		return errors.New("it is not a configured member")
 	case s.Host(spec.Host).Fenced:
 		return errors.New("its host is fenced")
+	case s.Host(spec.Host).IsBlocklisted():
+		return errors.New("its host may be on the Ceph blocklist")
 	case candidate.Session == 0:
 		return errors.New("it is not connected to the witnesses")
 	case s.PendingPowerOff(spec.Host) != nil:
-		return errors.New("its host is being powered off")
+		return errors.New("its host is being fenced")
 	case !candidate.Report.Ready:
 		return errors.New(textutil.OrDefault(candidate.Report.Reason, "it does not report that it is ready"))
 	case requiresSelfFencing(c.Spec) && !isTrustedSelfFencing(candidate.Report.SelfFencing, c.Spec):

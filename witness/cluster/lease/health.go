@@ -40,7 +40,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	hasCandidate, candidateFinding := ruleCandidate(s, c)
 	switch to, _ := switchoverTarget(s, c); {
 	case s.PendingPowerOff(c.PrimaryHost) != nil:
-		return newHealth(health.CauseFencing, "%s, the host of primary %s, is being powered off",
+		return newHealth(health.CauseFencing, "%s, the host of primary %s, is being fenced",
 			c.PrimaryHost, c.Primary)
 	case to != "":
 		return newHealth(health.CauseSwitchover, "%s is switching over from %s to %s", c.Name, c.PrimaryHost, to)

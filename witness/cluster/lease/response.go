@@ -41,7 +41,7 @@ func (m *MemberUpdate) Urgency(s *cluster.Registry, c *cluster.Cluster, now entr
 		// The request disproves a claimed reboot, moves the session to a configured address, or
 		// revives the expired lease of a primary that kept running in failsafe mode.
 		return UrgencyImmediate
-	case hostState.Fenced && now.Sub(hostState.FencedAt) > cluster.MaxWriteDelay:
+	case hostState.Fenced && !hostState.IsStorageFenced() && now.Sub(hostState.FencedAt) > cluster.MaxWriteDelay:
 		// The request shows that the host is running, although it was confirmed off.
 		return UrgencyImmediate
 	case m.Report.Seq < stored.Report.Seq:

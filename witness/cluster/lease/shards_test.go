@@ -92,7 +92,7 @@ func TestNoSessionStartsDuringAPowerOff(t *testing.T) {
 	env.MustApply(stopped)
 	again := env.newUpdate("two/a", ready)
 	again.Acquire = true
-	env.ExpectRejected(again, "being powered off")
+	env.ExpectRejected(again, "being fenced")
 	env.runDecisions(cluster.OutcomeConfirmed)
 	env.expectAcquire("one/b", ready, "holds")
 }

@@ -338,13 +338,12 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 			return
 		}
 		eval.AddFinding("fence.pending", health.Wait, "action="+pending.Action,
-			"the witnesses are trying to power off "+pending.Host)
+			"the witnesses are trying to fence "+pending.Host)
 		if !canFailOverUnattended(eval.View, c) {
 			eval.Conclude("fence.pending", "%s", cluster.RetryingText(c, pending.Attempts))
 			return
 		}
-		eval.Conclude("fence.pending", "%[2]s is failing over. A replica will be promoted when %[1]s is confirmed off",
-			pending.Host, c.Name)
+		eval.Conclude("fence.pending", "%s", cluster.FormatAwaitingFence(c))
 		return
 	}
 	// The first rule that fails is the one that operators see. When a block ends, the primary gets
@@ -390,7 +389,7 @@ func proposePowerOffIfDue(eval *cluster.Evaluator) bool {
 	if left := pending.RetryAt.Sub(eval.View.Now); pending.Attempts > 0 && left > 0 {
 		inputs := fmt.Sprintf("attempts=%d retry_in=%s", pending.Attempts, left.Round(100*time.Millisecond))
 		eval.AddFinding("fence.unconfirmed", health.Wait, inputs,
-			"the last power-off is unconfirmed: "+pending.LastError.String())
+			"the last fencing attempt is unconfirmed: "+pending.LastError.String())
 		if !waitsForEvidence(eval) {
 			eval.Conclude("fence.unconfirmed", "%s", formatUnconfirmedFencing(eval))
 			recordBlockingRule(eval, "fence.unconfirmed")

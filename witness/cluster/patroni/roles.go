@@ -77,6 +77,8 @@ func (r *leaderRace) checkMember(m *cluster.Member, patroniRule func(*eligibilit
 		return errors.New("it is not a configured member")
 	case r.registry.Host(m.Host).Fenced:
 		return errors.New("its host is fenced")
+	case r.registry.Host(m.Host).IsBlocklisted():
+		return errors.New("its host may be on the Ceph blocklist")
 	case reported == nil: // The name in the member key is not valid UTF-8.
 		return errors.New("its state cannot be read")
 	}

@@ -29,6 +29,8 @@ type HostCheck struct {
 	isInconclusive bool
 	// poweredOn holds the observation that the host has power although it is recorded as off, if any.
 	poweredOn []host.Observation
+	// blocklistChanges holds the observation that the blocklist differs from its record, if any.
+	blocklistChanges []host.Observation
 }
 
 // DeviceCheck is the result of checking one fence device.
@@ -54,7 +56,7 @@ type DeviceCheck struct {
 	WrongReason string
 
 	// isOtherMachine is true for the device of a hypervisor on which the host is not known to run.
-	// Its power state says nothing about the host.
+	// Its power state says nothing about the host. The same applies to a storage fence device.
 	isOtherMachine bool
 }
 
@@ -101,6 +103,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 		}
 	}
 	out.addLocation(s.Config, spec, res.Devices)
+	out.addStorageReading(s)
 	readAgain := func() []fencing.DeviceState {
 		return fencing.Check(f.restrictAddresses(ctx), opened, f.Timing).Devices
 	}

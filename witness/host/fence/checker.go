@@ -183,6 +183,7 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 		// The location comes first, because it decides which hypervisor's device describes the host.
 		reported := c.proposeObservations(ctx, slices.Concat(items, c.changedLocation(before, &res), trustItems))
 		next = c.backOff(host, mayRetryEarly(before.Config, &res), next)
+		needsRecheck = needsRecheck || needsBlocklistWatch(before, &res)
 		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
 		if !reported || needsRecheck || mayHaveWrongDevice {
 			next = c.Timing.RetryInterval

@@ -115,7 +115,7 @@ func (f *Fencer) compareWithLiveness(ctx context.Context, s *witness.State, res 
 // reports Off may only be disconnected, and may still be running.
 func (c *Checker) trustObservations(res *HostCheck) (items []host.Observation, hasWrongDevice bool) {
 	s := c.Node.State()
-	items = slices.Clone(res.poweredOn)
+	items = slices.Concat(res.poweredOn, res.blocklistChanges)
 	for i := range res.Devices {
 		device := &res.Devices[i]
 		trust := s.DeviceTrust(res.Host, device.Device)

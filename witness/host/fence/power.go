@@ -71,6 +71,13 @@ func (f *Fencer) Execute(
 			Reason: "host " + action.Host + " is no longer configured",
 		}
 	}
+	if spec.HasOnlyStorageDevice(s.Config) && action.Kind == cluster.ActionFenceOff && !action.AllowStorage {
+		return cluster.ActionResult{
+			Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown,
+			Reason: spec.Name + " has no device that can power it off." + describeSkippedStorage(s.Config, action),
+		}
+	}
+	spec = withAllowedDevices(s.Config, spec, action)
 	ctx = f.restrictAddresses(ctx)
 	var watch *livenessWatch
 	if action.Kind == cluster.ActionFenceOff {
@@ -94,6 +101,8 @@ func (f *Fencer) Execute(
 		opened.Histories = f.buildHistories(ctx, s, spec)
 		opened.CheckLevel = (&hypervisorGuard{fencer: f, config: s.Config, spec: spec, action: action}).checkLevel
 		res = fencing.Off(ctx, opened, f.Timing)
+	case cluster.ActionUnblock:
+		res = f.unblockStorage(ctx, opened)
 	case cluster.ActionFenceOn:
 		res = fencing.On(ctx, opened, f.Timing)
 		if res.Outcome != fencing.Confirmed {
@@ -125,7 +134,7 @@ func (f *Fencer) Execute(
 		SlowOffTimeout: res.SlowOffTimeout,
 	}
 	if res.Outcome != fencing.Confirmed && action.Kind == cluster.ActionFenceOff {
-		out.Reason += unfinishedStopAdvice(spec.Name, res.Evidence.Devices)
+		out.Reason += unfinishedStopAdvice(spec.Name, res.Evidence.Devices) + describeSkippedStorage(s.Config, action)
 	}
 	if res.SlowOffTimeout > 0 {
 		f.recordSlowStart(s.Config, spec, action, &res, watch)
@@ -137,7 +146,8 @@ func (f *Fencer) Execute(
 		out.Paths = pathObservations(spec, &opened, res.Evidence.Devices)
 		out.Paths = append(out.Paths, unfinishedStopReports(s, spec, res.Evidence.Devices)...)
 	}
-	if action.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
+	isPowerOff := action.Kind == cluster.ActionFenceOff && out.EvidenceKind != host.EvidenceStorage
+	if isPowerOff && res.Outcome == fencing.Confirmed {
 		watch.verifyPowerOff(ctx, s, spec, &res, &out)
 	}
 	if note := describeHypervisorCommands(s.Config, spec, res.Evidence.Devices); note != "" {
@@ -186,7 +196,8 @@ func pathObservations(spec *host.Host, opened *fencing.Host, devices []fencing.D
 // the Raft log use the same strings for outcomes and evidence. Any other kind, such as an
 // operator's confirmation, is not accepted from a device.
 var deviceEvidenceKinds = []host.Evidence{
-	host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSelfFenced, host.EvidenceUnknown,
+	host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceStorage, host.EvidenceSelfFenced,
+	host.EvidenceUnknown,
 }
 
 // withoutWrongLevels returns a copy of the host without the fencing levels that contain a wrong
@@ -231,7 +242,9 @@ const delayMargin = 3
 // stops responding when the device switches to Off, shows that the device is the right one.
 func (f *Fencer) startLivenessWatch(ctx context.Context, s *witness.State, spec *host.Host) *livenessWatch {
 	watch := &livenessWatch{liveness: f.Liveness, shortageSince: f.ShortageSince}
-	isUntested := func(step host.FenceStep) bool { return !s.DeviceTrust(spec.Name, step.Device).FollowsHost }
+	isUntested := func(step host.FenceStep) bool {
+		return !s.DeviceTrust(spec.Name, step.Device).FollowsHost && !s.Config.Device(step.Device).FencesStorage()
+	}
 	if f.Liveness == nil || !slices.ContainsFunc(spec.Fence, isUntested) {
 		return watch
 	}

@@ -30,6 +30,9 @@ func observePoweredOn(s *witness.State, spec *host.Host, states []fencing.Device
 	isLevelOff := map[int]bool{}
 	isAnyUnreadable := slices.ContainsFunc(states, func(d fencing.DeviceState) bool { return d.Error != "" })
 	for i, step := range sortedSteps(spec) {
+		if s.Config.Device(step.Device).FencesStorage() {
+			continue
+		}
 		state := &states[i]
 		isOtherMachine := spec.LevelHypervisor(s.Config, step.Level) != "" ||
 			s.LevelHasWrongDevice(spec.Name, step.Level) || checkReportedHostName(s.Config, step.Device, state) != nil

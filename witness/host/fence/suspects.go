@@ -79,7 +79,7 @@ func (w *suspectWatcher) startIfSuspected(ctx context.Context, s *witness.State,
 	w.watched[name] = stop
 	for _, step := range s.Config.Host(name).Fence {
 		dev := w.fencer.openDevice(s.Config, step.Device)
-		if _, passive := dev.(fencing.PassiveDevice); passive {
+		if _, passive := dev.(fencing.PassiveDevice); passive || s.Config.Device(step.Device).FencesStorage() {
 			continue
 		}
 		key := newDeviceKey(s.Config, name, step.Device)

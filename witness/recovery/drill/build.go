@@ -130,6 +130,10 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 				name, h.Status, h.Reason)
 		}
 		for _, m := range c.Spec.Members {
+			if v.DrillState.clusters.Host(m.Host).IsBlocklisted() {
+				return entry.Refusedf(RuleUnhealthy, "a drill cannot start while host %s may be on the Ceph "+
+					"blocklist. Reboot the host, and run `witnessctl fence unblock %[1]s`", m.Host)
+			}
 			if v.DrillState.clusters.Host(m.Host).Fenced {
 				return entry.Refusedf(RuleUnhealthy, "a drill requires all hosts to be on, "+
 					"but host %s of cluster %s is off. Run `witnessctl fence on %[1]s`", m.Host, name)

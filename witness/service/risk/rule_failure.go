@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/service"
 	"github.com/quorate/quorate/witness/service/whatif"
 )
@@ -248,7 +249,18 @@ func (a *analyzer) assessEvidence(c *usedCluster, recoveries []failure) {
 			services: c.services,
 		})
 	}
-	if slices.ContainsFunc(recoveries, func(f failure) bool { return f.Untested }) {
+	isByStorage := func(f failure) bool { return f.Evidence == host.EvidenceStorage }
+	if slices.ContainsFunc(recoveries, isByStorage) {
+		a.addUnknown(finding{
+			kind:     KindNoFencing,
+			subject:  "storage",
+			text:     "It is unknown whether the Ceph blocklist would stop all writes of {clusters}.",
+			remedy:   "Test the storage fence of each host manually, as described in docs/guides/ceph-fencing.md.",
+			cluster:  c.Name,
+			services: c.services,
+		})
+	}
+	if slices.ContainsFunc(recoveries, func(f failure) bool { return f.Untested && !isByStorage(f) }) {
 		a.addUnknown(finding{
 			kind:     KindNoFencing,
 			subject:  "untested",

@@ -182,7 +182,10 @@ func (p *clusterProcedures) addSharedHostWarnings() {
 
 // canPowerOff reports whether the witnesses can power off at least one host of the cluster.
 func (p *clusterProcedures) canPowerOff() bool {
-	hasDevice := func(m cluster.MemberSpec) bool { return len(p.config.Host(m.Host).Fence) > 0 }
+	hasDevice := func(m cluster.MemberSpec) bool {
+		h := p.config.Host(m.Host)
+		return len(h.Fence) > 0 && !h.HasOnlyStorageDevice(p.config)
+	}
 	return witness.AllKinds.Of(p.spec).UsesFenceDevices(p.spec) && slices.ContainsFunc(p.spec.Members, hasDevice)
 }
 
@@ -246,6 +249,11 @@ func (p *clusterProcedures) addRollback() {
 		text = "If the host is still off, power it on with this command, or manually if no fence device works."
 	}
 	p.addDangerousStep(text, precondition, powerOn...)
+	if unblock := p.commandsForFenceDevices("fence unblock", "--reason", "the host was rebooted"); len(unblock) > 0 {
+		p.addDangerousStep("If the host is on the Ceph blocklist, unblock it.",
+			"Continue only if the host was rebooted after it was fenced. "+
+				"Otherwise its old connections to Ceph can corrupt data.", unblock...)
+	}
 	p.addStep("Repeat this command until the former primary is ready.", p.showCommand())
 	if len(p.targets) == 0 {
 		return
@@ -302,10 +310,18 @@ func (p *clusterProcedures) commandsForTargets(when string, command func(member 
 	return out
 }
 
-// commandsForFenceDevices returns one alternative for each host that has a fence device.
+// commandsForFenceDevices returns one alternative for each host that has a suitable fence device.
 func (p *clusterProcedures) commandsForFenceDevices(subcommand string, options ...string) (out []Command) {
 	for _, m := range p.spec.Members {
-		if len(p.config.Host(m.Host).Fence) > 0 {
+		h := p.config.Host(m.Host)
+		hasDevice := len(h.Fence) > 0
+		switch subcommand {
+		case "fence off", "fence on":
+			hasDevice = hasDevice && !h.HasOnlyStorageDevice(p.config)
+		case "fence unblock":
+			hasDevice = h.StorageDevice(p.config) != nil
+		}
+		if hasDevice {
 			when := fmt.Sprintf("For host %s (member %s)", m.Host, m.Name)
 			out = append(out, newCommand(subcommand, m.Host, options...).onlyWhen(when))
 		}

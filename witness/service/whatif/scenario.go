@@ -52,7 +52,7 @@ func (s *Scenario) ClusterEffect(c *cluster.Cluster) forecast.Effect {
 	f := s.failureOf(c.Spec)
 	effect := s.analyzer.Predictor(c).Predict(f)
 	// The configuration does not say through which uplink a fence device is reached.
-	if len(f.Isolated) > 0 && effect.Evidence.ConfirmsPowerOff() {
+	if len(f.Isolated) > 0 && effect.Evidence.IsFromDevice() {
 		effect.Reason += ". This assumes that the fence devices remain reachable while the uplink is down"
 	}
 	if effect.Untested {
@@ -96,6 +96,8 @@ func (s *Scenario) losesDevice(h *host.Host, d *host.Device) bool {
 	switch {
 	case s.lost.has(service.KindSite, site) || slices.Contains(s.cutOffSites, site):
 		return true
+	case d.FencesStorage(): // Ceph does not share the power or the hypervisor of the host.
+		return d.PowerFeed != "" && s.lost.has(service.KindFeed, d.PowerFeed)
 	case d.Hypervisor != "":
 		// The device is used only for a failure of the hypervisor, and may share its power.
 		isOnlyHypervisor := s.lost.has(service.KindHypervisor, d.Hypervisor) && !s.lost.has(service.KindSite, h.Site)

@@ -19,7 +19,7 @@ const tones = {
   ],
   warn: [
     'M8 1.8 15 14H1zM8 6.5v3M8 11.8v.01',
-    'partial manual assumed untested not-measured unprotected suspect warning warn passive wait waiting paused overridden aborted rolled-back missed ineligible disabled ' +
+    'partial manual assumed untested not-measured unprotected suspect warning warn passive storage wait waiting paused overridden aborted rolled-back missed ineligible disabled ' +
       'degraded not-redundant drifted expiring overdue unsigned changed unreviewed pauses fails-over',
   ],
   bad: [

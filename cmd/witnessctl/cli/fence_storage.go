@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate/quorate/witness/api"
+)
+
+func (a *app) unblockCommand() command {
+	return command{
+		use:      "unblock HOST",
+		args:     cobra.ExactArgs(1),
+		complete: a.hostNames,
+		changes:  reasonRequired,
+		flags:    a.requestPowerAction(api.OpUnblock),
+		short:    "Remove a host from the Ceph blocklist (unfence its storage)",
+		long: `Restore the access of a host to Ceph after a storage fence. The witnesses never do this
+automatically, and "witnessctl fence on" does not do it either.
+
+Reboot the host first. Otherwise its old connections to Ceph can write again and corrupt
+data. The request is refused until the former primary on the host has reported that it has
+stopped, unless the host is confirmed off.
+
+` + exitHelp,
+		example: "  witnessctl fence unblock app1 --reason 'rebooted'",
+	}
+}
+
+// confirmStorageRequest describes the effect of a request, and returns an error unless the operator
+// types the name of the host.
+func (a *app) confirmStorageRequest(op, hostName string) error {
+	impact := fmt.Sprintf("this command cuts the power of %s immediately, or else blocks its access to Ceph", hostName)
+	if op == api.OpUnblock {
+		impact = fmt.Sprintf("old connections from %s to Ceph can corrupt data unless the host was rebooted", hostName)
+	}
+	if !isTerminal(a.stdin) {
+		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)
+	}
+	answer, err := a.promptLine("Warning: "+impact+".\nType the name of the host to continue: ", false)
+	if err != nil || strings.TrimSpace(answer) != hostName {
+		return errors.New("the request was not confirmed, so nothing was changed")
+	}
+	return nil
+}

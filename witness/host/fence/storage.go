@@ -1,0 +1,82 @@
+package fence
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+)
+
+// withAllowedDevices returns a copy of the host with only the devices that an action may use.
+//
+// Invariant: a power-on never reaches a storage fence device, where it would let a former primary
+// write again. Unblocking a host never switches its power.
+func withAllowedDevices(cfg *witness.Config, spec *host.Host, action *cluster.Action) *host.Host {
+	out := *spec
+	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(step host.FenceStep) bool {
+		isStorage := cfg.Device(step.Device).FencesStorage()
+		if action.Kind == cluster.ActionUnblock {
+			return !isStorage
+		}
+		return isStorage && !action.AllowStorage
+	})
+	return &out
+}
+
+// describeSkippedStorage returns the sentences that explain why a fencing action has not used the
+// storage fence device of its host, with a leading space. It returns "" if no device was skipped.
+func describeSkippedStorage(cfg *witness.Config, action *cluster.Action) string {
+	switch {
+	case action.AllowStorage || cfg.Host(action.Host).StorageDevice(cfg) == nil:
+		return ""
+	case action.Request != 0:
+		return " The Ceph device was not used. It requires `--allow-storage`, and a host without an active primary."
+	}
+	return " The Ceph device will be used when the lease of every primary on the host has run out."
+}
+
+// unblockStorage removes a host from the blocklist. opened must have only the storage fence device.
+func (f *Fencer) unblockStorage(ctx context.Context, opened fencing.Host) fencing.Result {
+	res := fencing.On(ctx, opened, f.Timing)
+	switch {
+	case res.Outcome == fencing.Confirmed:
+		res.Reason = opened.Name + " is not on the Ceph blocklist anymore."
+	case len(res.Evidence.Devices) > 0:
+		res.Reason = opened.Name + " may still be on the Ceph blocklist. Device error: " + res.Evidence.Devices[0].Error
+	}
+	return res
+}
+
+// addStorageReading keeps the reading of a storage fence device from counting as a power state, and
+// adds an observation if the reading contradicts s, which is the state from before the check.
+func (c *HostCheck) addStorageReading(s *witness.State) {
+	recorded := s.Host(c.Host)
+	for i := range c.Devices {
+		d := &c.Devices[i]
+		if !s.Config.Device(d.Device).FencesStorage() {
+			continue
+		}
+		d.isOtherMachine = true
+		isAdded := d.State == fencing.PowerOff && !recorded.IsBlocklisted()
+		isRemoved := d.State == fencing.PowerOn && recorded.IsBlocklisted() && !recorded.HasLostStorageFence()
+		if isAdded || isRemoved {
+			c.blocklistChanges = []host.Observation{{
+				Host: c.Host, Kind: host.SignalStorage, Device: d.Device, Down: isAdded,
+				AfterFencedIndex: recorded.BlocklistIndex,
+			}}
+		}
+	}
+}
+
+// needsBlocklistWatch reports whether a host is checked at short intervals, so that a missing
+// blocklist entry is noticed soon. That must not lock the account of a device that rejects logins.
+func needsBlocklistWatch(s *witness.State, res *HostCheck) bool {
+	return s.Host(res.Host).IsBlocklisted() && !slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool {
+		spec := s.Config.Device(d.Device)
+		hasFailed := !d.Ready && !d.Passive && !spec.FencesStorage()
+		return hasFailed && (d.Definitive || spec.Driver == "agent")
+	})
+}

@@ -1,0 +1,125 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A storage fence device makes a storage system reject the I/O of a host, which keeps running.
+// Package cluster has the rules for this weaker kind of fencing.
+
+// DriverCeph is the driver that adds the addresses of a host to the OSD blocklist of Ceph.
+const DriverCeph = "ceph"
+
+// SignalStorage is the kind of Observation with which a witness reports the reading of a storage
+// fence device. Down means that the host is on the blocklist. Observation.AfterFencedIndex is the
+// HostState.BlocklistIndex that the witness knew before it read the device.
+const SignalStorage = "storage"
+
+// BlocklistState is what the witnesses know about a host's entries in the blocklist of its storage.
+type BlocklistState string
+
+// These are the values of HostState.Blocklist.
+const (
+	BlocklistNone BlocklistState = ""
+	// BlocklistConfirmed means that the storage rejects all I/O of the host.
+	BlocklistConfirmed BlocklistState = "confirmed"
+	// BlocklistUnconfirmed means that the storage may or may not accept the I/O of the host.
+	BlocklistUnconfirmed BlocklistState = "unconfirmed"
+)
+
+// IsStorageFenced reports whether the host was fenced only at its storage, and may be running.
+func (h *HostState) IsStorageFenced() bool { return h.Fenced && h.Evidence == EvidenceStorage }
+
+// IsBlocklisted reports whether the storage rejects the I/O of the host, or may do so. No member on
+// such a host is promoted.
+func (h *HostState) IsBlocklisted() bool { return h.Blocklist != BlocklistNone }
+
+// HasLostStorageFence reports whether the host was fenced only at its storage, and may be able to
+// write to that storage again although it was not unblocked.
+func (h *HostState) HasLostStorageFence() bool {
+	return h.IsStorageFenced() && h.Blocklist != BlocklistConfirmed
+}
+
+// KeepStorageFence handles a sign that a fenced host is running, and reports whether the host stays
+// fenced because of its storage fence. A later power-off then no longer counts as the evidence.
+func (tx Tx) KeepStorageFence(name string) bool {
+	h := *tx.State.Host(name)
+	if h.Blocklist == BlocklistConfirmed && h.Evidence != EvidenceStorage {
+		h.Evidence = EvidenceStorage
+		h.PowerOn.FencedIndex = 0
+		tx.SetHost(&h)
+	}
+	return h.IsStorageFenced()
+}
+
+// FencesStorage reports whether the device blocks the storage I/O of a host instead of switching its
+// power. It returns false for nil.
+func (d *Device) FencesStorage() bool { return d != nil && d.Driver == DriverCeph }
+
+// IsForCeph reports whether a storage fence device belongs to the Ceph cluster with this fsid.
+func (d *Device) IsForCeph(fsid string) bool {
+	return fsid != "" && strings.EqualFold(d.Settings["fsid"], fsid)
+}
+
+// blockedAddresses returns the sorted addresses that a storage fence device puts on the blocklist.
+func (d *Device) blockedAddresses() []string {
+	addresses := strings.Fields(strings.ReplaceAll(d.Settings["addresses"], ",", " "))
+	slices.Sort(addresses)
+	return addresses
+}
+
+// HasSameBlocklistEntries reports whether two storage fence devices block the same addresses in the
+// same Ceph cluster. It returns false if other is nil.
+func (d *Device) HasSameBlocklistEntries(other *Device) bool {
+	isSameCeph := other != nil && other.IsForCeph(d.Settings["fsid"])
+	return isSameCeph && slices.Equal(d.blockedAddresses(), other.blockedAddresses())
+}
+
+// StorageDevice returns the storage fence device of the host, or nil. h may be nil.
+func (h *Host) StorageDevice(cfg Config) *Device {
+	if h == nil {
+		return nil
+	}
+	for _, step := range h.Fence {
+		if d := cfg.Device(step.Device); d.FencesStorage() {
+			return d
+		}
+	}
+	return nil
+}
+
+// HasOnlyStorageDevice reports whether the witnesses can fence the host at its storage, but cannot
+// switch its power. h may be nil.
+func (h *Host) HasOnlyStorageDevice(cfg Config) bool {
+	return h.StorageDevice(cfg) != nil && !slices.ContainsFunc(h.Fence, func(step FenceStep) bool {
+		d := cfg.Device(step.Device)
+		return d != nil && !d.FencesStorage() && !d.IsPassive()
+	})
+}
+
+// checkStorageLevel requires that a storage fence device is alone in its fencing level, and is tried
+// after all devices that switch the power. The evidence of each level then has only one meaning.
+func (v *Validator) checkStorageLevel(path string, h *Host) {
+	for i, step := range h.Fence {
+		d := v.Config.Device(step.Device)
+		if !d.FencesStorage() {
+			continue
+		}
+		at := fmt.Sprintf("%s.fence[%d]", path, i)
+		if d.Hypervisor != "" {
+			v.Add(at+".device", "the Ceph device %q cannot power off a hypervisor. Remove its `hypervisor`", d.Name)
+		}
+		isMisplaced := func(other FenceStep) bool {
+			device := v.Config.Device(other.Device)
+			isLater := other.Level > step.Level && device != nil && !device.IsPassive()
+			return other != step && (other.Level == step.Level || isLater)
+		}
+		if slices.ContainsFunc(h.Fence, isMisplaced) {
+			v.Add(at+".level", "the Ceph device %q needs a fencing level of its own, after the other devices of %q. "+
+				"It leaves the host running, so a power-off is tried first. A host can have only one Ceph device",
+				d.Name, h.Name)
+		}
+	}
+}
