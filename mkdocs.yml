@@ -66,6 +66,7 @@ nav:
       - guides/fence-vsphere.md
       - guides/adopt-vms.md
       - guides/fence-agents.md
+      - guides/ceph-fencing.md
       - Route clients:
           - guides/client-routing.md
           - guides/dns-zones.md

@@ -67,6 +67,9 @@ type Reading struct {
 	// for other devices. Such a device is off only if every part is. If State disagrees with the
 	// parts, the parts count.
 	Parts []PartReading `json:"parts,omitempty"`
+	// LacksEntry is set by a storage fence device if an address of the host has no lasting blocklist
+	// entry. It separates a fence that was partly removed from one that cannot be confirmed now.
+	LacksEntry bool `json:"-"`
 	// BootTime is when the device itself last started, by its own clock. It is zero if unknown.
 	// A driver that knows it sets it in Check, and in an Off reading that follows no On reading.
 	BootTime time.Time `json:"boot_time,omitzero"`

@@ -296,7 +296,7 @@ var serviceKinds = []Kind{
 		Title:       "a host is blocked from Ceph",
 		IfIgnored:   "no member on this host can be promoted",
 		Impact: "No member on the host can be promoted. The host may still be running, " +
-			"so it can keep a virtual IP and serve stale reads.",
+			"so it can serve stale reads to clients that connect to it directly.",
 		LikelyCauses: "The witnesses have fenced the host through Ceph, or have tried to. " +
 			"Alternatively, a Ceph administrator has added the host to the blocklist.",
 		Clears: "when the host is unblocked",

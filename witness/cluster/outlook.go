@@ -315,7 +315,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		if !verified {
 			assessment.Cause = health.CauseUntestedDevice
 			assessment.Reason = fmt.Sprintf("%s would rely on the Ceph blocklist alone. "+
-				"The witnesses cannot verify that the Ceph device lists every storage address of the host", failure)
+				"A hung host would keep running, and Quorate cannot test a Ceph device automatically", failure)
 			assessment.NextSteps = EvidenceNextSteps(evidence)
 		}
 	case level.IsHypervisor && !level.Tested:

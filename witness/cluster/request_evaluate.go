@@ -146,7 +146,7 @@ func (q *RequestEvaluator) joinPendingAction(kind string) bool {
 		}
 		if kind == ActionFenceOn || !q.State.isRebootStep(a) {
 			q.Decide("fence.dedupe", fmt.Sprintf("a %s of %s is already in progress (action %s)",
-				message.ActionName(kind), a.Host, id)).JoinAction = id
+				message.ActionName(FencingKind(kind, a.AllowStorage)), a.Host, id)).JoinAction = id
 			return true
 		}
 	}

@@ -68,13 +68,13 @@ func (s *Registry) checkMayRepeat(action *Action) error {
 //
 // A power-off never stays pending while a failover waits for the host. A failover has its own retries,
 // and it must learn of the failed attempt, because its policy may allow it to continue on other
-// evidence.
+// evidence. An attempt that may have changed the Ceph blocklist also ends, so that this is recorded.
 func (s *Registry) needsMoreTime(action *Action, result *ActionResult) bool {
 	request := s.Request(action.Request)
 	if request == nil || action.Kind != ActionFenceOff || result.Outcome != OutcomeUnknown {
 		return false
 	}
-	if s.Now.Sub(action.powerOffStart()) >= min(result.SlowOffTimeout, maxSlowPowerOff) {
+	if action.AllowStorage || s.Now.Sub(action.powerOffStart()) >= min(result.SlowOffTimeout, maxSlowPowerOff) {
 		return false
 	}
 	// The timeout of a request without a deadline limits the whole action.

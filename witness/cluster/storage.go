@@ -108,7 +108,7 @@ func (s *Registry) describeInvalidStorageFence(action *Action) message.Message {
 // avoids the term power-off if the host may only be fenced at its storage.
 func FencingKind(kind string, allowStorage bool) string {
 	if allowStorage {
-		return "fencing"
+		return "fence"
 	}
 	return kind
 }

@@ -149,7 +149,7 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 	case len(switching) == 1 && devices[switching[0]].FencesStorage():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
 			"no witness can power %s off, because the Ceph device %s is its only fence device. "+
-				"A hung host can keep its virtual IP and serve stale reads. If the host has a BMC, add it as level 1",
+				"A hung host can still serve stale reads. If the host has a BMC, add it as level 1",
 			h.Name, switching[0])})
 	case len(switching) == 1:
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(

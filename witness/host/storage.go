@@ -123,3 +123,30 @@ func (v *Validator) checkStorageLevel(path string, h *Host) {
 		}
 	}
 }
+
+// checkBlockedAddresses rejects a storage fence device that would block another host. The failed
+// host would count as fenced while it can still write.
+func (v *Validator) checkBlockedAddresses(list []Host) {
+	ownerOf := map[string]string{}
+	for i := range list {
+		for _, address := range list[i].Addresses {
+			ownerOf[CanonicalAddress(address)] = list[i].Name
+		}
+	}
+	for i := range list {
+		h := &list[i]
+		d := h.StorageDevice(v.Config)
+		if d == nil {
+			continue
+		}
+		for _, text := range d.blockedAddresses() {
+			address := CanonicalAddress(text)
+			if owner := ownerOf[address]; address != "" && owner != "" && owner != h.Name {
+				v.Add(fmt.Sprintf("hosts[%d].fence", i), "fencing %q would block %s, which belongs to host %q. "+
+					"Give each host its own Ceph device, with only the addresses of that host", h.Name, text, owner)
+				continue
+			}
+			ownerOf[address] = h.Name
+		}
+	}
+}

@@ -185,6 +185,7 @@ func (v *Validator) CheckHosts(list []Host) {
 // could power off the other, while the first keeps running and counts as off. Hosts may share
 // the devices of a hypervisor, if all of those devices name the same hypervisor.
 func (v *Validator) CheckOutlets(list []Host) {
+	v.checkBlockedAddresses(list)
 	hostByTarget := map[string]string{}
 	hypervisorByTarget := map[string]string{}
 	for i := range list {

@@ -760,8 +760,8 @@
   default_text: "`on`, unless `fencing` is `none`"
   example: observe
 - key: clusters[].accepted_evidence
-  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters can list `sync-replication`.
-  values: [observed-off, feeds-off, sync-replication, self-fenced, confirmed-by-operator]
+  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters can list `sync-replication`, and `storage` requires `data_on_ceph`.
+  values: [observed-off, feeds-off, storage, sync-replication, self-fenced, confirmed-by-operator]
   default_text: all values
   example: [observed-off, feeds-off, confirmed-by-operator]
 - key: clusters[].on_unconfirmed_fencing
@@ -778,6 +778,9 @@
   values: [ignore, assume]
   default: ignore
   example: assume
+- key: clusters[].data_on_ceph
+  text: For Patroni and lease clusters, the `fsid` of the Ceph cluster that holds all data of this cluster. Every cluster on a host with a `ceph` fence device needs this setting. Quorate cannot verify it. If the service also writes elsewhere, a failover can cause split-brain.
+  example: 5f1c0a52-7d3e-4b86-9a41-c2e8d60b7f13
 - key: clusters[].power_on
   text: Whether a fenced host is powered on again after the failover. With `auto`, Quorate powers the host on, provided that none of its services would start as a primary. With `manual`, the host stays off until an operator powers it on. Corosync clusters do not accept `auto`.
   values: [auto, manual]

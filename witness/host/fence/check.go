@@ -103,7 +103,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 		}
 	}
 	out.addLocation(s.Config, spec, res.Devices)
-	out.addStorageReading(s)
+	out.addStorageReading(s, res.Devices)
 	readAgain := func() []fencing.DeviceState {
 		return fencing.Check(f.restrictAddresses(ctx), opened, f.Timing).Devices
 	}

@@ -52,7 +52,7 @@ func (f *Fencer) unblockStorage(ctx context.Context, opened fencing.Host) fencin
 
 // addStorageReading keeps the reading of a storage fence device from counting as a power state, and
 // adds an observation if the reading contradicts s, which is the state from before the check.
-func (c *HostCheck) addStorageReading(s *witness.State) {
+func (c *HostCheck) addStorageReading(s *witness.State, states []fencing.DeviceState) {
 	recorded := s.Host(c.Host)
 	for i := range c.Devices {
 		d := &c.Devices[i]
@@ -60,9 +60,13 @@ func (c *HostCheck) addStorageReading(s *witness.State) {
 			continue
 		}
 		d.isOtherMachine = true
-		isAdded := d.State == fencing.PowerOff && !recorded.IsBlocklisted()
+		if !c.hasOff() && (c.State == fencing.PowerOff || len(c.Devices) == 1) {
+			c.State = fencing.PowerUnknown
+		}
+		isIncomplete := states[i].Reading.LacksEntry && recorded.Blocklist == host.BlocklistConfirmed
+		isAdded := (d.State == fencing.PowerOff || d.State == fencing.PowerTransition) && !recorded.IsBlocklisted()
 		isRemoved := d.State == fencing.PowerOn && recorded.IsBlocklisted() && !recorded.HasLostStorageFence()
-		if isAdded || isRemoved {
+		if isAdded || isRemoved || isIncomplete {
 			c.blocklistChanges = []host.Observation{{
 				Host: c.Host, Kind: host.SignalStorage, Device: d.Device, Down: isAdded,
 				AfterFencedIndex: recorded.BlocklistIndex,
