@@ -28,7 +28,7 @@ packages="$packages $vip_manager"
 [ "${1:-all}" = peers ] || packages="$packages
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
-	qemu-utils cloud-image-utils
+	qemu-utils qemu-block-extra cloud-image-utils
 	rsyslog rsyslog-gnutls dnsmasq-base
 	openssh-client openssh-server
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients dbus-daemon polkitd

@@ -27,7 +27,7 @@ type DeviceTest struct {
 	// Level is the fencing level of the device. Levels are tried in ascending order.
 	Level int  `json:"level"`
 	Ready bool `json:"ready" doc:"whether a power-off through this device is expected to work"`
-	// State is the power state that the device reported.
+	// State is the power state that the device reported, or the blocklist state for a Ceph device.
 	State       string   `json:"state"`
 	Identity    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
 	Definitive  bool     `json:"permanent,omitempty" doc:"true if the fence device itself returned the error, so a retry would not help"`

@@ -195,6 +195,9 @@ func newHostFenceTester(
 			if d := node.State().Config.Device(device.Device); d != nil && d.IsVMDriver() {
 				test.Warnings = append(test.Warnings, node.View().Clusters().PlacementWarnings(host)...)
 			}
+			if node.State().Config.Device(device.Device).FencesStorage() {
+				test.State = device.DescribeBlocklist()
+			}
 			if wrong := cmp.Or(device.WrongReason, trust.WrongReason); wrong != "" {
 				test.Ready = false
 				test.Errors = append(test.Errors, wrong)

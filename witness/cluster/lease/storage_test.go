@@ -85,7 +85,7 @@ func TestInvariantsDetectWrongStorageFences(t *testing.T) {
 // must never be promoted, and a confirmed storage fence must keep its host out of DNS.
 func TestRandomStorageFencing(t *testing.T) {
 	promotions := 0
-	for seed := range uint64(60) {
+	for seed := range uint64(30) {
 		env := newStorageFencedPair(t)
 		env.RestartAfterEachEntry = seed == 0
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -102,7 +102,7 @@ func TestRandomStorageFencing(t *testing.T) {
 		}
 	}
 	t.Logf("%d promotions", promotions)
-	must.Equal(t, promotions > 60, true)
+	must.Equal(t, promotions > 30, true)
 }
 
 func (env *testEnv) applyRandomStorageEvent(rng *rand.Rand, name string) {

@@ -84,3 +84,17 @@ func needsBlocklistWatch(s *witness.State, res *HostCheck) bool {
 		return hasFailed && (d.Definitive || spec.Driver == "agent")
 	})
 }
+
+// DescribeBlocklist returns the state of a storage fence device in words that imply no power state.
+func (d *DeviceCheck) DescribeBlocklist() string {
+	switch d.State {
+	case fencing.PowerOn:
+		return "not blocklisted"
+	case fencing.PowerOff:
+		return "blocklisted"
+	case fencing.PowerTransition:
+		return "partly blocklisted"
+	default:
+		return string(fencing.PowerUnknown)
+	}
+}

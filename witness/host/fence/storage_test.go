@@ -30,7 +30,9 @@ func (b blocklist) Check(ctx context.Context) (fencing.Readiness, error) {
 
 func TestStorageFenceOfRunningHost(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
-		cfg := node.Config()
+		old := node.State().Config
+		cfg := witness.Config{Devices: old.Devices, Hosts: slices.Clone(old.Hosts)}
+		cfg.Clusters = slices.Clone(old.Clusters)
 		cfg.Clusters[0].DataOnCeph = "f1"
 		cfg.Devices = append(slices.Clone(cfg.Devices),
 			host.Device{Name: "ceph", Driver: "ceph", Settings: map[string]string{"fsid": "f1"}})
