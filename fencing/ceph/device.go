@@ -68,7 +68,9 @@ func (d *Device) readState(ctx context.Context, m *osdMap) fencing.Reading {
 		return d.newReading(fencing.PowerOn, "not blocklisted")
 	}
 	if err := d.confirmFence(ctx, m); err != nil {
-		return d.newReading(fencing.PowerTransition, summarizeError(err))
+		r := d.newReading(fencing.PowerTransition, summarizeError(err))
+		r.LacksEntry = slices.ContainsFunc(d.addresses, func(ip netip.Addr) bool { return !m.hasLastingEntry(ip) })
+		return r
 	}
 	return d.newReading(fencing.PowerOff, fmt.Sprintf("blocklisted in OSD map epoch %d", d.progress.epoch))
 }

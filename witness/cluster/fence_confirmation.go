@@ -198,7 +198,8 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 		if hasDevice, _ := s.CheckHasDevice(m.Host); !hasDevice || s.IsFencingTested(m.Host) {
 			continue
 		}
-		if len(s.WrongDevices(m.Host)) > 0 || s.Host(m.Host).Fenced || s.HostSpec(m.Host).HasOnlyStorageDevice(s.Config) {
+		isStorageOnly := s.HostSpec(m.Host).HasOnlyStorageDevice(s.Config)
+		if len(s.WrongDevices(m.Host)) > 0 || s.Host(m.Host).Fenced || isStorageOnly {
 			continue
 		}
 		hosts = append(hosts, m.Host)

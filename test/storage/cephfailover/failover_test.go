@@ -28,7 +28,8 @@ func TestFrozenPrimary(t *testing.T) {
 	must.NoError(t, lab.CheckContains(writer.Output(), "write failed")) // Its qemu-nbd is still running.
 	f.WaitCtlOutput(t, cephlab.Timeout, "Ceph blocklist (confirmed)", "fence", "status", "gw1")
 	for _, command := range []string{
-		"status", "cluster show disk", "fence status", "fence test gw1", "events", "alert list", "doctor", "explain disk",
+		"status", "cluster show disk", "fence status", "fence test gw1", "events", "alert list", "doctor",
+		"explain disk",
 	} {
 		out, _ := f.CtlWithInput(t, "", strings.Fields(command)...)
 		t.Logf("witnessctl %s\n%s", command, out)

@@ -115,7 +115,8 @@ func (env *testEnv) applyRandomStorageEvent(rng *rand.Rand, name string) {
 		}
 		env.sessionNumbers["db/"+name]++
 	case 1:
-		kind := []string{"fence-off", "fence-on", "reboot", "confirm-off", "fence-unblock", "fence-unblock"}[rng.IntN(6)]
+		kinds := []string{"fence-off", "fence-on", "reboot", "confirm-off", "fence-unblock", "fence-unblock"}
+		kind := kinds[rng.IntN(len(kinds))]
 		env.Do(cluster.RequestCmd{Request: cluster.Request{
 			Kind: kind, Host: name, By: "anna", Reason: "a test", AllowStorage: kind == "fence-off" && rng.IntN(2) == 0,
 		}})
