@@ -266,16 +266,17 @@ operations:
 words:
   - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
   - {go: witness/change ^Status, of: [ConfigChange.status], are: [pending, applied, rejected, expired, superseded, unreviewed, reviewed]}
-  - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
-  - {go: witness/cluster ^Action, of: [Action.kind, PlannedAction.kind], are: [fence-off, fence-on, release, revoke, switchover, self-fenced]}
+  - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, fence-unblock, confirm-off, switchover, reboot]}
+  - {go: witness/cluster ^Action, of: [Action.kind, PlannedAction.kind], are: [fence-off, fence-on, fence-unblock, release, revoke, switchover, self-fenced]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
   - {go: witness/cluster ^Transition(Failover|Switchover|Handover), of: [Transition.kind, TransitionDetail.kind], are: [failover, switchover, handover]}
   - {go: witness/cluster ^Transition(Running|Completed|Blocked|Failed), of: [Transition.state, TransitionDetail.state], are: [running, completed, blocked, failed]}
   - go: witness/host ^Evidence$
     of: [Action.grade, HostView.grade, HostView.evidence, Release.grade]
-    are: [unknown, clean, observed-off, feeds-off, sync-replication, self-fenced, assumed, confirmed-by-operator, unfenced, restored, withdrawn]
-  - {go: fencing ^EvidenceKind$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-operator, unknown]}
-  - {go: fencing ^PowerState$, of: [Reading.state, PartReading.state, FenceTest.state, DeviceTest.state], are: ["on", "off", transition, unknown]}
+    are: [unknown, clean, observed-off, feeds-off, storage, sync-replication, self-fenced, assumed, confirmed-by-operator, unfenced, restored, withdrawn]
+  - {go: fencing ^EvidenceKind$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, storage, self-fenced, confirmed-by-operator, unknown]}
+  - {go: fencing ^PowerState$, of: [Reading.state, PartReading.state, FenceTest.state], are: ["on", "off", transition, unknown]}
+  - {of: [DeviceTest.state], are: ["on", "off", transition, unknown, blocklisted, not blocklisted, partly blocklisted]}
   - {go: witness/entry ^Severity(Info|Warn|Alert), of: [Event.level], are: [info, warn, alert]}
   - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}

@@ -33,7 +33,9 @@ func TestFrozenPrimary(t *testing.T) {
 	} {
 		out, _ := f.CtlWithInput(t, "", strings.Fields(command)...)
 		t.Logf("witnessctl %s\n%s", command, out)
-		must.Equal(t, claimsPowerOff.FindString(out), "", command)
+		if line := claimsPowerOff.FindString(out); line != "" {
+			t.Errorf("witnessctl %s claims a power-off: %s", command, line)
+		}
 	}
 	for command, rule := range map[string]string{
 		"fence on gw1":            "fence.storage-only",

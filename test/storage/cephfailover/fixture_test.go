@@ -29,8 +29,9 @@ type fixture struct {
 // gateway is a host of the example.
 type gateway struct {
 	*lab.Host
-	member string
-	agent  lab.Command
+	member   string
+	agent    lab.Command
+	agentPID int
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -52,7 +53,7 @@ func newFixture(t *testing.T) *fixture {
 	f.a = f.addGateway(t, "a", l.AddHost(t, "gw1", 21))
 	f.b = f.addGateway(t, "b", l.AddHost(t, "gw2", 22))
 	f.Apply(t, f.manifest)
-	f.a.MustStart(t, f.a.agent)
+	f.a.agentPID = f.a.MustStart(t, f.a.agent).PID
 	f.waitForPrimary(t, f.a)
 	f.b.MustStart(t, f.b.agent)
 	f.waitForStandby(t)
@@ -83,12 +84,15 @@ func (f *fixture) addGateway(t *testing.T, member string, h *lab.Host) *gateway 
 	return &gateway{Host: h, member: member, agent: lab.Command{Argv: argv}}
 }
 
-// freezeAgent stops every process of the agent, so that nothing on the host stops the service.
+// freezeAgent suspends the agent, and kills its self-fencing process, which would otherwise stop the
+// service.
 func (g *gateway) freezeAgent(t *testing.T) {
-	program := must.Get(os.Stat(g.agent.Argv[0]))(t)
+	must.NoError(t, syscall.Kill(g.agentPID, syscall.SIGSTOP))
+	isServiceOrWriter := regexp.MustCompile(`^(qemu-.*|sh|timeout|sleep)\n`).Match
 	for _, pid := range must.Get(g.PIDs())(t) {
-		if exe, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid)); err == nil && os.SameFile(exe, program) {
-			must.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
+		name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+		if err == nil && pid != g.agentPID && !isServiceOrWriter(name) {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // A control script may have exited already.
 		}
 	}
 }
