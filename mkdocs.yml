@@ -56,6 +56,7 @@ nav:
           - DRBD and storage: guides/storage.md
           - Samba CTDB: guides/samba-ctdb.md
           - Hybrid file service: guides/hybrid-file-service.md
+          - GlusterFS and Ceph stretch clusters: guides/stretch-storage.md
           - Custom services: guides/custom-services.md
       - guides/fence-devices.md
       - guides/fence-libvirt.md
@@ -139,6 +140,7 @@ nav:
       - dev/known-defects.md
       - dev/scaling.md
       - dev/storage.md
+      - dev/stretch-storage.md
       - dev/track-record.md
       - dev/web-ui.md
       - dev/witness-lifecycle.md

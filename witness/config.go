@@ -314,6 +314,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	drill.Validate(v, c, c.Drills, c.isPrimaryTracked)
 	alert.Validate(v, c.AlertConfig())
 	validateServices(v, c)
+	validateStorageRules(v, c)
 	validateResidency(v, c)
 	change.Validate(v, c.ChangeReview)
 	hardware.Validate(v, c.HardwareHealth, c.Contracts)

@@ -101,6 +101,7 @@ func newRoot() *cobra.Command {
 		proxyCommand(),
 		takeOverCommand(),
 		agentCheckCommand(),
+		storagePreflightCommand(),
 		ocfCommand(),
 		releaseCommand(),
 		adoptCommand(),

@@ -68,6 +68,9 @@ Exit codes:
 				return err
 			}
 			defer endTasks()
+			if err := startStorageChecks(c.Context(), config, log); err != nil {
+				return err
+			}
 			// An agent without leases needs no self-fencing process. It is always healthy, and
 			// waits for a signal.
 			healthy := func(context.Context) error { return nil }

@@ -36,6 +36,7 @@ var corePackages = map[string][]string{
 	"witness/cluster/slots":               {"witness/cluster"},
 	"witness/routing":                     {"witness/cluster"},
 	"witness/pool":                        {"witness/host"},
+	"witness/stretch":                     {"witness/host"},
 	"witness/zone":                        {"witness/host"},
 	"witness/access":                      {"witness/host"},
 	"witness/change":                      {"witness/access"},

@@ -44,6 +44,7 @@ var httpInputs = map[string]string{
 	"list-events":              "?since=0",
 	"follow-reads":             "?read=/v1/status",
 	"report-backup":            `{"host":"crm1"}`,
+	"report-storage":           `{"host":"crm1","driver":"ceph","state":"unknown"}`,
 	"report-member":            `{"host":"crm1","digest":"d"}`,
 	"list-tasks":               "?host=crm1",
 	"end-task":                 `{"host":"crm1","text":"test"}`,

@@ -78,11 +78,11 @@ type Token struct {
 // Grant is a role together with the scope in which it applies. An empty scope field does not
 // restrict the role.
 type Grant struct {
-	Role    string `json:"role" doc:"the name of the role: viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
+	Role    string `json:"role" doc:"the name of the role: viewer, operator, approver, fencer, admin, etcd-reader, storage-agent, or cluster:NAME"`
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters that are entirely at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"limits the fencer role to fencing requests that are made on behalf of this host"`
+	As      string `json:"as,omitempty" doc:"limits the fencer or storage-agent role to requests that are made on behalf of this host"`
 	Member  string `json:"member,omitempty" doc:"the name of the only cluster member that the client may act as; used only with a cluster role"`
 }
 
@@ -113,6 +113,8 @@ const (
 	PermissionAcknowledge Permission = "acknowledge"
 	// PermissionReadKeys allows reading a cluster's keys over the etcd API.
 	PermissionReadKeys Permission = "read-keys"
+	// PermissionReportStorage allows reporting the state of GlusterFS or Ceph for a host.
+	PermissionReportStorage Permission = "report-storage"
 )
 
 // These are the role names. The role for a cluster's own clients is written cluster:NAME.
@@ -126,6 +128,8 @@ const (
 
 	// RoleEtcdReader is for clients such as vip-manager, which follow the keys of one cluster.
 	RoleEtcdReader = "etcd-reader"
+	// RoleStorageAgent is for witness-agent on one GlusterFS or Ceph host.
+	RoleStorageAgent = "storage-agent"
 )
 
 // rolePermissions lists the permissions of each role. The admin role is not listed, because it has
@@ -138,7 +142,8 @@ var rolePermissions = map[string][]Permission{
 	clusterRolePrefix: {PermissionRead, PermissionKeys, PermissionReadKeys},
 	KindWitness:       {PermissionRead, PermissionWitnesses},
 
-	RoleEtcdReader: {PermissionReadKeys},
+	RoleEtcdReader:   {PermissionReadKeys},
+	RoleStorageAgent: {PermissionReportStorage},
 }
 
 // userOnlyPermissions are never given to service accounts. A program cannot have seen that a

@@ -200,6 +200,9 @@ func (s *Directory) scopeCovers(grant Grant, permission Permission, target Targe
 	if grant.excludesMember(target.Member) {
 		return false
 	}
+	if grant.Role == RoleStorageAgent {
+		return target.Host != "" && target.Host == grant.As
+	}
 	cluster, site := target.Cluster, ""
 	if target.Host != "" {
 		spec := s.HostSpec(target.Host)

@@ -90,19 +90,21 @@ func (g Grant) validate() error {
 		return fmt.Errorf("role %s accepts only the scope `member=NAME`. The role is already limited to one "+
 			"cluster", g.Role)
 	case !isClusterRole && !isGrantable:
-		return fmt.Errorf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader or cluster:NAME",
-			g.Role)
+		return fmt.Errorf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader, "+
+			"storage-agent or cluster:NAME", g.Role)
 	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
 		return errors.New(
 			"the role etcd-reader must be limited to one cluster with `cluster=NAME`, and accepts no other scope",
 		)
+	case g.Role == RoleStorageAgent && (g.As == "" || g != Grant{Role: g.Role, As: g.As}):
+		return errors.New("the role storage-agent requires the scope `as=HOST`, and accepts no other scope")
 	case g.Member != "" && !isClusterRole:
 		return fmt.Errorf("the scope `member=%s` is valid only for the role `cluster:NAME`",
 			textutil.TruncateName(g.Member))
 	case g.Member != "" && !textutil.IsValidName(g.Member):
 		return fmt.Errorf("%q is not a valid member name", textutil.TruncateName(g.Member))
-	case g.As != "" && g.Role != RoleFencer:
-		return fmt.Errorf("the scope `as=%s` is valid only for the role `fencer`", g.As)
+	case g.As != "" && g.Role != RoleFencer && g.Role != RoleStorageAgent:
+		return fmt.Errorf("the scope `as=%s` is valid only for the role `fencer` or `storage-agent`", g.As)
 	}
 	for _, scope := range [...]string{g.Cluster, g.Site, g.Tier} {
 		if scope != "" && !textutil.IsValidName(scope) {

@@ -3,7 +3,7 @@ package access
 import "slices"
 
 // AllPermissions lists the permissions that [Directory.EffectivePermissions] reports. It contains
-// all permissions except [PermissionReadKeys].
+// all permissions except [PermissionReadKeys] and [PermissionReportStorage].
 var AllPermissions = []Permission{
 	PermissionRead, PermissionSwitchover, PermissionFenceTest, PermissionFence, PermissionConfirmOff, PermissionApprove,
 	PermissionKeys, PermissionConfigure, PermissionWitnesses, PermissionAccess, PermissionAcknowledge,

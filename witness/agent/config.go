@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
+	"github.com/quorate/quorate/witness/agent/storagecheck"
 	"github.com/quorate/quorate/witness/agent/vip"
 )
 
@@ -29,6 +30,8 @@ type Config struct {
 	VirtualIPs  []vip.Config       `yaml:"virtual_ips"`
 	// Tasks is left undecoded here. cmd/witness-agent decodes it with [DecodeStrict].
 	Tasks []yaml.Node `yaml:"tasks"`
+
+	StorageChecks []storagecheck.Config `yaml:"storage_checks"`
 
 	Failsafe FailsafeConfig `yaml:",inline"`
 
@@ -118,10 +121,11 @@ func ParseConfig(raw []byte) (*Config, error) {
 		return c, err
 	}
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
-	errs := []error{err, c.SelfFencing.Validate(), c.Failsafe.validate()}
+	errs := []error{err, c.SelfFencing.Validate(), c.Failsafe.validate(), storagecheck.Validate(c.StorageChecks)}
 	seen := map[string]bool{}
-	if len(c.Leases)+len(c.Tasks)+len(c.VirtualIPs) == 0 {
-		errs = append(errs, errors.New("the configuration has no leases, tasks or virtual IPs. Add at least one"))
+	if len(c.Leases)+len(c.Tasks)+len(c.VirtualIPs)+len(c.StorageChecks) == 0 {
+		errs = append(errs,
+			errors.New("the configuration has no leases, tasks, virtual IPs or storage checks. Add at least one"))
 	}
 	leaseMembers := map[string]string{}
 	for i, lease := range c.Leases {

@@ -74,7 +74,7 @@ const (
 // Kinds lists all kinds of condition. `go test ./witness/alert/condition -update` generates
 // docs/troubleshooting/runbooks.md from it.
 var Kinds = slices.Concat(
-	witnessKinds, serviceKinds, checkKinds, routingKinds, memberDriftKinds, hardwareKinds, DoctorKinds,
+	witnessKinds, serviceKinds, checkKinds, stretchKinds, routingKinds, memberDriftKinds, hardwareKinds, DoctorKinds,
 )
 
 // witnessKinds lists the kinds of condition for sites and witnesses.

@@ -3,8 +3,10 @@ package alert
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -31,11 +33,14 @@ const (
 	CheckRedis    = "redis"
 	CheckLag      = "lag"
 	CheckBackup   = "backup"
+	CheckGluster  = "gluster"
+	CheckCeph     = "ceph"
 )
 
 // CheckDrivers lists all drivers for checks.
 var CheckDrivers = []string{
 	CheckTCP, CheckTLS, CheckHTTP, CheckDNS, CheckPostgres, CheckMariaDB, CheckRedis, CheckLag, CheckBackup,
+	CheckGluster, CheckCeph,
 }
 
 // maxChecks limits the number of checks. It also limits their open connections, because each check
@@ -44,6 +49,14 @@ const maxChecks = 1000
 
 // SecretScope returns the scope to which the encrypted settings of the check are bound.
 func (c *Check) SecretScope() string { return "check " + c.Name }
+
+// IsStorage reports whether the check observes GlusterFS or Ceph. Agents run such a check.
+func (c *Check) IsStorage() bool { return c.Driver == CheckGluster || c.Driver == CheckCeph }
+
+// StorageHosts returns the hosts whose agents run a storage check.
+func (c *Check) StorageHosts() []string {
+	return strings.Fields(strings.ReplaceAll(c.Settings["hosts"], ",", " "))
+}
 
 // EffectiveInterval returns the time between two attempts while the check passes. The default is
 // 10s, or 10m for a TLS check.
@@ -66,6 +79,9 @@ func validateChecks(v *host.Validator, checks []Check) {
 		if interval := c.EffectiveInterval(); interval < time.Second || interval > 24*time.Hour {
 			v.Add(path+".interval", "the interval must be between 1s and 24h, but is %s", interval)
 		}
+		if c.IsStorage() {
+			validateStorageCheck(v, path, &c)
+		}
 		switch {
 		case c.Cluster == "" && (c.Driver == CheckLag || c.Driver == CheckBackup):
 			v.Add(path+".cluster", "check %q must set `cluster`, because the %s driver monitors a cluster",
@@ -79,6 +95,19 @@ func validateChecks(v *host.Validator, checks []Check) {
 				lagCheckByCluster[c.Cluster], c.Cluster)
 		case c.Driver == CheckLag:
 			lagCheckByCluster[c.Cluster] = c.Name
+		}
+	}
+}
+
+// validateStorageCheck rejects unknown hosts, and an interval that would let a recovery plan rely on
+// an old observation.
+func validateStorageCheck(v *host.Validator, path string, c *Check) {
+	if c.EffectiveInterval() > 5*time.Minute {
+		v.Add(path+".interval", "the interval of a %s check must be at most 5m", c.Driver)
+	}
+	for _, name := range c.StorageHosts() {
+		if !v.DefinedNames("host")[name] {
+			v.AddMissing("host", name, path+".settings.hosts", "host %q is not configured", name)
 		}
 	}
 }
@@ -105,8 +134,10 @@ type CheckStatus struct {
 	Name    string        `json:"name"`
 	Driver  string        `json:"driver"`
 	Cluster string        `json:"cluster,omitempty"`
-	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"overall result of the check. The value 'failing' means that the check fails on most witnesses. The value 'path' means that the check fails on some witnesses but passes on others, which suggests a network problem"`
+	Verdict string        `json:"verdict" enum:"passing,expiring,degraded,path,failing,unknown" doc:"overall result of the check. The value 'failing' means that the check fails on most witnesses. The value 'path' means that the check fails on some witnesses but passes on others, which suggests a network problem"`
 	Results []CheckResult `json:"results" doc:"recent results from the reachable witnesses"`
+
+	Storage *api.StorageStatus `json:"storage,omitempty" doc:"the state of the storage. Only gluster and ceph checks have it, and they have no results from witnesses"`
 }
 
 // LagHistory is the recent replication lag of the standbys of one cluster. It is kept in the memory

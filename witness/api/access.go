@@ -5,11 +5,11 @@ import "time"
 // Grant gives a role to a principal (a user or a service account), optionally limited to a cluster,
 // a site or a tier.
 type Grant struct {
-	Role    string `json:"role" doc:"the name of the role: viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
+	Role    string `json:"role" doc:"the name of the role: viewer, operator, approver, fencer, admin, etcd-reader, storage-agent, or cluster:NAME"`
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters whose members are all at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"applies only to the fencer role. The client can request fencing only on behalf of this host"`
+	As      string `json:"as,omitempty" doc:"applies only to the roles fencer and storage-agent. The client can act only on behalf of this host"`
 	Member  string `json:"member,omitempty" doc:"applies only to the role cluster:NAME. The client can act only as this member of the cluster"`
 }
 

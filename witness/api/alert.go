@@ -106,8 +106,10 @@ type CheckStatus struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Verdict is the overall result. failing: the check fails from most witnesses. path: it fails
 	// from some witnesses and passes from another.
-	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown"`
+	Verdict string        `json:"verdict" enum:"passing,expiring,degraded,path,failing,unknown"`
 	Results []CheckResult `json:"results" doc:"the latest result of the check from each reachable witness"`
+
+	Storage *StorageStatus `json:"storage,omitempty" doc:"the state of the storage. Only gluster and ceph checks have it, and they have no results from witnesses"`
 }
 
 // CheckResult is one witness's latest result of a health check.

@@ -103,6 +103,7 @@ func CheckStatus(in alert.CheckStatus) api.CheckStatus {
 		Cluster: in.Cluster,
 		Verdict: in.Verdict,
 		Results: Slice(in.Results, CheckResult),
+		Storage: in.Storage,
 	}
 }
 

@@ -63,6 +63,7 @@ func (p *components) openChecks() {
 		DialHost:        dialHosts,
 		DecryptSettings: p.secrets.DecryptSettings,
 	}
+	p.plans.StorageStatus = p.serviceChecker.StorageStatus
 	p.node.Handle(check.RPCMethod, p.serviceChecker.HandleRPC)
 	p.learner = &learner.Learner{
 		Node:           p.node,

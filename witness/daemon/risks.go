@@ -18,6 +18,8 @@ func (p *components) openRisks() error {
 		Drift:        p.currentMemberDrift,
 		Hardware:     p.hardwareMonitor.Host,
 		Routers:      p.routingMonitor.Routers,
+
+		StorageStatus: p.serviceChecker.StorageStatus,
 	})
 	p.registry.MustRegister(metrics.NewRiskCollector(p.node.IsLeader, p.risks.Latest))
 	return nil

@@ -26,6 +26,8 @@ type Checker interface {
 	LagHistory(cluster string) alert.LagHistory
 	// RecordBackupReport records an agent's report about the backups of a cluster.
 	RecordBackupReport(cluster string, r api.BackupReport)
+	// RecordStorageReport records an agent's report for a GlusterFS or Ceph check.
+	RecordStorageReport(check string, r api.StorageReport)
 }
 
 // listChecks returns the latest results of the health checks that the caller may read.

@@ -326,6 +326,7 @@ units:
     LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, TransitionSummary.seconds,
     TaskFault.delay_seconds, SelfFencing.seconds, WhatIfImpact.seconds, WhatIfObjective.seconds, FailureDataLoss.seconds, FailureDataLoss.isolated_seconds, FailureDataLoss.max_seconds,
     ServiceSummary.rto, ServiceSummary.rpo, ServiceView.rpo, LastDrill.rto, LastDrill.rpo, RoundTrip.rtt,
+    no_quorum_for, StorageReport.duration, StorageReportResponse.interval,
     next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineTTLCandidate.pause, BaselineTTLAnalysis.observed, BaselineTTLAnalysis.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverRequest.timeout, PoolOverrideRequest.for, DNSPrepareRequest.for, TokenRequest.ttl, ds_ttl]
 

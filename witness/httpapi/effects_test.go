@@ -186,7 +186,7 @@ var harmless = map[string][]string{
 	},
 	"it changes no primary and no power": {
 		"fence-test", "validate-config", "prepare-cluster", "override-pool", "add-note", "acknowledge-alert",
-		"test-receiver", "sign-off-runbook", "check-routing",
+		"test-receiver", "sign-off-runbook", "check-routing", "report-storage",
 		"join", "break-glass", "sign-in", "sign-out", "pause-cluster", "resume-cluster",
 	},
 }

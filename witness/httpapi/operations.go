@@ -1071,6 +1071,15 @@ func (a *API) operationTable() map[string][]operation {
 				unavailable: noChecks,
 				summary:     "Report the latest database backup of a cluster (called by witness-agent)",
 			},
+			{
+				id:          "report-storage",
+				route:       "POST /v1/checks/{name}/reports",
+				permission:  access.PermissionReportStorage,
+				routine:     true,
+				register:    serveJSON(a.reportStorage),
+				unavailable: noChecks,
+				summary:     "Report the state of a GlusterFS volume or a Ceph cluster (called by witness-agent)",
+			},
 		},
 		"events": {
 			{

@@ -61,7 +61,8 @@ func (a *API) buildServiceRunbook(ctx context.Context, s *witness.State, name st
 	// Only one what-if analysis runs at a time, so that analyses cannot take all CPU cores.
 	a.whatIfMu.Lock()
 	defer a.whatIfMu.Unlock()
-	options := whatif.Options{StandbyLags: a.recoveryView(s).StandbyLags, Trials: &a.whatIfTrials}
+	view := a.recoveryView(s)
+	options := whatif.Options{StandbyLags: view.StandbyLags, StorageStatus: view.StorageStatus, Trials: &a.whatIfTrials}
 	return runbook.Build(ctx, runbook.Input{
 		State:     s,
 		Service:   spec,

@@ -22,7 +22,8 @@ type whatIfInput struct {
 func (a *API) getWhatIf(ctx context.Context, s *witness.State, in *whatIfInput) (adminapi.WhatIfBody, error) {
 	a.whatIfMu.Lock()
 	defer a.whatIfMu.Unlock()
-	options := whatif.Options{StandbyLags: a.recoveryView(s).StandbyLags, Trials: &a.whatIfTrials}
+	view := a.recoveryView(s)
+	options := whatif.Options{StandbyLags: view.StandbyLags, StorageStatus: view.StorageStatus, Trials: &a.whatIfTrials}
 	analyzer := whatif.NewAnalyzer(a.viewOf(s), options)
 	canRead := a.newReadFilter(ctx, s)
 	lost, err := findComponents(in.Lose, analyzer.Components(canRead))

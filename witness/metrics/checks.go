@@ -32,6 +32,8 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"Time at which the newest backup of the cluster finished, as a Unix timestamp.",
 			"check", "driver", "cluster",
 		),
+		"check_storage_state": newGauge("1 for the current state of a GlusterFS volume or Ceph cluster: "+
+			"healthy, degraded, unknown, suspect, split-brain or down.", "check", "driver", "state"),
 		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
 			"The real lag may be higher. For clusters of kind 'lease', the unit depends on the service.",
 			"cluster", "member"),
@@ -40,6 +42,9 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"The real lag may be higher.", "cluster", "member"),
 	}, func(put sink) {
 		for _, c := range checker.Statuses(node.View()) {
+			if c.Storage != nil {
+				put("check_storage_state", 1, c.Name, c.Driver, c.Storage.State)
+			}
 			for _, r := range c.Results {
 				if r.Witness != node.Name() {
 					continue

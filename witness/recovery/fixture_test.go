@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
@@ -58,6 +59,7 @@ type fixture struct {
 	patroniStalled bool     // Patroni neither performs switchovers nor elects a primary.
 	reportedSteps  []string // Endpoints and agents have reported these steps.
 	standbys       []recovery.StandbyLag
+	storageState   string
 }
 
 var anna = entry.Attribution{Principal: "anna", By: "anna", Reason: "practice"}
@@ -98,6 +100,7 @@ func (r *fixture) view() recovery.View {
 		Presence: host.Presence{Now: r.Now(), Voters: []string{"w1"}, Alive: []string{"w1"}},
 	}.Recovery(time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC))
 	v.StandbyLags = func(string) []recovery.StandbyLag { return r.standbys }
+	v.StorageStatus = func(string) api.StorageStatus { return api.StorageStatus{State: r.storageState} }
 	return v
 }
 

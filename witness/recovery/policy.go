@@ -111,9 +111,9 @@ func (v View) stepRefusals(request *cluster.Request) []health.Finding {
 		projected.checkRulesAndRecordStep(unmeasured, affected, &step.StepSpec, step.Target)...))
 }
 
-// needsMeasurement reports whether the rule can be met only by a measurement in the database.
+// needsMeasurement reports whether the rule can be met only by a measurement outside the state.
 func (r RuleSpec) needsMeasurement() bool {
-	return r.MaxLagTime > 0 || r.Invariant == ConditionSynchronous || r.Precondition == ConditionSynchronous
+	return r.MaxLagTime > 0 || r.condition() == ConditionSynchronous || r.isAboutStorage()
 }
 
 // directSwitchoverRefusals returns the refusals for a switchover that is not part of a plan, so
@@ -156,8 +156,9 @@ func (v View) directPowerOffRefusals(request *cluster.Request) []health.Finding 
 	out := projected.checkFreezes(affected)
 	if request.Status == cluster.StatusPending {
 		step := &StepSpec{ID: "power-off", Kind: StepFence, Host: request.Host, Action: FenceOff}
-		out = append(out,
-			projected.checkRulesAndRecordStep(v.State.config.RecoveryConfig().Rules, affected, step, "")...)
+		// The state does not show the health of storage, so a storage rule would refuse all fencing.
+		rules := slices.DeleteFunc(slices.Clone(v.State.config.RecoveryConfig().Rules), RuleSpec.isAboutStorage)
+		out = append(out, projected.checkRulesAndRecordStep(rules, affected, step, "")...)
 	}
 	out = filterRefusals(out)
 	for i, finding := range out {

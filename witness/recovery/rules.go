@@ -79,6 +79,9 @@ func filterRefusals(all []health.Finding) []health.Finding {
 // projection, which is the state after all work in progress has finished. The rule is checked for
 // a step, and target is the member that this step promotes, or "".
 func (w *projection) evaluateRule(rule *RuleSpec, step *StepSpec, target string) health.Finding {
+	if rule.isAboutStorage() {
+		return w.evaluateStorageRule(rule, step)
+	}
 	// An at-site rule without a site refers to the site of the step's target.
 	site := rule.Site
 	if spec := w.State.config.Cluster(step.Cluster); site == "" && spec != nil {

@@ -197,6 +197,8 @@ type RuleSpec struct {
 	MaxLagTime entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"`
 	// MaxLagBytes is the highest lag, in bytes, that low-lag allows.
 	MaxLagBytes uint64 `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`
+	// Check names the GlusterFS or Ceph check for storage-healthy.
+	Check string `json:"check,omitempty" yaml:"check,omitempty"`
 }
 
 // These are the conditions of rules.
@@ -206,6 +208,9 @@ const (
 	ConditionHasReplica  = "has-replica" // A member other than the primary is running and connected.
 	ConditionLowLag      = "low-lag"     // The member to be promoted is within the lag limits.
 	ConditionSynchronous = "synchronous" // The member to be promoted is a synchronous standby.
+
+	// ConditionStorageHealthy requires that a GlusterFS volume or a Ceph cluster is healthy.
+	ConditionStorageHealthy = "storage-healthy"
 )
 
 // Objectives holds the recovery time objective (RTO) and the recovery point objective (RPO) of a

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -29,6 +30,8 @@ type View struct {
 	IsReadOnly func(cluster, member string) bool
 	// HasSecondaries reports whether this witness notifies DNS secondaries.
 	HasSecondaries bool
+	// StorageStatus returns the state of a GlusterFS or Ceph check. If it is nil, that is unknown.
+	StorageStatus func(check string) api.StorageStatus
 }
 
 // ChecksSecondaries reports whether the outcome of a step comes from queries to the DNS

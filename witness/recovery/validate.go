@@ -151,8 +151,12 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 	if rule.Precondition == "" {
 		key = ".invariant"
 	}
-	c.checkChoice(path+key, condition, ConditionProtected, ConditionAtSite, ConditionHasReplica, ConditionLowLag,
-		ConditionSynchronous)
+	allowed := []string{ConditionProtected, ConditionAtSite, ConditionHasReplica, ConditionLowLag, ConditionSynchronous}
+	if rule.Precondition != "" {
+		allowed = append(allowed, ConditionStorageHealthy)
+	}
+	c.checkChoice(path+key, condition, allowed...)
+	c.checkStorageRule(path, rule)
 	if count := len(rule.evaluatedClusters()); rule.AtLeast < 0 || rule.AtLeast > count {
 		c.Add(path+".at_least", "rule %q checks %s, so at_least cannot be %d. "+
 			"The setting `at_least` specifies how many of these clusters must meet the rule",

@@ -85,7 +85,7 @@ type ThirdParty struct {
 }
 
 // ThirdPartyKinds lists the values of [ThirdParty.Kind].
-var ThirdPartyKinds = []string{"identity", "dns", "network", "payment", "cloud", "other"}
+var ThirdPartyKinds = []string{"identity", "dns", "network", "payment", "cloud", "storage", "other"}
 
 // Specs is the part of the configuration that this package reads.
 type Specs struct {

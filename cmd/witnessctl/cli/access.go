@@ -38,7 +38,7 @@ func (a *app) accessCommand() command {
 				flags:   a.grantRole,
 				short:   "Grant a role to a new or existing user or service account",
 				long: `Grants a role to a user or service account, and creates the account if it is new.
-The roles are viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME.
+The roles are viewer, operator, approver, fencer, admin, etcd-reader, storage-agent and cluster:NAME.
 A role applies everywhere unless you limit it with --cluster, --site or --tier.
 
 The role cluster:NAME is for the software that runs on the nodes of one cluster, such
@@ -322,8 +322,8 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"host that sends fencing requests with this account. The account then cannot impersonate another host (only "+
-			"for the role fencer)")
+		"host that sends requests with this account. The account then cannot impersonate another host (only "+
+			"for the roles fencer and storage-agent)")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
 		"cannot act as another node (only for the role cluster:NAME)")
 }

@@ -54,7 +54,12 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 			return
 		}
 		t := &table{head: []string{"Check", "Status", "Witness", "Result", "Age", "Duration", "Details"}}
+		var storage []api.CheckStatus
 		for _, c := range body.Checks {
+			if c.Storage != nil {
+				storage = append(storage, c)
+				continue
+			}
 			for _, name := range body.Witnesses {
 				i := slices.IndexFunc(c.Results, func(r api.CheckResult) bool { return r.Witness == name })
 				if i < 0 {
@@ -70,8 +75,31 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 				t.add(c.Name, formatCheckVerdict(c.Verdict), name, result, formatSeconds(r.Age), duration, r.Text)
 			}
 		}
-		t.write(w)
+		hasTable := len(storage) < len(body.Checks)
+		if hasTable {
+			t.write(w)
+		}
+		for i, c := range storage {
+			if hasTable || i > 0 {
+				fmt.Fprintln(w)
+			}
+			writeStorageCheck(w, c)
+		}
 	})
+}
+
+// writeStorageCheck prints the state of a GlusterFS or Ceph check, the report of each host, and the
+// unsafe settings.
+func writeStorageCheck(w io.Writer, c api.CheckStatus) {
+	fmt.Fprintf(w, "Storage %s (%s): %s\nReason: %s\n", c.Name, c.Driver, c.Storage.State, c.Storage.Text)
+	t := &table{head: []string{"Host", "State", "Details"}}
+	for _, h := range c.Storage.Hosts {
+		t.add(h.Host, h.State, h.Text)
+	}
+	t.write(w)
+	for _, warning := range c.Storage.Layout.Warnings {
+		fmt.Fprintf(w, "Unsafe setting (%s): %s %s\n", warning.ID, warning.Text, warning.Remedy)
+	}
 }
 
 // formatPreciseSeconds formats a number of seconds. A duration below one second keeps a precision

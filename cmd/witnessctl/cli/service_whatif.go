@@ -100,7 +100,7 @@ func formatOutage(impact *whatif.Impact) string {
 		return "none"
 	case impact.Seconds > 0:
 		return "about " + formatSeconds(max(math.Round(impact.Seconds), 1))
-	case impact.Outcome == forecast.OutcomeUnknown:
+	case impact.Outcome == forecast.OutcomeUnknown || impact.Outcome.RecoversAutomatically():
 		return "unknown"
 	}
 	return "until repaired"

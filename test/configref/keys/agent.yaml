@@ -48,7 +48,7 @@
   example: 7412
 
 - key: leases
-  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker`, `ctdb` or `script`. `agent.yaml` must have at least one entry in `leases`, `virtual_ips` or `tasks`."
+  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker`, `ctdb` or `script`. `agent.yaml` must have at least one entry in `leases`, `virtual_ips`, `storage_checks` or `tasks`."
 - key: leases[].name
   text: "The name of the cluster to which this service belongs. The cluster must have `kind: lease`."
   required: true
@@ -246,6 +246,35 @@
 - key: virtual_ips[].patroni.key
   text: A PEM file with the private key of `cert`.
   example: /etc/patroni/client.key
+
+- key: storage_checks
+  text: The GlusterFS volumes and Ceph clusters whose state this host reports. Each entry needs either `gluster` or `ceph`.
+- key: storage_checks[].name
+  text: The name of the check in the cluster configuration.
+  required: true
+  example: files
+- key: storage_checks[].host
+  text: The name of this host in the cluster configuration.
+  default_text: the host name up to the first dot
+  example: store1
+- key: storage_checks[].gluster
+  text: Checks a replicated volume with the `gluster` command.
+  typical: true
+- key: storage_checks[].gluster.volume
+  text: The name of the volume.
+  required: true
+  example: files
+- key: storage_checks[].ceph
+  text: Checks a cluster with the `ceph` command.
+- key: storage_checks[].ceph.config
+  text: The configuration file of Ceph.
+  default_text: Ceph's default
+  example: /etc/ceph/stretch.conf
+- key: storage_checks[].ceph.user
+  typical: true
+  text: The Ceph user, without the prefix `client.`. It needs the capability `mon 'allow r'`.
+  default_text: Ceph's default
+  example: quorate
 
 - key: tasks
   text: The actions that recovery plans may run on this host. The agent runs only commands that this file defines. Each entry needs at least one of the keys `commands`, `pacemaker`, `pgbackrest`, `barman`, `network_drills` and `drift`.

@@ -1102,7 +1102,7 @@
   example: okta
 - key: third_parties[].kind
   text: What the third party provides.
-  values: [identity, dns, network, payment, cloud, other]
+  values: [identity, dns, network, payment, cloud, storage, other]
   typical: true
   default: other
   example: identity
@@ -1895,6 +1895,18 @@
   default_text: the `rpo` of the cluster's tier
   example: 30s
 
+- key: checks[].settings(gluster)
+  text: Checks the quorum and the heal state of a GlusterFS volume, as `witness-agent` reports them. The `interval` can be at most 5m.
+- key: checks[].settings(gluster).hosts
+  text: The storage hosts whose agents run the check, separated by commas.
+  required: true
+  example: "store1,store2,store3"
+
+- key: checks[].settings(ceph)
+  text: Checks the monitor quorum and the placement groups of a Ceph cluster, as `witness-agent` reports them. The `interval` can be at most 5m.
+- key: checks[].settings(ceph).hosts
+  like: checks[].settings(gluster).hosts
+
 - key: checks[].settings(backup)
   text: Checks the age of the newest database backup that `witness-agent` reports from pgBackRest or Barman.
 - key: checks[].settings(backup).max_age
@@ -2272,8 +2284,11 @@
 - key: rules[].precondition
   text: A condition that must be true before a step starts.
   unchecked: true
-  values: [protected, at-site, has-replica, low-lag, synchronous]
+  values: [protected, at-site, has-replica, low-lag, synchronous, storage-healthy]
   example: low-lag
+- key: rules[].check
+  text: For the precondition `storage-healthy`, the name of a `gluster` or `ceph` check.
+  example: files
 - key: rules[].condition_clusters
   text: The clusters that must meet the condition, if they differ from `clusters`.
   default_text: "`clusters`"

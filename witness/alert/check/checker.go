@@ -75,6 +75,9 @@ type runningCheck struct {
 	// runNow requests an immediate attempt.
 	runNow  chan struct{}
 	results map[string]timedResult // results holds the latest result of each witness. Checker.mu guards it.
+
+	// storageReports holds the latest report of each host of a storage check. Checker.mu guards it.
+	storageReports map[string]storageReport
 }
 
 // timedResult is the result of an attempt, with its times on the clock of this process.
@@ -143,8 +146,12 @@ func (c *Checker) applyConfig(ctx context.Context, s *witness.State) {
 				cancel:   cancel,
 				runNow:   make(chan struct{}, 1),
 				results:  map[string]timedResult{},
+
+				storageReports: map[string]storageReport{},
 			}
-			c.jobs.Loop(ctx, func() { c.runCheckLoop(ctx, check) })
+			if !spec.IsStorage() {
+				c.jobs.Loop(ctx, func() { c.runCheckLoop(ctx, check) })
+			}
 		}
 		c.running[spec.Name] = check
 		if spec.Driver == alert.CheckLag {
@@ -288,6 +295,10 @@ func (c *Checker) Statuses(v witness.View) []alert.CheckStatus {
 			Cluster: spec.Cluster,
 			Verdict: combineResults(results, len(v.Voters)),
 			Results: results,
+		}
+		if spec.IsStorage() {
+			out[i].Storage = new(c.combineStorageReports(v.State.Config, spec.Name))
+			out[i].Verdict = storageStates[out[i].Storage.State].verdict
 		}
 	}
 	return out

@@ -48,8 +48,16 @@ func resetPeers(old map[string]*peer) map[string]*peer {
 // rpcResponse is the response to [RPCMethod]. All times in it are ages, because the clocks of the
 // witnesses may differ.
 type rpcResponse struct {
-	Results []peerResult       `json:"results,omitempty"`
-	Reports []peerBackupReport `json:"reports,omitempty"`
+	Results []peerResult        `json:"results,omitempty"`
+	Reports []peerBackupReport  `json:"reports,omitempty"`
+	Storage []peerStorageReport `json:"storage,omitempty"`
+}
+
+// peerStorageReport is the storage report of an agent, with the seconds since a witness received it.
+type peerStorageReport struct {
+	Check       string  `json:"check"`
+	ReceivedAgo float64 `json:"heard"`
+	api.StorageReport
 }
 
 // peerResult is the result of one check, with the checksum of the configuration that produced it.
@@ -81,6 +89,12 @@ func (c *Checker) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, er
 		// lies within the requested time.
 		if r, tried := w.results[c.Node.Name()]; tried && now.Sub(r.startedAt).Seconds()-r.Duration <= maxAgeSeconds {
 			out.Results = append(out.Results, peerResult{name, w.checksum, r.withAges(now)})
+		}
+		for _, r := range w.storageReports {
+			if now.Sub(r.storedAt).Seconds() <= maxAgeSeconds {
+				age := now.Sub(r.firstReceivedAt).Seconds()
+				out.Storage = append(out.Storage, peerStorageReport{name, age, r.StorageReport})
+			}
 		}
 	}
 	for cluster, reports := range c.backupReports {
@@ -155,6 +169,10 @@ func (c *Checker) fetchFromPeer(ctx context.Context, name string, p *peer, maxAg
 		startedAt := askedAt.Add(-secondsToDuration(received.Age))
 		failingSince := askedAt.Add(-secondsToDuration(received.FailingFor))
 		check.results[name] = timedResult{received.CheckResult, startedAt, failingSince}
+	}
+	for _, received := range response.Storage {
+		c.storeStorageReport(received.Check, received.StorageReport,
+			askedAt.Add(-secondsToDuration(received.ReceivedAgo)))
 	}
 	for _, received := range response.Reports {
 		c.storeBackupReport(received.Cluster, received.BackupReport,

@@ -120,6 +120,8 @@ func (c *Checker) newProbe(spec *alert.Check, values map[string]string) (p probe
 		alert.CheckRedis:    c.newRedisProbe,
 		alert.CheckLag:      c.newLagProbe,
 		alert.CheckBackup:   c.newBackupProbe,
+		alert.CheckGluster:  newStorageProbe,
+		alert.CheckCeph:     newStorageProbe,
 	}[spec.Driver]
 	if construct == nil { // alert.Validate reports an unknown driver.
 		return func(context.Context, *alert.CheckResult) error { return errNoVerdict }, s.timeout, nil

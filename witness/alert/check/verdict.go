@@ -17,6 +17,7 @@ import (
 const (
 	verdictPassing  = "passing"
 	verdictExpiring = "expiring"
+	verdictDegraded = "degraded"
 	verdictPath     = "path"
 	verdictFailing  = "failing"
 	verdictUnknown  = "unknown"
@@ -82,6 +83,8 @@ func buildConditions(s *witness.State, statuses []alert.CheckStatus, lags []lagF
 		switch {
 		case status.Driver == alert.CheckLag: // A lag check only configures limits.
 			continue
+		case status.Storage != nil:
+			out = append(out, storageConditions(s, status)...)
 		case status.Verdict == verdictUnknown:
 			for _, kind := range []string{alert.CheckFailing, alert.TLSExpiring, alert.ClusterBackupStale} {
 				undecided[alert.Subject(kind, status.Name)] = true

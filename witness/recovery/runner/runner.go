@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
 )
@@ -21,6 +22,8 @@ type Runner struct {
 	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
 	// Secondaries are the DNS servers that this witness notifies of changes, as IP:PORT.
 	Secondaries []string
+	// StorageStatus returns the state of a GlusterFS or Ceph check. If it is nil, that is unknown.
+	StorageStatus func(check string) api.StorageStatus
 
 	config      *witness.Config // The configuration from which endpoints was built.
 	lastChecked *witness.State  // The last state in which no post-failover execution was due.
@@ -59,6 +62,7 @@ func (r *Runner) View(v witness.View) recovery.View {
 	view := v.Recovery(time.Now())
 	view.StandbyLags = r.StandbyLags
 	view.IsReadOnly = r.isReadOnly
+	view.StorageStatus = r.StorageStatus
 	view.HasSecondaries = len(r.Secondaries) > 0
 	return view
 }

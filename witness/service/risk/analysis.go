@@ -34,6 +34,8 @@ type Sources struct {
 	Hardware func(s *witness.State, host string) api.HostHardware
 	// Routers returns the configured routers with the state of their BGP sessions.
 	Routers func(*witness.State) []api.RouterStatus
+	// StorageStatus returns the state of a GlusterFS or Ceph check. If it is nil, that is unknown.
+	StorageStatus func(check string) api.StorageStatus
 }
 
 // Analysis is the result of one run. It is immutable.
@@ -111,6 +113,7 @@ func Analyze(ctx context.Context, v witness.View, sources Sources) (*Analysis, e
 // analyzeAtPace reads and updates a cache, which must be valid for the view.
 func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, k *cache, p pace) (*Analysis, error) {
 	cfg := v.State.Config
+	options := whatif.Options{StandbyLags: sources.StandbyLags, StorageStatus: sources.StorageStatus}
 	a := &analyzer{
 		Analysis: &Analysis{
 			StartedAt:         time.Now(),
@@ -126,7 +129,7 @@ func analyzeAtPace(ctx context.Context, v witness.View, sources Sources, k *cach
 		view:    v,
 		graph:   cfg.ServiceGraph(),
 		sources: sources,
-		whatif:  whatif.NewAnalyzer(v, whatif.Options{StandbyLags: sources.StandbyLags}),
+		whatif:  whatif.NewAnalyzer(v, options),
 		cache:   k,
 		pacer:   newPacer(ctx, p),
 

@@ -41,6 +41,10 @@ const (
 	KindStorage        = "storage"
 	KindContract       = "expired-contract"
 	KindRouting        = "single-route"
+
+	KindStorageQuorum   = "storage-quorum"
+	KindUnsafeStorage   = "unsafe-storage"
+	KindDegradedStorage = "degraded-storage"
 )
 
 // Kinds lists all kinds of risks.
@@ -48,7 +52,7 @@ var Kinds = []string{
 	KindSinglePoint, KindWitnessQuorum, KindNoFailover, KindNoFencing, KindNoStandby, KindSplitBrain,
 	KindSlowRecovery, KindSlowDependency, KindDataLoss, KindSlowLink, KindOldBackup, KindUntestedBackup,
 	KindShortRetention, KindLogicalSlot, KindOverdueDrill, KindDrift, KindResidency, KindPowerSupply, KindStorage,
-	KindContract, KindSharedLocation, KindRouting,
+	KindContract, KindSharedLocation, KindRouting, KindStorageQuorum, KindUnsafeStorage, KindDegradedStorage,
 }
 
 // Item is one root cause with everything that it affects. It is either a risk, or something that

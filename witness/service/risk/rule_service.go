@@ -13,6 +13,10 @@ import (
 // assessThirdParty reports a third party whose outage stops a service. The outage is acceptable
 // only if the provider has committed to end it within the RTO of the service.
 func (a *analyzer) assessThirdParty(t *service.ThirdParty) {
+	if storage := a.whatif.Storage(t.Name); storage != nil {
+		a.assessStorage(t, storage)
+		return
+	}
 	component := service.KindThirdParty.Named(t.Name)
 	stopped, uncertain := a.findServicesNeeding(component)
 	f := finding{component: component, command: whatifCommand(component)}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/service"
 )
@@ -58,7 +59,7 @@ type Evaluator struct {
 	graph *service.Graph
 	wall  time.Time
 
-	verdicts    map[string]string // verdicts is indexed by the name of the health check.
+	checks      map[string]alert.CheckStatus // checks is indexed by the name of the health check.
 	assessments map[service.Component]Assessment
 	drilledAt   map[string]time.Time // drilledAt is indexed by cluster. It is nil until its first use.
 }
@@ -70,12 +71,12 @@ func NewEvaluator(v witness.View, checker Checker, wall time.Time) *Evaluator {
 		view:        v,
 		graph:       v.State.Config.ServiceGraph(),
 		wall:        wall,
-		verdicts:    map[string]string{},
+		checks:      map[string]alert.CheckStatus{},
 		assessments: map[service.Component]Assessment{},
 	}
 	if checker != nil && len(v.State.Config.ThirdParties) > 0 {
 		for _, check := range checker.Statuses(v) {
-			e.verdicts[check.Name] = check.Verdict
+			e.checks[check.Name] = check
 		}
 	}
 	return e
@@ -123,6 +124,16 @@ func (e *Evaluator) currentDependencies(c service.Component) (out []service.Comp
 	return out
 }
 
+// storageStatuses has the status for each state of a GlusterFS volume or a Ceph cluster.
+var storageStatuses = map[string]Status{
+	api.StorageHealthy:    Up,
+	api.StorageUnknown:    Unknown,
+	api.StorageDegraded:   Status(health.Unprotected),
+	api.StorageSuspect:    Status(health.Suspect),
+	api.StorageSplitBrain: Status(health.Down),
+	api.StorageDown:       Status(health.Down),
+}
+
 // assessThirdParty derives the status of a third party from the verdict of its health check. See
 // [alert.CheckStatus] for the verdicts.
 func (e *Evaluator) assessThirdParty(c service.Component) Assessment {
@@ -133,7 +144,10 @@ func (e *Evaluator) assessThirdParty(c service.Component) Assessment {
 	if check == "" {
 		return assess(Unknown, "no health check is configured")
 	}
-	switch e.verdicts[check] {
+	if storage := e.checks[check].Storage; storage != nil {
+		return assess(storageStatuses[storage.State], "the state of the storage is "+storage.State)
+	}
+	switch e.checks[check].Verdict {
 	case "passing", "expiring":
 		return assess(Up, "the health check passes")
 	case "path":

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/host"
@@ -24,6 +25,8 @@ import (
 type Options struct {
 	// StandbyLags returns the replication lag that was measured in a cluster's database, or nil.
 	StandbyLags func(cluster string) []recovery.StandbyLag
+	// StorageStatus returns the state of a GlusterFS or Ceph check. If it is nil, that is unknown.
+	StorageStatus func(check string) api.StorageStatus
 	// Trials lets several analyzers share their simulations. By default, each has its own cache.
 	Trials *forecast.TrialCache
 }
@@ -38,6 +41,7 @@ type Analyzer struct {
 
 	voters     []membership.WitnessSpec       // voters includes the sites that the witnesses report.
 	predictors map[string]*forecast.Predictor // predictors is indexed by the name of the cluster.
+	storage    map[string]*Storage            // storage is indexed by the name of the third party.
 }
 
 // NewAnalyzer returns an analyzer for a view.
@@ -50,6 +54,7 @@ func NewAnalyzer(v witness.View, options Options) *Analyzer {
 		config:     v.State.PlacedConfig(),
 		options:    options,
 		predictors: map[string]*forecast.Predictor{},
+		storage:    map[string]*Storage{},
 	}
 	for _, name := range v.Voters {
 		spec := membership.WitnessSpec{Name: name}

@@ -21,7 +21,7 @@ const (
 // everything that it depends on.
 //
 // The outage lasts until the slowest dependency has recovered. The data loss is that of the cluster
-// itself, or of the clusters that the service lists in depends_on.
+// itself, or of the clusters and the storage that the service lists in depends_on.
 type Impact struct {
 	Component service.Component `json:"component" doc:"the service or cluster, as KIND:NAME"`
 	forecast.Effect
@@ -76,6 +76,7 @@ func (s *Scenario) Impact(c service.Component) Impact {
 	switch c.Kind() {
 	case service.KindThirdParty:
 		impact.applyProviderRTO(time.Duration(cfg.ThirdParty(c.Name()).RTO))
+		s.addStorageImpact(&impact)
 	case service.KindCluster:
 		s.addClusterImpact(&impact, s.analyzer.view.State.Cluster(c.Name()))
 	case service.KindService:
@@ -210,7 +211,7 @@ func (s *Scenario) addServiceImpact(impact *Impact, spec *service.Spec) {
 	impact.RTO = checkRTO(impact.outage, objectives.RTO)
 	for _, c := range spec.DependsOn {
 		loss := s.Impact(c).DataLoss
-		if c.Kind() == service.KindCluster && isWorseLoss(loss, impact.DataLoss, objectives.RPO) {
+		if c.Kind() != service.KindService && isWorseLoss(loss, impact.DataLoss, objectives.RPO) {
 			impact.DataLoss = loss
 		}
 	}

@@ -150,7 +150,7 @@ const renderImpacts = impacts =>
 function formatOutage({ order, seconds, outcome }) {
   if (!order) return 'none'
   if (seconds) return `about ${span(Math.max(1, Math.round(seconds)))}`
-  return outcome == 'unknown' ? 'unknown' : 'until repaired'
+  return ['unknown', 'pauses', 'fails-over'].includes(outcome) ? 'unknown' : 'until repaired'
 }
 
 const renderVerdict = ({ verdict, seconds }) =>

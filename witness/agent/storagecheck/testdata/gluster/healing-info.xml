@@ -1,0 +1,59 @@
+<?xml version="1.0" encoding="UTF-8" standalone="yes"?>
+<cliOutput>
+  <opRet>0</opRet>
+  <opErrno>0</opErrno>
+  <opErrstr/>
+  <volInfo>
+    <volumes>
+      <volume>
+        <name>files</name>
+        <id>5c70207c-3bdb-4b08-a3f8-c8a157dd6672</id>
+        <status>1</status>
+        <statusStr>Started</statusStr>
+        <snapshotCount>0</snapshotCount>
+        <brickCount>3</brickCount>
+        <distCount>1</distCount>
+        <replicaCount>3</replicaCount>
+        <arbiterCount>1</arbiterCount>
+        <disperseCount>0</disperseCount>
+        <redundancyCount>0</redundancyCount>
+        <type>2</type>
+        <typeStr>Replicate</typeStr>
+        <transport>0</transport>
+        <bricks>
+          <brick uuid="5a0413fe-070d-4eb1-9081-9a7345cb8d85">10.0.1.31:/srv/files<name>10.0.1.31:/srv/files</name><hostUuid>5a0413fe-070d-4eb1-9081-9a7345cb8d85</hostUuid><isArbiter>0</isArbiter></brick>
+          <brick uuid="568c0b84-2ded-48fe-a325-a8071279841c">10.0.2.31:/srv/files<name>10.0.2.31:/srv/files</name><hostUuid>568c0b84-2ded-48fe-a325-a8071279841c</hostUuid><isArbiter>0</isArbiter></brick>
+          <brick uuid="098fd6a3-e664-473e-8aba-9a986fdb314b">10.0.3.31:/srv/files<name>10.0.3.31:/srv/files</name><hostUuid>098fd6a3-e664-473e-8aba-9a986fdb314b</hostUuid><isArbiter>1</isArbiter></brick>
+        </bricks>
+        <optCount>6</optCount>
+        <options>
+          <option>
+            <name>cluster.self-heal-daemon</name>
+            <value>off</value>
+          </option>
+          <option>
+            <name>cluster.granular-entry-heal</name>
+            <value>on</value>
+          </option>
+          <option>
+            <name>storage.fips-mode-rchecksum</name>
+            <value>on</value>
+          </option>
+          <option>
+            <name>transport.address-family</name>
+            <value>inet</value>
+          </option>
+          <option>
+            <name>nfs.disable</name>
+            <value>on</value>
+          </option>
+          <option>
+            <name>performance.client-io-threads</name>
+            <value>off</value>
+          </option>
+        </options>
+      </volume>
+      <count>1</count>
+    </volumes>
+  </volInfo>
+</cliOutput>

@@ -1,0 +1,54 @@
+<?xml version="1.0" encoding="UTF-8" standalone="yes"?>
+<cliOutput>
+  <opRet>0</opRet>
+  <opErrno>0</opErrno>
+  <opErrstr/>
+  <volInfo>
+    <volumes>
+      <volume>
+        <name>thin</name>
+        <id>56a83869-5e74-494e-9217-225cdf0ec560</id>
+        <status>0</status>
+        <statusStr>Created</statusStr>
+        <snapshotCount>0</snapshotCount>
+        <brickCount>2</brickCount>
+        <distCount>1</distCount>
+        <replicaCount>2</replicaCount>
+        <arbiterCount>0</arbiterCount>
+        <disperseCount>0</disperseCount>
+        <redundancyCount>0</redundancyCount>
+        <type>2</type>
+        <typeStr>Replicate</typeStr>
+        <transport>0</transport>
+        <bricks>
+          <brick uuid="5a0413fe-070d-4eb1-9081-9a7345cb8d85">10.0.1.31:/srv/thin<name>10.0.1.31:/srv/thin</name><hostUuid>5a0413fe-070d-4eb1-9081-9a7345cb8d85</hostUuid><isArbiter>0</isArbiter></brick>
+          <brick uuid="568c0b84-2ded-48fe-a325-a8071279841c">10.0.2.31:/srv/thin<name>10.0.2.31:/srv/thin</name><hostUuid>568c0b84-2ded-48fe-a325-a8071279841c</hostUuid><isArbiter>0</isArbiter></brick>
+        </bricks>
+        <optCount>5</optCount>
+        <options>
+          <option>
+            <name>cluster.granular-entry-heal</name>
+            <value>on</value>
+          </option>
+          <option>
+            <name>storage.fips-mode-rchecksum</name>
+            <value>on</value>
+          </option>
+          <option>
+            <name>transport.address-family</name>
+            <value>inet</value>
+          </option>
+          <option>
+            <name>nfs.disable</name>
+            <value>on</value>
+          </option>
+          <option>
+            <name>performance.client-io-threads</name>
+            <value>off</value>
+          </option>
+        </options>
+      </volume>
+      <count>1</count>
+    </volumes>
+  </volInfo>
+</cliOutput>
