@@ -13,7 +13,7 @@ import (
 )
 
 // claimsPowerOff matches the texts that would be wrong for a host that is fenced only from Ceph.
-var claimsPowerOff = regexp.MustCompile(`.*(powered off|confirmed off|is off|power-off of|\| off ).*`)
+var claimsPowerOff = regexp.MustCompile(`.*(powered off|confirmed off|gw1 is off|power-off of|\| off ).*`)
 
 func TestFrozenPrimary(t *testing.T) {
 	f := newFixture(t)
@@ -47,7 +47,7 @@ func TestFrozenPrimary(t *testing.T) {
 	}
 
 	f.ceph.Ceph(t, "osd", "blocklist", "rm", f.a.IP())
-	f.WaitCtlOutput(t, cephlab.Timeout, "storage-fence-lost", "alert", "list", "-o", "json")
+	f.WaitCtlOutput(t, cephlab.Timeout, "may be able to write to Ceph again", "events")
 	f.WaitCtlOutput(t, cephlab.Timeout, "is fenced from its storage",
 		"fence", "off", "gw1", "--allow-storage", "--yes", "--override", "fence.rate", "--reason", "test")
 

@@ -353,7 +353,8 @@ func TestOutcomesAndEvidenceKindsMatchTheLog(t *testing.T) {
 		t.Errorf("outcomes %s, in the log %s", got, want)
 	}
 	kinds := []fencing.EvidenceKind{
-		fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff, fencing.EvidenceSelfFenced, fencing.EvidenceUnknown,
+		fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff, fencing.EvidenceStorage, fencing.EvidenceSelfFenced,
+		fencing.EvidenceUnknown,
 	}
 	if got := fmt.Sprint(kinds); got != fmt.Sprint(deviceEvidenceKinds) {
 		t.Errorf("grades %s, in the log %s", got, deviceEvidenceKinds)
