@@ -51,6 +51,7 @@ nav:
           - Pacemaker: guides/pacemaker.md
           - Pacemaker with a lease or ticket: guides/pacemaker-tickets.md
           - MariaDB: guides/mariadb.md
+          - Galera: guides/galera.md
           - Redis and Valkey: guides/redis.md
           - Operate MariaDB and Redis pairs: guides/database-pairs.md
           - DRBD and storage: guides/storage.md
@@ -130,6 +131,7 @@ nav:
       - dev/dns.md
       - dev/etcd.md
       - dev/fencing.md
+      - dev/galera.md
       - dev/lease-agent.md
       - dev/ctdb.md
       - dev/leases.md

@@ -14,6 +14,7 @@
 #                                                switchover-quorum, switchover-before-stop
 #                                test/pairs      sentinel
 #                                test/routing    sentinel-port, bgp
+#                                test/storage    galera
 #                                test/disasters  the scenarios in docs/dev/testing.md, such as
 #                                                kernel-panic or site-lost-sync
 #   QUORATE_BENCH_PEER=only    Measure Patroni only with the comparable software, without Quorate.
@@ -28,7 +29,7 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 test/install.sh
 suites="test/etcd test/pacemaker test/fencing fencing/redfish test/qdevice test/patroni test/pairs/valkey test/pairs/mariadb"
-suites="$suites test/disasters/... test/virtual/... test/routing/..."
+suites="$suites test/disasters/... test/virtual/... test/routing/... test/storage/galera"
 [ -z "${AGAINST:-}${SHORT:-}" ] || suites="test/etcd test/patroni"
 if [ -n "${SHORT:-}" ]; then
 	: "${QUORATE_BENCH_RUNS:=3}" "${QUORATE_BENCH_PARTS:=idle,load,json,watch,leases,failover,power-loss}"

@@ -98,6 +98,7 @@ func newRoot() *cobra.Command {
 		ctdbLockCommand(),
 		ctdbEventCommand(),
 		ctdbCheckCommand(),
+		galeraCheckCommand(),
 		proxyCommand(),
 		takeOverCommand(),
 		agentCheckCommand(),

@@ -27,6 +27,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/driver/ctdb"
+	"github.com/quorate/quorate/witness/agent/driver/galera"
 	"github.com/quorate/quorate/witness/agent/driver/mariadb"
 	"github.com/quorate/quorate/witness/agent/driver/pacemaker"
 	"github.com/quorate/quorate/witness/agent/driver/script"
@@ -86,6 +87,7 @@ var formats = []*format{
 			"To check the file, run `witness-agent run --check`.",
 		separate: map[string]reflect.Type{
 			"tasks":              reflect.TypeFor[[]task.Config](),
+			"leases[].galera":    reflect.TypeFor[galera.Config](),
 			"leases[].mariadb":   reflect.TypeFor[mariadb.Config](),
 			"leases[].pacemaker": reflect.TypeFor[pacemaker.Config](),
 			"leases[].ctdb":      reflect.TypeFor[ctdb.Config](),

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"github.com/quorate/quorate/witness/agent/driver/ctdb"
+	"github.com/quorate/quorate/witness/agent/driver/galera"
 	"github.com/quorate/quorate/witness/agent/driver/mariadb"
 	"github.com/quorate/quorate/witness/agent/driver/pacemaker"
 	"github.com/quorate/quorate/witness/agent/driver/script"
@@ -11,6 +12,7 @@ import (
 // drivers maps the name of each driver section in agent.yaml to the factory of that driver.
 var drivers = map[string]driverFactory{
 	"mariadb": newDriverFactory(mariadb.New),
+	"galera":  newDriverFactory(galera.New),
 	"script":  newDriverFactory(script.New),
 	"valkey":  newDriverFactory(valkey.New),
 	"redis":   newDriverFactory(valkey.New),

@@ -89,6 +89,7 @@ func (h *leaseHandler) run(ctx context.Context) error {
 		defer stop()
 		go runner.Run(running, func() time.Duration { return time.Duration(h.writableUntil.Load()) }, h.log)
 	}
+	h.startTiebreak(ctx)
 	shutdown := ctx.Done()
 	cancelJob := func() {}
 	defer func() { cancelJob() }()
@@ -235,6 +236,9 @@ func (h *leaseHandler) handleCallResult(now time.Duration, call *core.Call, resp
 		h.core.HandleCallError(now, leaseclient.RefusalRule(err))
 	} else {
 		h.updateCluster(call.Body.Report, response)
+		if d, ok := h.Driver.(driver.MultiPrimary); ok && response.Tiebreak != nil {
+			d.SetTiebreak(*response.Tiebreak, response.Maintenance)
+		}
 		h.core.HandleResponse(now, response)
 		h.logIfChanged("answer", slog.LevelInfo, response.Reason)
 	}

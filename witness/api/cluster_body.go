@@ -245,13 +245,15 @@ const (
 	RolePrimary = "primary"
 	RoleReplica = "replica"
 	RoleAbsent  = "absent" // The member is configured, but does not report to the witnesses.
+	// RoleCoPrimary is a member of a multi-primary pair that accepts writes without the lease.
+	RoleCoPrimary = "co-primary"
 )
 
 // MemberView is the status of one member (database node) of a cluster.
 type MemberView struct {
 	Name     string   `json:"name"`
 	Host     string   `json:"host,omitempty"`
-	Role     string   `json:"role" enum:"primary,replica,absent"`
+	Role     string   `json:"role" enum:"primary,co-primary,replica,absent"`
 	State    string   `json:"state,omitempty" doc:"the state that Patroni reports"`
 	Lag      *int64   `json:"lag,omitempty" doc:"the member's replication lag in bytes of WAL; absent if unknown. The value comes from the members' periodic reports, so the real lag may be higher"`
 	Position Position `json:"position,omitempty" doc:"the replication position that the member last reported; set only for clusters that use witness-agent or the lease API"`

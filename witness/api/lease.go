@@ -100,6 +100,9 @@ type MemberReport struct {
 
 	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"the member's status in failsafe mode, in which the primary keeps running without the witnesses. This field is sent by witness-agent. A client that omits it does not take part in failsafe mode"`
 
+	Component Component `json:"component,omitzero" doc:"the member's state in a multi-primary pair, such as two Galera nodes; absent for other services"`
+	Conflicts Conflicts `json:"conflicts,omitzero" doc:"the write conflicts on this member of a multi-primary pair since its server started"`
+
 	// Mode is the primary's replication mode. sync: every acknowledged write is also on another
 	// member. alone: the primary no longer waits for replicas, and no other member may be promoted.
 	// Report alone and wait for the response before you stop waiting for replicas. Absent:
@@ -176,6 +179,8 @@ type LeaseResponse struct {
 	NextCallIn float64 `json:"next_call_in"`
 
 	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"settings for failsafe mode, in which the primary keeps running without the witnesses; present only for members that use this mode"`
+
+	Tiebreak *Tiebreak `json:"tiebreak,omitempty" doc:"which member may continue without the other; present only for a multi-primary pair"`
 
 	// Holder is the member that holds the lease, or "" if there is none.
 	Holder    string   `json:"holder,omitempty"`

@@ -32,6 +32,8 @@ func StoredReport(in api.MemberReport) lease.MemberReport {
 		Unreplicated:       in.Unreplicated,
 		HasAllWrites:       in.HasAllWrites,
 		Failsafe:           convertFailsafeReport(in.Failsafe),
+		Component:          in.Component,
+		Conflicts:          in.Conflicts,
 		Mode:               in.Mode,
 		Seq:                in.Seq,
 		SelfFencing:        in.SelfFencing,

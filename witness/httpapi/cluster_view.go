@@ -88,6 +88,8 @@ func viewMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 		if m.Name == c.Primary {
 			mv.Role = api.RolePrimary
 			mv.Promoted = m.ReportsPrimary()
+		} else if m.Role == api.RoleCoPrimary {
+			mv.Role = api.RoleCoPrimary
 		}
 		// A position of 0 is unknown, so the lag is shown only if both positions are known.
 		if c.Position > 0 && m.Position > 0 {

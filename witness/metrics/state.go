@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -32,6 +33,9 @@ var stateMetrics = map[string]metric{
 	"cluster_no_primary": newGauge("1 while the cluster has no primary.", "cluster"),
 	"cluster_primary": newGauge("1 for the member that is the primary of the cluster.",
 		"cluster", "member"),
+	"cluster_certification_conflicts_total": newCounter("Transactions on a Galera node that conflicted with a write "+
+		"on the other node. They either failed certification or were aborted before their commit.",
+		"cluster", "member", "outcome"),
 	"cluster_last_outage_seconds": newGauge(
 		"Time for which clients could not write during the most recent measured failover, switchover or interruption.",
 		"cluster",
@@ -167,6 +171,7 @@ func putClusters(put sink, v witness.View, cache *forecast.Cache) {
 		}
 		_, used := v.State.QuotaUsage(c)
 		put("cluster_quota_used_ratio", used, name)
+		putConflicts(put, c)
 		put("cluster_epoch", float64(c.Epoch), name)
 		put("cluster_fencing_pending", boolToFloat(c.PendingFence != nil), name)
 		put("cluster_no_primary", boolToFloat(c.Primary == ""), name)
@@ -238,4 +243,18 @@ func switchableDevices(cfg host.Config, spec *host.Host, h *host.HostState) map[
 		}
 	}
 	return devices
+}
+
+// putConflicts exports the write conflicts of the running members of a multi-primary pair.
+func putConflicts(put sink, c *cluster.Cluster) {
+	if !lease.IsMultiPrimary(c) {
+		return
+	}
+	const name = "cluster_certification_conflicts_total"
+	for _, m := range lease.StateOf(c).Replicas {
+		if m.Session != 0 && m.Report.Ready {
+			put(name, float64(m.Report.Conflicts.Failed), c.Name, m.Member, "failed")
+			put(name, float64(m.Report.Conflicts.Aborted), c.Name, m.Member, "aborted")
+		}
+	}
 }

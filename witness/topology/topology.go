@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/membership"
@@ -279,6 +280,8 @@ func (sc *scene) describeRole(c *cluster.Cluster, m *cluster.MemberSpec) (label 
 		return "primary", true
 	case status.IsPrimary:
 		return "has the vote", true
+	case c.MemberNamed(m.Name) != nil && c.MemberNamed(m.Name).Role == api.RoleCoPrimary:
+		return api.RoleCoPrimary, false
 	case status.Connected && c.Traits().SinglePrimary:
 		return "replica", false
 	case status.Connected:

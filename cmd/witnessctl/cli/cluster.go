@@ -210,8 +210,8 @@ func summarizeMember(c *adminapi.ClusterView, m api.MemberView) string {
 		return m.Name + " absent"
 	case !m.Ready:
 		return m.Name + " (" + m.IneligibleReason + ")"
-	case m.Role == api.RolePrimary:
-		return m.Name + " primary"
+	case m.Role == api.RolePrimary, m.Role == api.RoleCoPrimary:
+		return m.Name + " " + m.Role
 	case m.Lag != nil:
 		return m.Name + " replica +" + formatLag(c, *m.Lag)
 	}

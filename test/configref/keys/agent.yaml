@@ -48,7 +48,7 @@
   example: 7412
 
 - key: leases
-  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker`, `ctdb` or `script`. `agent.yaml` must have at least one entry in `leases`, `virtual_ips`, `storage_checks` or `tasks`."
+  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `galera`, `valkey`, `redis`, `pacemaker`, `ctdb` or `script`. `agent.yaml` must have at least one entry in `leases`, `virtual_ips`, `storage_checks` or `tasks`."
 - key: leases[].name
   text: "The name of the cluster to which this service belongs. The cluster must have `kind: lease`."
   required: true
@@ -75,6 +75,37 @@
   text: Runs after each demotion or stop, and can run twice for the same demotion. If the command fails, the failover still proceeds, so do not rely on this hook to prevent split-brain.
   typical: true
   example: systemctl stop shop-jobs.timer
+- key: leases[].galera
+  text: The driver for a MariaDB Galera cluster with two data nodes. All paths must be absolute.
+- key: leases[].galera.socket
+  text: The Unix socket of the local server.
+  default: /run/mysqld/mysqld.sock
+  example: /run/mariadb/mariadb.sock
+- key: leases[].galera.user
+  text: The account that the agent uses on the local server. It needs all privileges.
+  default: root
+  example: quorate
+- key: leases[].galera.password_file
+  text: A file with the password of `user`.
+  default_text: socket authentication
+  example: /etc/quorate/mariadb.password
+- key: leases[].galera.datadir
+  text: The data directory of the server.
+  default: /var/lib/mysql
+  example: /srv/mysql
+- key: leases[].galera.defaults_file
+  text: The option file, if the server is started with `--defaults-file`.
+  example: /etc/mysql/shop.cnf
+- key: leases[].galera.start
+  text: A command, with its arguments, that starts the server so that it joins the other node. The command must exit when the server is ready. It requires `bootstrap`.
+  typical: true
+  default_text: starts the systemd unit `mariadb`
+  example: [systemctl, start, mariadb@shop]
+- key: leases[].galera.bootstrap
+  text: A command, with its arguments, that recovers the server's position and starts the server as a new primary component. The command must exit when the server is ready. It requires `start`.
+  typical: true
+  default_text: "`galera_new_cluster`"
+  example: [galera_new_cluster, mariadb@shop]
 - key: leases[].mariadb
   text: The driver for MariaDB 10.11 and later with GTID replication. All paths must be absolute.
   typical: true

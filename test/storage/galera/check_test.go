@@ -20,7 +20,7 @@ import (
 // primaryViewPattern matches a primary component in a server's log. It captures the history, the
 // sequence number, the number of nodes and the name of the first node.
 var primaryViewPattern = regexp.MustCompile(
-	`View:\s+id: (\S+):(\d+)\s+status: primary\s[^(]*members\((\d+)\):\s+0: \S+, (\S+)`)
+	`\sid: (\S+):(\d+)\s+status: primary\s[^(]*members\((\d+)\):\s+0: \S+, (\S+)`)
 
 // checkOnePrimaryComponent reads all primary components from the logs of both servers. It returns an
 // error if each node formed its own, without a common component between the two.

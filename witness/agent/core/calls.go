@@ -86,10 +86,11 @@ func (t *term) hasFailedToStop(now time.Duration) bool {
 	return t.stopErr != nil || isDemotionOverdue
 }
 
-// reportsDiffer reports whether two reports differ in anything but the replication position, which
-// changes all the time.
+// reportsDiffer reports whether two reports differ in anything but the replication position and
+// the conflicts, which change all the time.
 func reportsDiffer(a, b api.MemberReport) bool {
 	a.Position, b.Position = nil, nil
+	a.Conflicts = b.Conflicts
 	return !reflect.DeepEqual(a, b)
 }
 
@@ -198,7 +199,7 @@ func (c *Core) checkReadyToAcquire(now time.Duration) error {
 		return errors.New("the service is running as a primary without the lease")
 	case c.status.Role != driver.RoleReplica:
 		return errors.New("the service is " + string(c.status.Role))
-	case now < c.cooldownUntil:
+	case now < c.cooldownUntil && c.component.State == "": // A multi-primary member serves in any case.
 		return errors.New("the member cannot become the primary yet, because it failed recently: " + c.cooldownReason)
 	case c.status.IneligibleReason != "":
 		return errors.New(c.status.IneligibleReason)

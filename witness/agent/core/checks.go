@@ -126,6 +126,8 @@ func (c *Core) addStatusDetails(now time.Duration, report *api.MemberReport) {
 	report.NoFailover = truncateReportText(status.NoFailover)
 	report.Unreplicated = truncateReportText(status.Unreplicated)
 	report.HasAllWrites = status.HasAllWrites
+	report.Conflicts = status.Conflicts
+	report.Component = c.component
 	for _, warning := range status.Warnings[:min(len(status.Warnings), api.MaxWarnings)] {
 		report.Warnings = append(report.Warnings, truncateReportText(warning))
 	}

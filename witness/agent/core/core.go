@@ -86,6 +86,8 @@ type Core struct {
 	failsafe     failsafe
 	promiser     promiser
 
+	component api.Component // The last report of a multi-primary driver.
+
 	runningJob       *Job // The job that is running, or nil.
 	nextCheckAt      time.Duration
 	nextJobAt        time.Duration // The earliest time for the next job after one has failed.
@@ -362,6 +364,12 @@ func (c *Core) RoutableUntil() time.Duration {
 		return c.selfFenceAt(t.expiry)
 	}
 	return 0
+}
+
+// SetComponent sets the state that a multi-primary driver reports, and schedules a status check.
+func (c *Core) SetComponent(now time.Duration, component api.Component) {
+	c.component = component
+	c.nextCheckAt = now
 }
 
 // TTL returns the time to live of the lease.

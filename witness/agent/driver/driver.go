@@ -47,6 +47,18 @@ type Synchronous interface {
 	SetAlone(ctx context.Context, alone bool) error
 }
 
+// MultiPrimary is a driver for two servers that both accept writes, and of which neither can commit
+// alone without the witnesses' deciding vote. The lease then only routes clients, so Promote, Demote
+// and Stop do not change the server.
+type MultiPrimary interface {
+	Driver
+	// RunTiebreak claims, uses and returns the vote until ctx is done. It calls report after each
+	// change, and runs concurrently with the other methods.
+	RunTiebreak(ctx context.Context, log *slog.Logger, report func(api.Component))
+	// SetTiebreak passes on a response of the witnesses. It must not block.
+	SetTiebreak(tiebreak api.Tiebreak, maintenance bool)
+}
+
 // Reconciler is a driver with periodic work that is not part of a role change.
 type Reconciler interface {
 	Driver
@@ -154,6 +166,9 @@ type Status struct {
 	// several times in a row. A member cannot detect its own host's firewall, which may block
 	// clients too.
 	Unreachable []string
+
+	// Conflicts is set by a [MultiPrimary] driver.
+	Conflicts api.Conflicts
 
 	// Idle reports that another program chooses where the service runs, and has not chosen this
 	// machine. A primary then releases the lease, and a replica does not try to acquire it.

@@ -213,8 +213,8 @@ func checkMariaDBSupported(variables map[string]string) error {
 	case isOlder(version, 10, 11):
 		return unsupportedf("MariaDB %s is not supported. Upgrade to 10.11 or later.", version)
 	case variables["wsrep_on"] == "ON":
-		return unsupportedf("This server is a Galera node (wsrep_on = ON). Galera has its own quorum and is not " +
-			"supported.")
+		return unsupportedf("This server is a Galera node (wsrep_on = ON). Galera is not supported by this " +
+			"command. Follow docs/guides/galera.md instead.")
 	}
 	return nil
 }

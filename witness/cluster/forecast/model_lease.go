@@ -116,6 +116,10 @@ func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) er
 	switch status := lease.FailsafeStatusOf(p.cluster); {
 	case p.cluster.Settings.Pause:
 		return nil
+	case lease.IsMultiPrimary(p.cluster) && len(f.Hosts) == 0:
+		return nil
+	case lease.IsMultiPrimary(p.cluster):
+		return fmt.Errorf("writes stop, because the cluster needs the witnesses to continue without %s", f.Hosts[0])
 	case !status.Available:
 		return errors.New("the primary stops, because failsafe mode is unavailable: " + status.Reason)
 	case len(f.Hosts) > 0:
@@ -141,6 +145,9 @@ func (leaseModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
 	c, state := p.cluster, lease.StateOf(p.cluster)
 	profile = fmt.Appendln(profile, state.SelfFencing, state.SelfFencingTimeout, state.RebootClaim, state.Latest.Mode,
 		state.Latest.Epoch > 0, state.Latest.Unreplicated != "", state.Failsafe.Enabled, state.Failsafe.EndsAt != 0)
+	if lease.IsMultiPrimary(c) { // The profile does not describe the deciding vote.
+		return nil, false
+	}
 	t := newTrial(p.view, c, c.Primary)
 	for _, m := range c.Spec.Members {
 		replica := state.Replica(m.Name)

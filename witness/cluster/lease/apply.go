@@ -227,11 +227,12 @@ func applyPositionBatch(tx cluster.Tx, all PositionBatch) {
 }
 
 // equalExceptProgress reports whether two reports are equal apart from the numbers in their
-// positions. The positions must have the same replication histories.
+// positions and their conflicts. The positions must have the same replication histories.
 func equalExceptProgress(a, b MemberReport) bool {
 	histories := maps.EqualFunc(a.Position, b.Position, func(_, _ uint64) bool { return true })
 	a.Position = nil
 	b.Position = nil
+	a.Conflicts = b.Conflicts
 	return histories && reflect.DeepEqual(a, b)
 }
 
@@ -293,10 +294,12 @@ func storeReport(tx cluster.Tx, m *MemberUpdate) {
 			Message: text,
 		})
 	}
+	owner := state.Tiebreak.Owner
+	trackTiebreak(tx, c, replica, previous.Component)
 	publishMembers(c)
-	// A change of readiness or of the replication mode invalidates pending decisions.
+	// A change of readiness, replication mode or deciding vote invalidates pending decisions.
 	modeChanged := state.Latest.Mode != StateOf(tx.State.Cluster(c.Name)).Latest.Mode
-	tx.Put(c, report.Ready != previous.Ready || modeChanged)
+	tx.Put(c, report.Ready != previous.Ready || modeChanged || state.Tiebreak.Owner != owner)
 }
 
 // countsForHighWaterMark reports whether the position in a member's stored report may be merged

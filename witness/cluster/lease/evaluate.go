@@ -79,6 +79,13 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.ProposeRelease(ready)
 	case c.Kind().UsesFenceDevices(c.Spec):
 		evaluatePowerOff(eval)
+	case IsMultiPrimary(c):
+		eval.Require(false, health.Finding{
+			Rule:    "lease.self-fencing",
+			Verdict: health.No,
+			Text:    c.Primary + " does not report to the witnesses, and may be committing writes alone",
+		})
+		recordBlockingRule(eval)
 	case s.HasEvidence(c):
 		eval.Conclude("lease.self-fencing",
 			"%s will fail over after a delay. The delay gives %s time to stop its own service (self-fencing)",

@@ -23,6 +23,9 @@ func requiresSelfFencing(spec *cluster.ClusterSpec) bool {
 // the evidence is available and, after the lease is lost, from when it counts. The result is based
 // on the weakest self-fencing that the primary has reported since its promotion.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
+	if IsMultiPrimary(c) {
+		return multiPrimaryEvidence(c)
+	}
 	state := StateOf(c)
 	watchdog := cluster.EvidenceStatus{
 		Kind:      host.EvidenceSelfFenced,

@@ -181,7 +181,7 @@ func (f *Failsafe) trackPromises(r *State) {
 func awaitsPromises(c *cluster.Cluster) bool {
 	f := &StateOf(c).Failsafe
 	switch {
-	case !f.Enabled || !c.LacksLivePrimary():
+	case !f.Enabled || !c.LacksLivePrimary() || IsMultiPrimary(c):
 		return false
 	case c.Primary != "":
 		return true

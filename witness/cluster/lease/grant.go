@@ -66,6 +66,10 @@ func checkPromotionAt(s *cluster.Registry, c *cluster.Cluster, member string, no
 		return entry.Refusedf(cluster.RuleBehind, "%s", err)
 	}
 
+	if report := &StateOf(c).Replica(member).Report; report.Component.State != "" && !IsMultiPrimary(c) {
+		return entry.Refusedf("lease.ready", "it uses a multi-primary driver, but another member does not")
+	}
+
 	// The member must be on the right host.
 	if err := checkColocation(s, c, member); err != nil {
 		return entry.Refusedf("lease.group", "%s", err)
@@ -142,8 +146,9 @@ func checkRunning(s *cluster.Registry, c *cluster.Cluster, member string) error 
 		return errors.New("it is not connected to the witnesses")
 	case s.PendingPowerOff(spec.Host) != nil:
 		return errors.New("its host is being fenced")
-	case !candidate.Report.Ready:
+	case !candidate.Report.Ready && !awaitsBootstrap(c, candidate):
 		return errors.New(textutil.OrDefault(candidate.Report.Reason, "it does not report that it is ready"))
+	case IsMultiPrimary(c): // The deciding vote takes the place of self-fencing.
 	case requiresSelfFencing(c.Spec) && !isTrustedSelfFencing(candidate.Report.SelfFencing, c.Spec):
 		return untrustedSelfFencingError(c, candidate.Report.SelfFencing)
 	}
@@ -207,6 +212,9 @@ func (r *State) isProvenComplete(replica *Replica) bool {
 // no acknowledged write. With asynchronous replication, the loss is limited by max_lag_time and
 // max_lag. The six rules below enforce this, as far as the members' reports show.
 func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
+	if IsMultiPrimary(c) {
+		return checkInPrimaryComponent(c, member)
+	}
 	if isLossAccepted(c, member) {
 		return nil
 	}
@@ -408,7 +416,7 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	if latest.Epoch == 0 {
 		return nil // No primary is known to have had data.
 	}
-	if isLossAccepted(c, member) || state.isProvenComplete(candidate) {
+	if isLossAccepted(c, member) || state.isProvenComplete(candidate) || IsMultiPrimary(c) {
 		return nil
 	}
 
@@ -474,7 +482,7 @@ func checkAllMembersReported(s *cluster.Registry, c *cluster.Cluster, member str
 	hasData := len(state.Replica(member).Report.Position) > 0
 	// Latest.Epoch stays 0 for a service without data, so any earlier promotion counts there.
 	knowsLatestPrimary := state.Latest.Epoch > 0 || (!hasData && c.Epoch > 0)
-	if knowsLatestPrimary && !isRestored(c) {
+	if knowsLatestPrimary && !isRestored(c) || IsMultiPrimary(c) {
 		return nil
 	}
 	for i := range c.Spec.Members {

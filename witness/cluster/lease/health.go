@@ -63,6 +63,9 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, report.WritesBlocked)
 	case !hasCandidate:
 		return newHealth(health.CauseNoCandidate, "%s", candidateFinding.Text)
+	case checkHolderMayContinue(c) != nil:
+		return newHealth(health.CauseNoCandidate, "%s could not continue without the other member: %s",
+			c.Primary, checkHolderMayContinue(c))
 	case !c.ProtectsLeaderKey():
 		return newHealth(health.CauseUnfenced,
 			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
@@ -165,7 +168,11 @@ func pendingFenceCause(v cluster.View, c *cluster.Cluster, rule string) string {
 func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	s, c := v.State, builder.Cluster
 	stuck := c.LacksLivePrimary() && k.Health(v, c).Status == health.Down
-	if name := c.PrimaryHost; stuck && c.PendingFence != nil {
+	isUnconfirmed := stuck && c.PendingFence != nil
+	if name := c.PrimaryHost; isUnconfirmed && IsMultiPrimary(c) {
+		builder.AddStep(c.Primary+" may have the newest data. Start its host and its agent:", name, restartAgent)
+		addConfirmLostStep(builder, name)
+	} else if isUnconfirmed {
 		builder.AddStep(fmt.Sprintf("if %s is running, restart its agent. "+
 			"The agent then stops the service and reports the stop, so that the failover can continue:", name),
 			name, restartAgent)
@@ -217,6 +224,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	}
 	if stuck && len(lacking) > 0 {
 		sortByData(c, lacking)
+		addBootstrapStep(builder, lacking[0])
 		advice := fmt.Sprintf("%s has the newest data among the available members (%s), but may still be missing "+
 			"writes. Promote it only if you cannot recover a member with newer data:",
 			lacking[0], describePositions(c, lacking))

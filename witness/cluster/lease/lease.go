@@ -233,13 +233,17 @@ func (Kind) CurrentPrimary(_ *cluster.Registry, c *cluster.Cluster) string {
 // HealthCheckFilter returns a function that reports whether a member passes the named health check.
 // A writable primary passes "primary", "leader", "read-write" and "read-only". A healthy replica
 // that has followed the latest primary, on a host that is not fenced, passes "replica" and
-// "read-only".
+// "read-only". A co-primary also passes "read-write".
 func (k Kind) HealthCheckFilter(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
 	return func(member string) bool {
 		m := c.MemberNamed(member)
 		if member == c.Primary {
 			primaryChecks := []string{"primary", "leader", "read-write", "read-only"}
 			return member == k.CurrentPrimary(s, c) && slices.Contains(primaryChecks, check)
+		}
+		if m != nil && m.Role == api.RoleCoPrimary {
+			isOffered := slices.Contains([]string{"replica", "read-only", "read-write"}, check)
+			return isOffered && m.Healthy() && !s.Host(m.Host).Fenced
 		}
 		if check != "replica" && check != "read-only" {
 			return false

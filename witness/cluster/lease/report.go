@@ -54,6 +54,9 @@ type MemberReport struct {
 	// Failsafe is the member's status in failsafe mode. It is zero if the member does not take
 	// part.
 	Failsafe FailsafeReport `json:"failsafe,omitzero"`
+	// Component and Conflicts are set only by the members of a multi-primary pair.
+	Component api.Component `json:"component,omitzero"`
+	Conflicts api.Conflicts `json:"conflicts,omitzero"`
 	// Mode is the primary's replication mode. Empty means asynchronous replication.
 	Mode api.ReplicationMode `json:"mode,omitempty"`
 	// Seq orders the reports of a session. A report with a lower value than the stored one is

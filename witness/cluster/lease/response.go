@@ -54,8 +54,12 @@ func (m *MemberUpdate) Urgency(s *cluster.Registry, c *cluster.Cluster, now entr
 		return UrgencyImmediate
 	case m.Acquire && c.Primary == "" && checkPromotionAt(s, c, m.Member, now) == nil:
 		return UrgencyImmediate
+	case winsVote(s, c, stored, now):
+		return UrgencyImmediate
 	case m.marksStaleReplica(c, now):
 		// The primary's report shows that a replica has been disconnected or behind for too long.
+		return UrgencyImmediate
+	case stored.Report.Conflicts != m.Report.Conflicts && now.Sub(stored.ReportedAt) >= TTL(c.Spec):
 		return UrgencyImmediate
 	case hasMoved && (now.Sub(stored.ReportedAt) >= TTL(c.Spec) || m.reachesTarget(c)):
 		// Progress alone is logged once per TTL, or when a lagging replica has reached the position
@@ -115,7 +119,8 @@ func (m *MemberUpdate) Response(
 			pause = min(pause, max(minPause, now.Sub(since)/20))
 		}
 	}
-	response.NextCallIn = pause.Seconds()
+	response.Tiebreak = tiebreakResponse(c, m.Member)
+	response.NextCallIn = min(pause, tiebreakPause(c, now)).Seconds()
 	return response
 }
 

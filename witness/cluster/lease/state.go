@@ -77,6 +77,9 @@ type State struct {
 	// Failsafe tracks whether the primary may keep running without its lease.
 	Failsafe Failsafe `json:"failsafe,omitzero"`
 
+	// Tiebreak is the deciding vote of a multi-primary pair.
+	Tiebreak Tiebreak `json:"tiebreak,omitzero"`
+
 	// Switchover is the last switchover that was started since the last promotion, or nil. It may
 	// have ended, so rules must read it through activeSwitchover.
 	Switchover *Switchover `json:"move,omitempty"`
@@ -179,6 +182,9 @@ type Replica struct {
 	// deadline that counts from it is never too early. A renewal that is not logged does not change
 	// it.
 	ReportedAt entry.Time `json:"at,omitempty"`
+
+	// ClaimedAt is the cluster time at which the member's claim to the deciding vote last changed.
+	ClaimedAt entry.Time `json:"claimed_at,omitempty"`
 
 	// LastSessionEpoch is the last epoch in which the member may have replicated from the primary,
 	// whether or not it has reported so. That is an epoch in which it had a session while the
@@ -358,6 +364,11 @@ func publishMembers(c *cluster.Cluster) {
 			lag := min(replica.Report.Position.Lag(primaryMark), uint64(c.Position))
 			member.Role = "replica"
 			member.Position = c.Position - int64(lag)
+		}
+		if isCoPrimary(c, &replica) {
+			member.Role = api.RoleCoPrimary
+		} else if replica.Report.Component.State != "" {
+			member.Role = "standby"
 		}
 		if replica.Report.Primary {
 			member.Role = "primary"

@@ -148,7 +148,7 @@ func (s *server) connectPeer(ctx context.Context, address string, st serverState
 		}
 		// An aborted handshake would count toward the server's max_connect_errors.
 		config.AllowFallbackToPlaintext = slices.Contains(choices, nil)
-		db := openDB(config, s.Replication.PasswordFile)
+		db := OpenDB(config, s.Replication.PasswordFile)
 		status, err := queryNameValues(ctx, db, "SHOW SESSION STATUS LIKE 'Ssl_cipher'")
 		if err == nil && status["Ssl_cipher"] == "" {
 			return peerConn{db, nil}, nil

@@ -30,9 +30,9 @@ const agentLock = "'quorate-agent-'"
 // errNoPassword means that the agent could not even try to log in.
 var errNoPassword = errors.New("the password file cannot be read")
 
-// openDB returns a connection pool for config that takes its password from passwordFile. It does
+// OpenDB returns a connection pool for config that takes its password from passwordFile. It does
 // not connect yet.
-func openDB(config *mysql.Config, passwordFile string) *sql.DB {
+func OpenDB(config *mysql.Config, passwordFile string) *sql.DB {
 	config.Logger = &mysql.NopLogger{}
 	config.InterpolateParams = true // CHANGE MASTER cannot be prepared.
 	// Global limits that are meant for applications must not apply to the agent.
@@ -69,7 +69,7 @@ func (s *server) openLocal() *sql.DB {
 		"tx_read_only": "0",
 		"@quorate":     "GET_LOCK(CONCAT(" + agentLock + ", CONNECTION_ID()), 0)",
 	}
-	db := openDB(c, s.PasswordFile)
+	db := OpenDB(c, s.PasswordFile)
 	db.SetMaxOpenConns(localConnections)
 	db.SetMaxIdleConns(localConnections)
 	return db

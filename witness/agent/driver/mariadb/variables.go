@@ -20,7 +20,7 @@ func ReadVariables(ctx context.Context, socket, user, passwordFile string) ([]Va
 	config.Net = "unix"
 	config.Addr = socket
 	config.User = user
-	db := openDB(config, passwordFile)
+	db := OpenDB(config, passwordFile)
 	defer db.Close()
 	rows, err := queryRows(ctx, db, `SELECT LOWER(variable_name) AS name, global_value AS value, variable_type AS type
 		FROM information_schema.system_variables WHERE variable_scope <> 'SESSION ONLY'`)

@@ -1,0 +1,229 @@
+package galera
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/quorate/quorate/witness/api"
+)
+
+const (
+	stateFile = "grastate.dat"
+	noHistory = "00000000-0000-0000-0000-000000000000"
+	// commandPause is the shortest time between two attempts to start or to recover the server.
+	commandPause = 3 * time.Second
+)
+
+var (
+	savedPositionPattern     = regexp.MustCompile(`uuid:\s+(\S+)\s+seqno:\s+(-?\d+)`)
+	recoveredPositionPattern = regexp.MustCompile(`--wsrep_start_position=([0-9a-f-]+):(-?\d+)`)
+)
+
+// hasServerProcess reports whether a server runs in the data directory. A Galera node that waits for
+// the other node or for a state transfer has no socket, PID file or file lock yet.
+func (c Config) hasServerProcess() (bool, error) {
+	dataDir, err := os.Stat(c.DataDir)
+	if err != nil {
+		return false, err
+	}
+	processes, err := os.ReadDir("/proc")
+	for _, process := range processes {
+		dir := "/proc/" + process.Name()
+		if cwd, err := os.Stat(dir + "/cwd"); err != nil || !os.SameFile(cwd, dataDir) {
+			continue
+		}
+		if name, _ := os.ReadFile(dir + "/comm"); string(name) == "mariadbd\n" || string(name) == "mysqld\n" {
+			return true, nil
+		}
+	}
+	return false, err
+}
+
+// fingerprintData returns a text that changes when a server has used the data directory.
+func (c Config) fingerprintData() string {
+	text := "stopped"
+	for _, name := range []string{stateFile, "ib_logfile0"} {
+		if info, err := os.Stat(filepath.Join(c.DataDir, name)); err == nil {
+			text += fmt.Sprint(" ", info.ModTime().UnixNano())
+		}
+	}
+	return text
+}
+
+// observeProcess describes a server that could not be queried.
+func (l *loop) observeProcess(queryErr error) observation {
+	dialErr, isSyscall := errors.AsType[*os.SyscallError](queryErr)
+	hasNoSocket := isSyscall && (dialErr.Err == syscall.ENOENT || dialErr.Err == syscall.ECONNREFUSED)
+	if !hasNoSocket {
+		return unknownBecause("the agent cannot query the server: " + queryErr.Error())
+	}
+	if isRunning, err := l.config.hasServerProcess(); err != nil {
+		return unknownBecause("the agent cannot tell whether the server is running: " + err.Error())
+	} else if isRunning || l.command != nil {
+		return unknownBecause("the server is starting, stopping or receiving a state transfer")
+	}
+	seen := observation{instance: l.config.fingerprintData()}
+	if seen.instance == l.recovered.instance {
+		seen = l.recovered
+	}
+	seen.state = api.ComponentInactive
+	seen.isStopped = true
+	seen.reason = "the server is stopped"
+	if l.commandErr != nil {
+		seen.warnings = []string{l.commandErr.Error()}
+	}
+	return seen
+}
+
+// repairServer takes the next step to bring an inactive server into a primary component.
+func (l *loop) repairServer(ctx context.Context, seen observation, tiebreak api.Tiebreak) error {
+	peer := tiebreak.Peer
+	switch {
+	case time.Now().Before(l.nextCommandAt):
+	case l.hasVote(tiebreak):
+		return l.bootstrapServer(ctx, seen, tiebreak.Forced)
+	case !seen.isStopped: // A running node rejoins automatically.
+	case peer.State == api.ComponentAlone && l.claim != "" && peer.Answers == l.claim:
+		l.log.Info("starting the server, so that it joins the other node")
+		return l.startCommand(ctx, l.config.StartCommand)
+	case !peer.State.IsPrimary() && seen.instance != l.recovered.instance:
+		if l.recovered, l.commandErr = l.config.recoverPosition(ctx); l.commandErr != nil {
+			l.nextCommandAt = time.Now().Add(commandPause)
+		}
+	}
+	return l.commandErr
+}
+
+// recoverPosition runs the crash recovery of a stopped server, and returns its last commit. The
+// history is empty if Galera has marked the data as incomplete, as it does during a state transfer.
+func (c Config) recoverPosition(ctx context.Context) (observation, error) {
+	path := filepath.Join(c.DataDir, stateFile)
+	raw, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return observation{}, err
+	}
+	saved := savedPositionPattern.FindStringSubmatch(string(raw))
+	if saved == nil || saved[1] == noHistory {
+		return observation{instance: c.fingerprintData()}, nil
+	}
+	before, beforeErr := os.Stat(path)
+	out, err := runCommand(ctx, c.withDefaultsFile("galera_recovery"))
+	seen := observation{instance: c.fingerprintData()}
+	after, afterErr := os.Stat(path)
+	if err := errors.Join(err, beforeErr, afterErr); err != nil {
+		return observation{}, err
+	}
+	if !after.ModTime().Equal(before.ModTime()) {
+		return observation{}, errors.New("the server was started while the agent was reading its position")
+	}
+	seen.history, seen.committed = parsePosition(saved, recoveredPositionPattern.FindStringSubmatch(out))
+	return seen, nil
+}
+
+// parsePosition combines the matches for the positions in grastate.dat and in InnoDB. The history is
+// empty unless they belong together.
+func parsePosition(saved, recovered []string) (history string, seqno uint64) {
+	if recovered == nil || recovered[1] != saved[1] {
+		return "", 0
+	}
+	for _, match := range [][]string{saved, recovered} {
+		if n, err := strconv.ParseUint(match[2], 10, 63); err == nil { // After a crash, one is -1.
+			history = match[1]
+			seqno = max(seqno, n)
+		}
+	}
+	return history, seqno
+}
+
+// bootstrapServer makes the server a primary component.
+//
+// A forced bootstrap begins a new history. The other node may have writes under the sequence numbers
+// that are now reused, and would otherwise rejoin incrementally and keep those writes.
+func (l *loop) bootstrapServer(ctx context.Context, seen observation, isForced bool) error {
+	l.log.Warn("bootstrapping the Galera cluster with the deciding vote", "seqno", seen.committed, "forced", isForced)
+	l.nextCommandAt = time.Now().Add(commandPause)
+	switch {
+	case !seen.isStopped && isForced:
+		return l.execLocked(ctx, "SHUTDOWN")
+	case !seen.isStopped:
+		// The condition covers a delay in which the nodes have merged and were separated again.
+		return l.execLocked(ctx, "SET GLOBAL wsrep_provider_options = IF((SELECT VARIABLE_VALUE FROM "+
+			"information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'wsrep_last_committed') = ?, "+
+			"'pc.bootstrap=YES', 'pc.ignore_sb=false')", seen.committed)
+	}
+	prepare := markSafeToBootstrap
+	if isForced {
+		prepare = os.RemoveAll
+	}
+	if err := prepare(filepath.Join(l.config.DataDir, stateFile)); err != nil {
+		return err
+	}
+	return l.startCommand(ctx, l.config.BootstrapCommand)
+}
+
+// markSafeToBootstrap sets the flag without which Galera refuses a bootstrap. It overwrites a single
+// byte, so the file keeps its owner and survives a crash.
+func markSafeToBootstrap(path string) error {
+	const key = "safe_to_bootstrap: "
+	raw, err := os.ReadFile(path)
+	offset := bytes.Index(raw, []byte(key+"0"))
+	if err != nil || offset < 0 {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt([]byte("1"), int64(offset+len(key)))
+	return errors.Join(err, f.Close())
+}
+
+// startCommand runs a start command in the background, because it lasts as long as a state transfer.
+// It first reads the option files again, since they may have changed while the server was stopped.
+func (l *loop) startCommand(ctx context.Context, argv []string) error {
+	file, err := l.config.readOptionFiles(ctx)
+	if err != nil {
+		return err
+	}
+	l.file = file
+	if unsafe := checkOptionFiles(file); len(unsafe) > 0 {
+		return errors.New("the server was not started: " + unsafe[0])
+	}
+	done := make(chan error, 1)
+	l.command = done
+	go func() {
+		_, err := runCommand(context.WithoutCancel(ctx), argv)
+		done <- err
+	}()
+	return nil
+}
+
+// withDefaultsFile returns the command line of a MariaDB tool that reads the server's option files.
+func (c Config) withDefaultsFile(program string) []string {
+	if c.DefaultsFile == "" {
+		return []string{program}
+	}
+	return []string{program, "--defaults-file=" + c.DefaultsFile}
+}
+
+// runCommand returns the output of a command. An error includes the end of that output.
+func runCommand(ctx context.Context, argv []string) (string, error) {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.WaitDelay = time.Second // The server may keep the command's output open.
+	out, err := cmd.CombinedOutput()
+	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return "", fmt.Errorf("`%s` failed (%w): %s", cmd, err, strings.TrimSpace(string(out[max(0, len(out)-300):])))
+	}
+	return string(out), nil
+}

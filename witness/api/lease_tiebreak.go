@@ -1,0 +1,51 @@
+package api
+
+// ComponentState says whether a member of a multi-primary pair belongs to the primary component,
+// which is Galera's term for the nodes that may commit.
+type ComponentState string
+
+// These are the states of a member of a multi-primary pair.
+const (
+	// ComponentUnknown means that the server is starting, is catching up or does not respond.
+	ComponentUnknown ComponentState = "unknown"
+	// ComponentPaired means that both members form the primary component.
+	ComponentPaired ComponentState = "paired"
+	// ComponentWaiting means that commits wait, because the other member does not respond.
+	ComponentWaiting ComponentState = "waiting"
+	// ComponentAlone means that the member is the only node of the primary component.
+	ComponentAlone ComponentState = "alone"
+	// ComponentInactive means that the server is stopped, or is outside the primary component.
+	ComponentInactive ComponentState = "inactive"
+)
+
+// IsPrimary reports whether the member belongs to the primary component, as far as it knows.
+func (s ComponentState) IsPrimary() bool {
+	return s == ComponentPaired || s == ComponentWaiting || s == ComponentAlone
+}
+
+// Component is what a member of a multi-primary pair reports in order to get the deciding vote. Only
+// the member with that vote may continue, or bootstrap the cluster, without the other member.
+type Component struct {
+	State    ComponentState `json:"state" enum:"unknown,paired,waiting,alone,inactive" doc:"whether the member belongs to the primary component, which consists of the nodes that may commit"`
+	History  string         `json:"history,omitempty" maxLength:"128" doc:"the UUID of the cluster's history; absent if the member's position is unknown"`
+	Seqno    uint64         `json:"seqno,omitempty" doc:"the sequence number at which the member's primary component was formed. An inactive member reports its last commit instead"`
+	Claim    string         `json:"claim,omitempty" maxLength:"64" doc:"a random ID with which the member requests the deciding vote. An inactive member must choose a new ID whenever its position or its process changes"`
+	Answers  string         `json:"answers,omitempty" maxLength:"64" doc:"the other member's claim that this member had received before it checked its server"`
+	Returned string         `json:"returned,omitempty" maxLength:"64" doc:"the granted claim that the member gives up, after it has verified that its server cannot continue alone"`
+	Unsafe   string         `json:"unsafe,omitempty" maxLength:"500" doc:"the setting with which the server could form a primary component without the deciding vote"`
+}
+
+// Tiebreak tells a member of a multi-primary pair who has the deciding vote.
+type Tiebreak struct {
+	Granted     string    `json:"granted,omitempty" doc:"the claim for which the caller has the deciding vote; absent if the caller does not have the vote"`
+	Forced      bool      `json:"forced,omitempty" doc:"true if an operator has accepted the loss of the other member's data. The caller must then begin a new history"`
+	PeerHasVote bool      `json:"peer_has_vote,omitempty" doc:"true if the other member has the deciding vote"`
+	Peer        Component `json:"peer,omitzero" doc:"the other member's last report; absent if that member is not connected to the witnesses"`
+}
+
+// Conflicts counts the transactions that conflicted with a write on the other member of a
+// multi-primary pair, since the server started.
+type Conflicts struct {
+	Failed  uint64 `json:"failed,omitempty" doc:"the number of transactions that failed certification"`
+	Aborted uint64 `json:"aborted,omitempty" doc:"the number of transactions that a replicated write aborted"`
+}
