@@ -165,7 +165,10 @@ func runFaults(t *testing.T, p pair, schedule []fault, dice *rand.Rand) {
 	for _, f := range schedule {
 		began, m := time.Now(), p.Members[dice.IntN(2)]
 		t.Logf("%s: %s on %s, while %s holds the lease", began.Format(time.TimeOnly), f.name, m.Name, holder.Name)
+		wan.Place(t, "b", p.Member("b").Host)
 		f.inject(round{p, t, m, dice})
+		// On a busy machine, the simulated WAN needs minutes to relay a full state transfer.
+		wan.Place(t, "a", p.Member("b").Host)
 		holder = p.healBoth(t)
 		p.checkSafety(t)
 		t.Logf("%s interrupted writes for %.1f s", f.name, p.Client.LongestOutage(began).Seconds())
