@@ -14,10 +14,15 @@ import (
 	"github.com/quorate/quorate/test/pairs"
 )
 
-// runAsOperator runs a witnessctl command that requires an author and a reason.
+// runAsOperator runs a witnessctl command that requires an author and a reason. It repeats a
+// command that is refused, for example during a Raft election or while a lease is still valid.
 func (p pair) runAsOperator(t *testing.T, args ...string) {
 	t.Helper()
-	p.Witnesses.Ctl(t, append(args, "--by", "anna", "--reason", "a test")...)
+	must.NoError(t, lab.PollEvery(t.Context(), lab.DefaultTimeout, time.Second, args[0],
+		func(ctx context.Context) error {
+			_, err := p.Witnesses.TryCtl(ctx, append(args, "--by", "anna", "--reason", "a test")...)
+			return err
+		}))
 }
 
 func (p pair) waitShown(t *testing.T, want string) {
