@@ -81,7 +81,7 @@ var stretchKinds = []Kind{
 		Escalates:    true,
 		Title:        "the state of a GlusterFS volume or Ceph cluster is unknown",
 		IfIgnored:    "an outage of the storage goes unnoticed",
-		Impact:       "The storage may be down. A `storage-healthy` rule blocks recovery plans.",
+		Impact:       "The storage may be down. A `storage-healthy` rule blocks planned switchovers.",
 		LikelyCauses: "The storage hosts or their agents are down, or the `gluster` or `ceph` command fails or hangs.",
 		Clears:       "when an agent reports the state of the storage",
 		Steps:        stretchFirstStep + "Run `journalctl -u witness-agent` on the storage hosts.",

@@ -10,8 +10,8 @@ import (
 // isAboutStorage reports whether the rule depends on the state of a GlusterFS or Ceph check.
 func (r RuleSpec) isAboutStorage() bool { return r.condition() == ConditionStorageHealthy }
 
-// evaluateStorageRule checks the state of the storage before a step. A failover also accepts
-// degraded storage, because the loss of a site always degrades storage that spans the sites.
+// evaluateStorageRule checks the state of the storage before a step. Only an observed outage blocks
+// a failover, because the loss of a site degrades the storage and can leave its state unknown.
 func (w *projection) evaluateStorageRule(rule *RuleSpec, step *StepSpec) health.Finding {
 	status := api.StorageStatus{State: api.StorageUnknown}
 	if w.StorageStatus != nil {
@@ -19,7 +19,7 @@ func (w *projection) evaluateStorageRule(rule *RuleSpec, step *StepSpec) health.
 	}
 	isMet, required := status.State == api.StorageHealthy, "healthy"
 	if w.execution.Mode == ModeFailover {
-		isMet, required = status.IsUp(), "healthy or degraded"
+		isMet, required = status.IsUp() || status.State == api.StorageUnknown, "free of known outages"
 	}
 	return health.Finding{
 		Rule:    "rule." + rule.Name,

@@ -18,9 +18,9 @@ func TestStorageRule(t *testing.T) {
 	r := newFixture(t, storageRule)
 	planned := recovery.StartRequest{Plan: "db"}
 	failover := recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}
-	for _, r.storageState = range []string{"unknown", "suspect", "split-brain", "down"} {
+	for _, r.storageState = range []string{"suspect", "split-brain", "down"} {
 		r.expectRefusal(planned, "rule.storage", "Its state is "+r.storageState)
-		r.expectRefusal(failover, "rule.storage", "healthy or degraded")
+		r.expectRefusal(failover, "rule.storage", "Its state is "+r.storageState)
 	}
 	powerOff := &cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-s", Status: cluster.StatusPending}
 	must.Equal(t, len(r.view().State.Refusals(r.view().Presence, powerOff)), 0, "the rule blocks fencing")
@@ -33,6 +33,23 @@ func TestStorageRule(t *testing.T) {
 
 	r.expectRefusal(planned, "rule.storage")
 	r.run(r.startExecution(failover), 5*time.Minute)
+	must.Equal(t, r.State().Cluster("db").Primary, "s")
+}
+
+// A site failure can leave the state unknown, for example if the site had the only Ceph manager.
+func TestUnknownStorageDoesNotBlockFailover(t *testing.T) {
+	r := newFixture(t, storageRule)
+	r.storageState = api.StorageUnknown
+	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.storage", "Its state is unknown")
+	r.run(r.startExecution(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}), 5*time.Minute)
+	must.Equal(t, r.State().Cluster("db").Primary, "s")
+}
+
+func TestStorageRuleCanBeOverridden(t *testing.T) {
+	r := newFixture(t, storageRule)
+	r.storageState = api.StorageDown
+	request := recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover, Override: []string{"rule.storage"}}
+	r.run(r.startExecution(request), 5*time.Minute)
 	must.Equal(t, r.State().Cluster("db").Primary, "s")
 }
 
