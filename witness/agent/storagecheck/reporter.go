@@ -18,6 +18,8 @@ const (
 	initialInterval = 10 * time.Second
 	// sendTimeout limits the delivery of a report, whose age the witnesses count from its arrival.
 	sendTimeout = 5 * time.Second
+	// confirmDelay is the time between the two observations that are needed to report an outage.
+	confirmDelay = 10 * time.Second
 )
 
 // Report observes the storage and sends the result to a witness repeatedly, until ctx ends.
@@ -40,14 +42,13 @@ type reporter struct {
 }
 
 func (r *reporter) observeAndSend(ctx context.Context) {
-	started := time.Now()
-	report := r.config.Observe(ctx)
+	report := r.observeConfirmed(ctx, r.config.Observe)
 	if ctx.Err() != nil {
 		return
 	}
 	if report.State != r.previous.State {
 		r.log.Info("the state of the storage has changed", "state", report.State, "reason", report.Text)
-		r.noQuorumSince = started
+		r.noQuorumSince = time.Now().Add(-time.Duration(report.Duration * float64(time.Second)))
 	}
 	if report.State == api.StorageNoQuorum {
 		report.NoQuorumFor = time.Since(r.noQuorumSince).Seconds()
@@ -63,6 +64,19 @@ func (r *reporter) observeAndSend(ctx context.Context) {
 		r.log.Warn("cannot send the state of the storage to the witnesses. The agent keeps trying", "err", err)
 	}
 	r.isSendFailing = err != nil
+}
+
+// observeConfirmed repeats an observation that newly finds unavailable data. Ceph 16.2 reports that
+// for a few seconds after a site failure that it survives, which must not block the failover.
+func (r *reporter) observeConfirmed(
+	ctx context.Context, observe func(context.Context) api.StorageReport,
+) api.StorageReport {
+	report := observe(ctx)
+	if report.State != api.StorageDown || r.previous.State == api.StorageDown {
+		return report
+	}
+	retry.Sleep(ctx, confirmDelay)
+	return observe(ctx)
 }
 
 // sendReport delivers a report to any witness, and adopts the interval in the response.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/hook"
@@ -127,6 +129,21 @@ func TestPredictionsFromObservedLayouts(t *testing.T) {
 		got, reason := stretch.Predict(replay(c.situation, c.edit).Layout, lost)
 		must.Equal(t, got, c.want, c, reason)
 	}
+}
+
+func TestOnlyLastingOutageIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for outage, want := range map[time.Duration]string{4 * time.Second: "degraded", time.Minute: "down"} {
+			started := time.Now()
+			report := new(reporter).observeConfirmed(t.Context(), func(context.Context) api.StorageReport {
+				if time.Since(started) < outage {
+					return replay("ceph/peering", `"checks":{>>"checks":{"PG_AVAILABILITY":{},`)
+				}
+				return replay("ceph/site-down", "")
+			})
+			must.Equal(t, report.State, want, outage)
+		}
+	})
 }
 
 func TestValidateListsAllErrors(t *testing.T) {
