@@ -54,8 +54,9 @@ func newFixture(t *testing.T, driver, check string) *fixture {
 		f.wan.Place(t, site, f.Nodes[i].Host)
 	}
 	// The hosts of a lab have no watchdog.
-	f.Apply(t, strings.Replace(lab.ReadExample(t, "stretch-storage/quorate-"+driver+".yaml"),
-		"fencing: self", "fencing: self, self_fencing: software, ttl: 60s", 1))
+	f.Apply(t, strings.NewReplacer(
+		"fencing: self", "fencing: self, self_fencing: software, ttl: 60s", "interval: 30s", "interval: 10s",
+	).Replace(lab.ReadExample(t, "stretch-storage/quorate-"+driver+".yaml")))
 	// Alerts are raised only if a receiver is configured.
 	f.Apply(t, `receivers: [{name: pager, driver: webhook, settings: {url: "https://10.0.9.50:9/"}}]`)
 	t.Cleanup(func() { t.Log("states seen:", f.counts) })

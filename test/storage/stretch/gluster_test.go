@@ -85,6 +85,10 @@ func TestGlusterGatesSwitchover(t *testing.T) {
 	code, text, err := forger.Call(t.Context(), "POST", g.Nodes[0].URL()+"/v1/checks/files/reports",
 		`{"host":"gfs2","driver":"gluster","state":"healthy"}`, nil)
 	must.Equal(t, code, http.StatusForbidden, text, err)
+	for _, path := range []string{"/v1/checks", "/v1/status"} {
+		code, text, err = forger.Call(t.Context(), "GET", g.Nodes[0].URL()+path, "", nil)
+		must.Equal(t, code, http.StatusForbidden, path, text, err)
+	}
 
 	g.runGluster("volume set files self-heal-daemon off")
 	g.signalBrick(1, "KILL")
@@ -112,40 +116,46 @@ func TestGlusterGatesSwitchover(t *testing.T) {
 }
 
 func TestGlusterFaults(t *testing.T) {
+	t.Parallel()
+	t.Run("data", func(t *testing.T) { checkGlusterFaults(t, 1) })
+	t.Run("arbiter", func(t *testing.T) { checkGlusterFaults(t, 2) })
+}
+
+func checkGlusterFaults(t *testing.T, victim int) {
 	g := startGluster(t, arbiterVolume)
-	for _, victim := range []int{1, 2} {
-		h := g.hosts[victim]
-		t.Log(h.Name(), "is cut off from the other bricks, but still reaches the witnesses")
-		g.Lab.Partition(t, []*lab.Host{h}, []*lab.Host{g.hosts[0], g.hosts[3-victim]})
-		seen := g.waitState("degraded", h.Name()+" no-quorum")
-		must.Equal(t, strings.Contains(seen, "down"), false, seen)
-		g.retryShell(writeFile)
+	// By default, each write after a silent failure would wait for 42 s.
+	g.runGluster("volume set files network.ping-timeout 15")
+	h := g.hosts[victim]
+	t.Log(h.Name(), "is cut off from the other bricks, but still reaches the witnesses")
+	g.Lab.Partition(t, []*lab.Host{h}, []*lab.Host{g.hosts[0], g.hosts[3-victim]})
+	seen := g.waitState("degraded", h.Name()+" no-quorum")
+	must.Equal(t, strings.Contains(seen, "down"), false, seen)
+	g.retryShell(writeFile)
 
-		t.Log("the remaining bricks are cut off from each other too")
-		g.Lab.Cut(t, g.hosts[0], g.hosts[3-victim])
-		g.waitState("down", "has no quorum")
-		g.expectEffects("down", "down")
-		g.expectWriteFails()
-		g.Lab.Heal(t, g.hosts[0])
-		g.Lab.Heal(t, h)
-		g.waitState("healthy")
+	t.Log("the remaining bricks are cut off from each other too")
+	g.Lab.Cut(t, g.hosts[0], g.hosts[3-victim])
+	g.waitState("down", "has no quorum")
+	g.expectEffects("down", "down")
+	g.expectWriteFails()
+	g.Lab.Heal(t, g.hosts[0])
+	g.Lab.Heal(t, h)
+	g.waitState("healthy")
 
-		t.Log("the brick of", h.Name(), "hangs")
-		g.signalBrick(victim, "STOP")
-		g.waitState("degraded", "unreachable bricks: "+h.IP())
-		g.signalBrick(victim, "CONT")
-		g.waitState("healthy")
+	t.Log("the brick of", h.Name(), "hangs")
+	g.signalBrick(victim, "STOP")
+	g.waitState("degraded", "unreachable bricks: "+h.IP())
+	g.signalBrick(victim, "CONT")
+	g.waitState("healthy")
 
-		t.Log("the site", sites[victim], "fails with its witness")
-		g.wan.FailSite(t, sites[victim])
-		g.waitState("degraded", h.Name()+" unknown")
-		g.retryShell(writeFile)
-		g.wan.RestoreSite(t, sites[victim])
-		g.Start(t, g.Nodes[victim])
-		g.bootHost(h)
-		g.startAgents(h)
-		g.waitState("healthy", h.Name()+" healthy")
-	}
+	t.Log("the site", sites[victim], "fails with its witness")
+	g.wan.FailSite(t, sites[victim])
+	g.waitState("degraded", h.Name()+" unknown")
+	g.retryShell(writeFile)
+	g.wan.RestoreSite(t, sites[victim])
+	g.Start(t, g.Nodes[victim])
+	g.bootHost(h)
+	g.startAgents(h)
+	g.waitState("healthy", h.Name()+" healthy")
 }
 
 func TestGlusterLosesCurrentCopy(t *testing.T) {
