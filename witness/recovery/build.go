@@ -339,8 +339,8 @@ func (v View) checkStartPreconditions(execution *Execution) (out []health.Findin
 }
 
 // mayBePreparedByCommand reports whether the target of a step cannot be promoted now, but an
-// earlier step runs a command on the target's host that may change this, such as a verification of
-// its data. The feasibility of the step is then checked only when the step starts.
+// earlier hook with the action [HookPrepareTarget] runs on the target's host. The feasibility of
+// the step is then checked only when the step, or a drain for it, starts.
 func (v View) mayBePreparedByCommand(e *Execution, s *Step, target string) bool {
 	c := v.State.clusters.Cluster(s.Cluster)
 	if !s.ChangesPrimary() || !c.Traits().SinglePrimary || c.MemberNamed(target) == nil {
@@ -357,7 +357,7 @@ func (v View) mayBePreparedByCommand(e *Execution, s *Step, target string) bool 
 		return false
 	}
 	return slices.ContainsFunc(e.Steps[:slices.Index(e.Steps, s)], func(earlier *Step) bool {
-		return earlier.Command != "" && earlier.Cluster == s.Cluster && earlier.Host == host
+		return earlier.hasAction(StepHook, HookPrepareTarget) && earlier.Cluster == s.Cluster && earlier.Host == host
 	})
 }
 

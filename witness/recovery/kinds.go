@@ -40,7 +40,7 @@ var stepKinds = []stepKind{
 	{
 		StepHook,
 		5 * time.Minute,
-		[]string{"cluster", "host", "endpoint", "command", "message"},
+		[]string{"cluster", "host", "endpoint", "command", "message", "action"},
 		[]string{DriverWebhook},
 		nil,
 	},

@@ -41,7 +41,7 @@ type StepSpec struct {
 	// Endpoint names the endpoint that performs the step.
 	Endpoint string `json:"endpoint,omitempty" yaml:"endpoint,omitempty"`
 	// Action is begin or end for a drain step, lower-ttl or restore-ttl for a dns step, and off or
-	// on for a fence step.
+	// on for a fence step. A hook step may have the action [HookPrepareTarget].
 	Action string `json:"action,omitempty" yaml:"action,omitempty"`
 	// Command is the name of a hook's command in the agent's own configuration.
 	Command string `json:"command,omitempty" yaml:"command,omitempty"`
@@ -96,6 +96,9 @@ const (
 	DrainBegin, DrainEnd       = "begin", "end"
 	DNSLowerTTL, DNSRestoreTTL = "lower-ttl", "restore-ttl"
 	FenceOff, FenceOn          = "off", "on"
+
+	// HookPrepareTarget declares that a command makes the member on its host eligible for promotion.
+	HookPrepareTarget = "prepare-target"
 
 	UntilWritable  = "writable"  // The primary accepts writes.
 	UntilRejoined  = "rejoined"  // The former primaries run as replicas.

@@ -219,6 +219,10 @@ func (c checker) checkHookStep(path string, s *StepSpec) {
 		c.addRequirement(path, s, "the name of a command from agent.yaml. "+
 			"The setting `command` does not accept a command line")
 	}
+	c.OneOf(path+".action", s.Action, "", HookPrepareTarget)
+	if s.Action == HookPrepareTarget && s.Host == "" {
+		c.addRequirement(path, s, "the target's `host`, because it has the action "+HookPrepareTarget)
+	}
 }
 
 // checkWaitStep checks that a wait step has one thing to wait for, and enough time for it.

@@ -2216,8 +2216,8 @@
   text: For `check`, `drain`, `hook`, `verify` and `notify` steps, the entry in `endpoints` to use.
   example: shop-pool
 - key: plans[].steps[].action
-  text: A `drain` step requires `begin` to hold clients at the proxy, or `end` to release them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`.
-  values: [begin, end, lower-ttl, restore-ttl, "off", "on"]
+  text: A `drain` step requires `begin` to hold clients at the proxy, or `end` to release them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`. A `hook` step can have `prepare-target` if its command makes the member on `host` eligible for promotion. The plan can then start while that member is not eligible.
+  values: [begin, end, lower-ttl, restore-ttl, "off", "on", prepare-target]
   example: begin
 - key: plans[].steps[].command
   text: For a `hook` step, the name of a command in the host's `agent.yaml`. To call a webhook instead, set `endpoint`.

@@ -43,7 +43,10 @@ func TestAPlanMayPrepareItsTargetWithACommand(t *testing.T) {
 	env.expectRenewal("db/b", unverified, api.LeaseActionFollow)
 	verifyOn := func(member string) recovery.StepSpec {
 		host := env.State().Cluster("db").Spec.Member(member).Host
-		return recovery.StepSpec{ID: "verify", Kind: recovery.StepHook, Cluster: "db", Command: "verify", Host: host}
+		return recovery.StepSpec{
+			ID: "verify", Kind: recovery.StepHook, Cluster: "db", Command: "verify", Host: host,
+			Action: recovery.HookPrepareTarget,
+		}
 	}
 	isAccepted := func(steps ...recovery.StepSpec) bool {
 		_, err := env.View().Recovery(time.Time{}).BuildExecution(recovery.StartRequest{
@@ -55,6 +58,9 @@ func TestAPlanMayPrepareItsTargetWithACommand(t *testing.T) {
 	move := recovery.StepSpec{ID: "move", Kind: recovery.StepSwitchover, Cluster: "db", To: "b"}
 	must.Equal(t, isAccepted(verifyOn("b"), move), true, "with a command on the target")
 	must.Equal(t, isAccepted(move), false, "without a command")
+	ordinary := verifyOn("b")
+	ordinary.Action = ""
+	must.Equal(t, isAccepted(ordinary, move), false, "with an ordinary command on the target")
 	must.Equal(t, isAccepted(verifyOn("a"), move), false, "with a command on another host")
 	must.Equal(t, isAccepted(move, verifyOn("b")), false, "with a later command")
 	env.expireSessions("db/a")
