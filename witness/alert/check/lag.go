@@ -63,7 +63,10 @@ func (t *lagTrend) evaluateLag(c *cluster.Cluster, now entry.Time, limits lagLim
 		if member == nil || member.Name == c.Primary {
 			return false
 		}
-		return member.Healthy() && member.Position > 0 && !member.NoFailover
+		// A replica in a lease cluster may replicate while it is not ready, for example until a plan
+		// has verified its data. A limit in time applies to that replica too.
+		isRunning := member.Healthy() || member.State == "not ready" && limits.delay > 0
+		return isRunning && member.Position > 0 && !member.NoFailover
 	}
 	t.standbys = slices.DeleteFunc(t.standbys, func(standby standbyLag) bool {
 		return !isTracked(c.MemberNamed(standby.name))

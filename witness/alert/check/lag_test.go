@@ -44,6 +44,22 @@ func simulateLag(t *testing.T, l lagLimits, primary, standby func(second int64) 
 	return strings.Join(out, ", ")
 }
 
+func TestLagOfAReplicaThatIsNotReady(t *testing.T) {
+	for state, isReported := range map[string]bool{"not ready": true, "stopped": false} {
+		log := memlog.NewBootstrapped(t)
+		log.SetUpPatroni(t, "")
+		log.MustApply(memlog.PutDemoKey("members/pg2", `{"role":"replica","state":"`+state+`","xlog_location":1}`, 2))
+		log.MustApply(memlog.PutDemoKey("status", `{"optime":2}`, 0))
+		var trend lagTrend
+		var findings []lagFinding
+		for range 180 {
+			log.Advance(time.Second)
+			findings = trend.evaluateLag(log.DemoCluster(), log.View().Now, lagLimits{delay: time.Minute})
+		}
+		must.Equal(t, len(findings) == 1 && findings[0].kind == "lag-high", isReported, "in the state", state)
+	}
+}
+
 func TestLag(t *testing.T) {
 	const mb = 1 << 20
 	busy := func(s int64) int64 { return s * mb }
