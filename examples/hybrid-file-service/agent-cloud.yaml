@@ -16,3 +16,4 @@ tasks:
       resume: [/usr/local/bin/files-data, resume]
       release: [/usr/local/bin/files-data, release]
       release-final: [/usr/local/bin/files-data, release-final]
+      revoke: [/usr/local/bin/files-data, revoke]

@@ -40,6 +40,10 @@ clusters:
   members:
   - {name: premises, host: gw1, port: 445}
   - {name: cloud, host: gw2, port: 445}
+checks:
+- {name: files-lag, driver: lag, cluster: files, settings: {max_lag_time: 20m}}
+- {name: gw1-ssh, driver: tcp, settings: {address: "10.0.1.21:22"}}
+- {name: gw2-ssh, driver: tcp, settings: {address: "10.0.2.21:22"}}
 plans:
 - name: files-to-cloud
   clusters: [files]
@@ -47,9 +51,11 @@ plans:
   - {id: preflight, kind: hook, cluster: files, host: gw2, command: preflight, when: [planned]}
   - {id: verify, kind: hook, cluster: files, host: gw2, command: verify, timeout: 1h, when: [planned]}
   - {id: freeze, kind: hook, cluster: files, host: gw1, command: freeze, timeout: 1h, when: [planned]}
-  - {id: verify-final, kind: hook, cluster: files, host: gw2, command: release-final, timeout: 1h, when: [planned]}
+  - {id: verify-final, kind: hook, cluster: files, host: gw2, command: release-final,
+     action: prepare-target, timeout: 1h, when: [planned]}
   - {id: switchover, kind: switchover, cluster: files, to: cloud, when: [planned]}
-  - {id: verify-copy, kind: hook, cluster: files, host: gw2, command: release, timeout: 1h, when: [failover]}
+  - {id: verify-copy, kind: hook, cluster: files, host: gw2, command: release,
+     action: prepare-target, timeout: 1h, when: [failover]}
   - {id: failover, kind: failover, cluster: files, to: cloud, when: [failover]}
 - name: files-to-premises
   clusters: [files]
@@ -57,11 +63,15 @@ plans:
   - {id: preflight, kind: hook, cluster: files, host: gw1, command: preflight, when: [planned]}
   - {id: verify, kind: hook, cluster: files, host: gw1, command: verify, timeout: 1h, when: [planned]}
   - {id: freeze, kind: hook, cluster: files, host: gw2, command: freeze, timeout: 1h, when: [planned]}
-  - {id: verify-final, kind: hook, cluster: files, host: gw1, command: release-final, timeout: 1h, when: [planned]}
+  - {id: verify-final, kind: hook, cluster: files, host: gw1, command: release-final,
+     action: prepare-target, timeout: 1h, when: [planned]}
   - {id: switchover, kind: switchover, cluster: files, to: premises, when: [planned]}
-  - {id: verify-copy, kind: hook, cluster: files, host: gw1, command: release, timeout: 1h, when: [failover]}
+  - {id: verify-copy, kind: hook, cluster: files, host: gw1, command: release,
+     action: prepare-target, timeout: 1h, when: [failover]}
   - {id: failover, kind: failover, cluster: files, to: premises, when: [failover]}
 - name: files-resume
   clusters: [files]
   steps:
+  - {id: revoke-gw1, kind: hook, cluster: files, host: gw1, command: revoke, timeout: 30s, on_failure: continue}
+  - {id: revoke-gw2, kind: hook, cluster: files, host: gw2, command: revoke, timeout: 30s, on_failure: continue}
   - {id: resume, kind: hook, cluster: files, command: resume}

@@ -113,7 +113,14 @@ func TestStoppedSwitchover(t *testing.T) {
 	must.Equal(t, d.putFile(t.Context(), "refused.txt") != nil, true, "for whether a write is refused")
 	d.WaitCtlOutput(t, timeout, "files-resume", "cluster", "show", "files")
 	d.Lab.Heal(t, d.cloud.Host)
+
+	// A copy that was verified for a canceled switchover is not promoted after writes have resumed.
+	d.cloud.runShell(t, "files-data release-final")
+	const monitor = "QUORATE_MEMBER=cloud files-ha monitor"
+	must.Equal(t, strings.Contains(d.cloud.runShell(t, monitor), "unfit="), false, "after the verification")
+	d.cloud.runShell(t, "files-data sync")
 	d.runPlan(t, true, "files-resume")
+	must.Contain(t, d.cloud.runShell(t, monitor), "unfit=")
 	d.waitServing(t, d.premises)
 	must.Equal(t, d.queryOverview(t).Cluster.Epoch, epoch)
 
@@ -122,6 +129,13 @@ func TestStoppedSwitchover(t *testing.T) {
 	lab.WaitFor(t, timeout, "a new epoch", func() bool { return d.queryOverview(t).Cluster.Epoch > epoch })
 	d.waitServing(t, d.premises)
 	d.waitReplicating(t, d.cloud)
+
+	// The primary answers over SSH, but never finishes a snapshot, as if its disk were hung.
+	d.premises.runShell(t, `systemd-run -p Type=forking flock /run/files/data.lock setsid -f sleep infinity`)
+	d.cloud.runShell(t, "systemctl start --no-block files-sync")
+	d.Apply(t, "checks: [{name: files-lag, driver: lag, cluster: files, settings: {max_lag_time: 5s}}]")
+	d.WaitCtlOutput(t, timeout, "behind premises", "check", "list")
+	d.cloud.runShell(t, "! flock --nonblock /run/files/data.lock true")
 
 	// A hung Samba keeps its lease, so the plan must power its host off.
 	d.premises.runShell(t, "systemctl kill --signal=STOP smbd")
