@@ -34,6 +34,7 @@ jobs:
           - integration RUN=recovery
           - integration RUN=patronistack
           - integration RUN=virtual
+          - integration RUN=storage
     steps:
       - uses: actions/checkout@v4
         with:
