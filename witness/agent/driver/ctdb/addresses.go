@@ -58,6 +58,7 @@ func (g *gateway) Run(ctx context.Context, writableUntil func() time.Duration, l
 	// The heartbeat has its own goroutine, so that a slow ctdbd does not cost the cluster lock.
 	go pollUntil(ctx, pollInterval, func() bool {
 		beat := heartbeat{At: selffence.Now(), LockUntil: writableUntil(), RepliedAt: g.readActivity().repliedAt}
+		beat.Socket = g.Socket
 		err := g.dir.writeFile(fileHeartbeat, beat)
 		g.updateActivity(func(a *activity) { a.heartbeatFailed = err != nil })
 		return false
@@ -132,7 +133,7 @@ func (k *addressKeeper) answerRequest(m message) error {
 	k.updateActivity(func(a *activity) {
 		if now := selffence.Now(); a.issuer != nil && now < k.writableUntil() {
 			reply = new(a.issuer.Handle(now, request.Request))
-			a.recordContact(request.Member, now)
+			a.recordRequest(request, now)
 		}
 	})
 	if reply == nil {
@@ -174,7 +175,8 @@ func (k *addressKeeper) findWanted(assigned []netip.Addr) (wanted []netip.Addr, 
 		}
 		wanted = append(wanted, ip)
 		if k.addresses[ip] == nil {
-			k.addresses[ip] = &keptAddress{permit: permit.Permit{Address: ip, Since: selffence.Now()}}
+			// The address may have expired while no agent was running, and left sessions behind.
+			k.addresses[ip] = &keptAddress{permit: permit.Permit{Address: ip, Since: selffence.Now()}, wasPresent: true}
 		}
 		if a := k.addresses[ip]; a.publicAddress != public {
 			a.publicAddress = public
@@ -187,7 +189,7 @@ func (k *addressKeeper) findWanted(assigned []netip.Addr) (wanted []netip.Addr, 
 // reconcileAddresses brings the kernel's addresses in line with CTDB's assignment and with the
 // permits, and requests new permits when that is due.
 func (k *addressKeeper) reconcileAddresses() error {
-	assigned, err := k.client.listAssigned(k.nodeNumber)
+	all, assigned, err := k.client.listAddresses(k.nodeNumber)
 	if err != nil {
 		return err
 	}
@@ -219,7 +221,10 @@ func (k *addressKeeper) reconcileAddresses() error {
 		}
 	}
 	slices.Sort(problems)
-	k.updateActivity(func(a *activity) { a.addressProblems = problems })
+	k.updateActivity(func(a *activity) {
+		a.publicAddresses = all
+		a.addressProblems = problems
+	})
 	request.Sent = selffence.Now()
 	hasNews := len(request.Released) > 0 || len(request.Present) < len(request.Wanted)
 	if !hasNews && request.Sent < k.requestedAt+renewInterval {
@@ -230,13 +235,11 @@ func (k *addressKeeper) reconcileAddresses() error {
 }
 
 // checkPresence updates a.wasPresent, and ends the SMB sessions of an address that has disappeared.
-// CTDB does that only for an address that it removes itself. The sessions would otherwise keep their
-// open files and locks, and could resume if the address came back.
 func (k *addressKeeper) checkPresence(a *keptAddress) error {
 	ip := a.Prefix.Addr()
 	isPresent, err := vip.IsPresent(ip)
 	if err == nil && a.wasPresent && !isPresent {
-		err = k.client.sendMessage(k.nodeNumber, message{topicReleasedIP, []byte(ip.String() + "\x00")})
+		err = k.client.closeSessions(ip)
 	}
 	if err == nil {
 		a.wasPresent = isPresent

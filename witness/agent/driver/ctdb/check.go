@@ -89,6 +89,12 @@ func (f *Findings) checkEventScripts(dir string) {
 		f.addError("the agent cannot manage the public addresses. "+
 			"Install 10.quorate.script from the CTDB guide in %s, and make it executable", dir)
 	}
+	for _, name := range []string{"11.natgw", "91.lvs"} {
+		if isExecutable(filepath.Join(dir, name+".script")) {
+			f.addWarning("two nodes could have the address of %s after a partition. The agent does not manage it. "+
+				"Unless you need it, run `ctdb event script disable legacy %[1]s`", name)
+		}
+	}
 }
 
 // checkTunables compares CTDB's timeouts with the permits. The defaults are from ctdb-tunables(7).

@@ -179,6 +179,13 @@ func (c *client) sendMessage(to uint32, m message) error {
 	return c.writePacket(operationMessage, to, append(body, m.data...))
 }
 
+// closeSessions ends the SMB sessions of an address that this node does not have. CTDB does that only
+// for an address that it removes itself. The sessions would otherwise keep their open files and
+// locks, and could resume if the address came back.
+func (c *client) closeSessions(ip netip.Addr) error {
+	return c.sendMessage(localNode, message{topicReleasedIP, []byte(ip.String() + "\x00")})
+}
+
 func (c *client) receiveMessage(deadline time.Time) (message, error) {
 	for len(c.messages) == 0 {
 		if _, err := c.readPacket(deadline); err != nil {
@@ -205,19 +212,20 @@ func parseSockaddr(b []byte) netip.Addr {
 	return netip.AddrFrom16([16]byte(b[8:]))
 }
 
-// listAssigned returns the public addresses that CTDB has assigned to a node.
-func (c *client) listAssigned(node uint32) (assigned []netip.Addr, err error) {
+// listAddresses returns all public addresses of this node, and those that CTDB has assigned to it.
+func (c *client) listAddresses(node uint32) (all, assigned []netip.Addr, err error) {
 	_, data, err := c.callControl(controlPublicIPs, 0)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	records, err := splitRecords(data, 4+sockaddrSize)
 	for _, record := range records {
+		all = append(all, parseSockaddr(record[4:]))
 		if hostOrder.Uint32(record) == node {
 			assigned = append(assigned, parseSockaddr(record[4:]))
 		}
 	}
-	return assigned, err
+	return all, assigned, err
 }
 
 // daemonState is what the local ctdbd reports.

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"path/filepath"
 	"sync"
 	"time"
@@ -56,15 +57,21 @@ type activity struct {
 	repliedAt       time.Duration // When the issuer of permits last replied.
 	heartbeatFailed bool
 	addressProblems []string
+	publicAddresses []netip.Addr // All addresses that CTDB may assign to this node.
+	// servedAt has the time at which any node last reported each address to the current issuer.
+	servedAt map[netip.Addr]time.Duration
 
 	member string
 	// peers has the time of each other member's last request for permits.
 	peers map[string]time.Duration
 }
 
-func (a *activity) recordContact(member string, now time.Duration) {
-	if _, isPeer := a.peers[member]; isPeer {
-		a.peers[member] = now
+func (a *activity) recordRequest(request permitRequest, now time.Duration) {
+	if _, isPeer := a.peers[request.Member]; isPeer {
+		a.peers[request.Member] = now
+	}
+	for _, ip := range request.Present {
+		a.servedAt[ip] = now
 	}
 }
 
@@ -110,6 +117,7 @@ func (g *gateway) readActivity() activity {
 	defer g.mu.Unlock()
 	a := g.activity
 	a.peers = maps.Clone(a.peers)
+	a.servedAt = maps.Clone(a.servedAt)
 	return a
 }
 
@@ -147,8 +155,24 @@ func (g *gateway) Promote(ctx context.Context, _ driver.Holder) error {
 	g.updateActivity(func(a *activity) {
 		a.promotedAt = selffence.Now()
 		a.issuer = permit.NewIssuer(a.promotedAt)
+		a.servedAt = map[netip.Addr]time.Duration{}
 	})
-	return g.dir.writeFile(filePromoted, daemon.process)
+	if err := g.dir.writeFile(filePromoted, daemon.process); err != nil {
+		return err
+	}
+	g.awaitService(ctx)
+	return ctx.Err()
+}
+
+// awaitService waits until CTDB serves clients, because the witnesses record the end of a promotion
+// as the end of the outage. If CTDB fails or is late, it returns, and Status reports the problem.
+func (g *gateway) awaitService(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
+	defer cancel()
+	pollUntil(ctx, pollInterval, func() bool {
+		status, err := g.Status(ctx)
+		return err != nil || status.IneligibleReason != "" || status.WritesBlocked == ""
+	})
 }
 
 // Follow does nothing, because CTDB finds its leader itself.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,6 +24,7 @@ func TestCheckSettings(t *testing.T) {
 		{"ctdb.conf", "[legacy]\ncluster lock = !/bin/sh ctdb-lock", "without the witnesses", ""},
 		{"ctdb.conf", "[cluster]\ncluster lock = !/missing ctdb-lock", "Correct the path /missing", ""},
 		{"events/legacy/10.interface.script", "", "same public address", ""},
+		{"events/legacy/91.lvs.script", "", "", "disable legacy 91.lvs"},
 		{"ctdb.tunables", "KeepaliveInterval=1", "file locks", "TakeoverTimeout=30"},
 		{"ctdb.tunables", "KeepaliveLimit=many", "not a whole number", "RecoveryBanPeriod=30"},
 	} {
@@ -66,6 +68,20 @@ func TestEligibility(t *testing.T) {
 		c.change(&n)
 		expectText(t, n.buildStatus(now).IneligibleReason, c.want)
 	}
+}
+
+func TestAddressThatNoNodeHasIsAnOutage(t *testing.T) {
+	const now = time.Hour
+	ips := []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")}
+	n := nodeState{isPrimary: true, activity: activity{publicAddresses: ips, servedAt: map[netip.Addr]time.Duration{}}}
+	var request permitRequest
+	request.Wanted, request.Present = ips, ips[:1]
+	n.recordRequest(request, now)
+	expectText(t, n.buildStatus(now).WritesBlocked, "clients of 192.0.2.2.")
+	request.Present = ips
+	n.recordRequest(request, now)
+	expectText(t, n.buildStatus(now).WritesBlocked, "")
+	expectText(t, n.buildStatus(now+2*maxSilence).WritesBlocked, "clients of 192.0.2.1, 192.0.2.2.")
 }
 
 func startProcess(t *testing.T) process {

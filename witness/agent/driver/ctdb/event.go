@@ -24,7 +24,10 @@ const (
 // the agent. CTDB marks the node as unhealthy if monitor fails, and bans it if takeip keeps failing.
 func (d RunDir) HandleEvent(ctx context.Context, event string, args []string) error {
 	if event == "monitor" {
-		return d.checkAgentRunning()
+		if err := d.checkAgentRunning(); err != nil {
+			return errors.Join(err, d.closeOrphanedSessions())
+		}
+		return nil
 	}
 	if event != "takeip" && event != "releaseip" {
 		return nil
@@ -62,6 +65,29 @@ func (d RunDir) awaitAddress(ctx context.Context, ip netip.Addr) error {
 			"address, or witness-agent cannot add it. Run `witnessctl cluster show` and read the warnings", ip)
 	}
 	return d.checkAgentRunning()
+}
+
+// closeOrphanedSessions ends the SMB sessions of expired addresses in place of a failed agent. Their
+// locks would keep the clients from opening the same files on another node.
+func (d RunDir) closeOrphanedSessions() error {
+	socket := d.readHeartbeat().Socket
+	if socket == "" {
+		return nil // No agent has run since the boot.
+	}
+	c, err := dialDaemon(socket)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	all, _, err := c.listAddresses(localNode)
+	for _, ip := range all {
+		if isPresent, listErr := vip.IsPresent(ip); listErr == nil && !isPresent {
+			err = errors.Join(err, c.closeSessions(ip))
+		}
+	}
+	// The reply shows that ctdbd has processed the messages before the connection is closed.
+	_, _, replyErr := c.callControl(controlPID, 0)
+	return errors.Join(err, replyErr)
 }
 
 func (d RunDir) checkAgentRunning() error {

@@ -46,6 +46,7 @@ type heartbeat struct {
 	At        time.Duration `json:"at"`
 	LockUntil time.Duration `json:"lock_until"` // When the lock helper must have exited.
 	RepliedAt time.Duration `json:"replied_at"` // When the issuer of permits last replied.
+	Socket    string        `json:"socket"`     // The path of ctdbd's socket.
 }
 
 // leaderRecord names the processes that have taken the cluster lock.

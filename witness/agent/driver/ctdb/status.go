@@ -69,12 +69,28 @@ func (n nodeState) buildStatus(now time.Duration) driver.Status {
 			}
 		}
 		slices.Sort(status.Unreachable)
-		if n.inRecovery || n.ledAt < n.promotedAt {
-			status.WritesBlocked = "CTDB is electing its leader or recovering its databases. " +
-				"If this lasts for more than a minute, read CTDB's log"
-		}
+		status.WritesBlocked = n.describeOutage(now)
 	}
 	return status
+}
+
+// describeOutage returns why some or all clients cannot write, or "". Only the primary can tell.
+func (n nodeState) describeOutage(now time.Duration) string {
+	if n.inRecovery || n.ledAt < n.promotedAt {
+		return "CTDB is electing its leader or recovering its databases. " +
+			"If this lasts for more than a minute, read CTDB's log"
+	}
+	var unserved []string
+	for _, ip := range n.publicAddresses {
+		if at, wasServed := n.servedAt[ip]; !wasServed || now > at+maxSilence {
+			unserved = append(unserved, ip.String())
+		}
+	}
+	if len(unserved) == 0 {
+		return ""
+	}
+	slices.Sort(unserved)
+	return "no node serves the clients of " + strings.Join(unserved, ", ") + ". Run `ctdb status` and `ctdb ip all`"
 }
 
 // checkEligible returns an error if the node cannot be the leader. A node that is disconnected from
