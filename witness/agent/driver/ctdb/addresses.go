@@ -44,6 +44,8 @@ type permitRequest struct {
 	permit.Request
 	Member  string `json:"member"`
 	ReplyTo uint32 `json:"reply_to"`
+	// LostPeers has the private addresses of the nodes to which the sender has no connection.
+	LostPeers []string `json:"lost_peers,omitempty"`
 }
 
 type keptAddress struct {
@@ -231,7 +233,8 @@ func (k *addressKeeper) reconcileAddresses() error {
 		return nil
 	}
 	k.requestedAt = request.Sent
-	return k.sendJSON(connectedNodes, topicPermitRequest, permitRequest{request, k.readActivity().member, k.nodeNumber})
+	a := k.readActivity()
+	return k.sendJSON(connectedNodes, topicPermitRequest, permitRequest{request, a.member, k.nodeNumber, a.lostPeers})
 }
 
 // checkPresence updates a.wasPresent, and ends the SMB sessions of an address that has disappeared.

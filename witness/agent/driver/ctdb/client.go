@@ -236,6 +236,8 @@ type daemonState struct {
 	canLead      bool
 	clusterLock  string
 	disconnected []string // The private addresses of the nodes to which ctdbd has no connection.
+	// active has the private addresses of the connected nodes that are neither banned nor stopped.
+	active map[uint32]string
 }
 
 // isInactive reports whether CTDB excludes the node from the cluster, and thus from being its leader.
@@ -265,8 +267,12 @@ func queryDaemon(ctx context.Context, socket string) (s daemonState, err error) 
 	s.inRecovery = status[controlRecoveryMode] != 0
 	s.canLead = hostOrder.Uint32(data[controlCapabilities])&capabilityLeader != 0
 	s.clusterLock = strings.TrimRight(string(data[controlClusterLock]), "\x00")
+	s.active = map[uint32]string{}
 	for _, node := range nodes {
 		flags := hostOrder.Uint32(node[4:])
+		if flags&(flagDisconnected|flagDeleted|flagBanned|flagStopped) == 0 {
+			s.active[hostOrder.Uint32(node)] = parseSockaddr(node[8:]).String()
+		}
 		if hostOrder.Uint32(node) == status[controlNodeNumber] {
 			s.flags = flags
 		} else if flags&(flagDisconnected|flagDeleted) == flagDisconnected {

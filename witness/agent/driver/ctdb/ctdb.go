@@ -58,12 +58,21 @@ type activity struct {
 	heartbeatFailed bool
 	addressProblems []string
 	publicAddresses []netip.Addr // All addresses that CTDB may assign to this node.
+	lostPeers       []string     // The value of daemonState.disconnected at the last check.
 	// servedAt has the time at which any node last reported each address to the current issuer.
 	servedAt map[netip.Addr]time.Duration
+	// brokenAt has the time at which each link was last reported as broken to the current issuer.
+	brokenAt map[link]time.Duration
 
 	member string
 	// peers has the time of each other member's last request for permits.
 	peers map[string]time.Duration
+}
+
+// link is CTDB's connection from a node number to a private address.
+type link struct {
+	from uint32
+	to   string
 }
 
 func (a *activity) recordRequest(request permitRequest, now time.Duration) {
@@ -72,6 +81,10 @@ func (a *activity) recordRequest(request permitRequest, now time.Duration) {
 	}
 	for _, ip := range request.Present {
 		a.servedAt[ip] = now
+	}
+	maps.DeleteFunc(a.brokenAt, func(l link, _ time.Duration) bool { return l.from == request.ReplyTo })
+	for _, peer := range request.LostPeers {
+		a.brokenAt[link{request.ReplyTo, peer}] = now
 	}
 }
 
@@ -118,6 +131,7 @@ func (g *gateway) readActivity() activity {
 	a := g.activity
 	a.peers = maps.Clone(a.peers)
 	a.servedAt = maps.Clone(a.servedAt)
+	a.brokenAt = maps.Clone(a.brokenAt)
 	return a
 }
 
@@ -156,6 +170,7 @@ func (g *gateway) Promote(ctx context.Context, _ driver.Holder) error {
 		a.promotedAt = selffence.Now()
 		a.issuer = permit.NewIssuer(a.promotedAt)
 		a.servedAt = map[netip.Addr]time.Duration{}
+		a.brokenAt = map[link]time.Duration{}
 	})
 	if err := g.dir.writeFile(filePromoted, daemon.process); err != nil {
 		return err

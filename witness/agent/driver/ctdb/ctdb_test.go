@@ -84,6 +84,17 @@ func TestAddressThatNoNodeHasIsAnOutage(t *testing.T) {
 	expectText(t, n.buildStatus(now+2*maxSilence).WritesBlocked, "clients of 192.0.2.1, 192.0.2.2.")
 }
 
+func TestBrokenLinkBetweenActiveNodesIsAnOutage(t *testing.T) {
+	n := nodeState{isPrimary: true, activity: activity{brokenAt: map[link]time.Duration{}}}
+	n.active = map[uint32]string{0: "a", 1: "b"}
+	n.recordRequest(permitRequest{ReplyTo: 1, LostPeers: []string{"c"}}, 0)
+	expectText(t, n.buildStatus(0).WritesBlocked, "")
+	n.active[2] = "c"
+	expectText(t, n.buildStatus(0).WritesBlocked, "b and c cannot reach each other")
+	n.recordRequest(permitRequest{ReplyTo: 1}, 0)
+	expectText(t, n.buildStatus(0).WritesBlocked, "")
+}
+
 func startProcess(t *testing.T) process {
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", "read line")
 	must.Get(cmd.StdinPipe())(t)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +40,7 @@ func (g *gateway) Status(ctx context.Context) (driver.Status, error) {
 	} else if err != nil {
 		return driver.Status{}, err
 	}
+	g.updateActivity(func(a *activity) { a.lostPeers = state.disconnected })
 	node := nodeState{state, g.readActivity(), CheckSettings(g.ConfigDir), isPrimary}
 	return node.buildStatus(selffence.Now()), nil
 }
@@ -80,6 +82,10 @@ func (n nodeState) describeOutage(now time.Duration) string {
 		return "CTDB is electing its leader or recovering its databases. " +
 			"If this lasts for more than a minute, read CTDB's log"
 	}
+	if ends := n.listBrokenLinkEnds(now); len(ends) > 0 {
+		return "clients may hang, because the CTDB nodes " + strings.Join(ends, " and ") +
+			" cannot reach each other. Repair the network, or run `ctdb stop` on one of them"
+	}
 	var unserved []string
 	for _, ip := range n.publicAddresses {
 		if at, wasServed := n.servedAt[ip]; !wasServed || now > at+maxSilence {
@@ -91,6 +97,19 @@ func (n nodeState) describeOutage(now time.Duration) string {
 	}
 	slices.Sort(unserved)
 	return "no node serves the clients of " + strings.Join(unserved, ", ") + ". Run `ctdb status` and `ctdb ip all`"
+}
+
+// listBrokenLinkEnds returns the nodes that have lost each other, but not the leader. CTDB 4.17 keeps
+// them in the cluster, although they cannot fetch database records from each other.
+func (n nodeState) listBrokenLinkEnds(now time.Duration) (ends []string) {
+	active := slices.Collect(maps.Values(n.active))
+	for l, at := range n.brokenAt {
+		if from := n.active[l.from]; from != "" && slices.Contains(active, l.to) && now <= at+maxSilence {
+			ends = append(ends, from, l.to)
+		}
+	}
+	slices.Sort(ends)
+	return slices.Compact(ends)
 }
 
 // checkEligible returns an error if the node cannot be the leader. A node that is disconnected from
