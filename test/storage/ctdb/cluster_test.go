@@ -23,11 +23,12 @@ const (
 	ttl         = 10 * time.Second // The example uses the default.
 	waitTimeout = 2 * lab.DefaultTimeout
 	stockEvents = "/usr/share/ctdb/events/legacy/"
+	publicIPv6  = "fd00:8::103" // It replaces the third address of the example.
 )
 
 var (
 	sites           = []string{"north", "south", "west"}
-	publicAddresses = []string{"10.0.8.101", "10.0.8.102", "10.0.8.103"}
+	publicAddresses = []string{"10.0.8.101", "10.0.8.102", publicIPv6}
 )
 
 type cluster struct {
@@ -46,6 +47,8 @@ type node struct {
 	dir    string
 	bmc    *lab.BMC
 	agent  *lab.Process
+
+	addresses sync.Map // Its keys are the public addresses that the node has.
 
 	mu      sync.Mutex
 	initPID int    // The host's PID 1, as numbered outside the host.
@@ -73,7 +76,7 @@ func prepareNodes(t *testing.T, size int) *cluster {
 				"[logging]\nlocation = file:/run/ctdb.log\nlog level = NOTICE\n",
 			"ctdb/ctdb.tunables":    readExample(t, "ctdb.tunables"),
 			"ctdb/nodes":            readExample(t, "nodes") + strings.Repeat("10.0.3.21\n", size-2),
-			"ctdb/public_addresses": readExample(t, "public_addresses"),
+			"ctdb/public_addresses": readExample(t, "public_addresses", "10.0.8.103/24", publicIPv6+"/64"),
 			"ctdb/functions":        lab.ReadFile(t, "/etc/ctdb/functions"),
 			"ctdb/notify.sh":        "#!/bin/sh\n",
 			"samba/smb.conf": readExample(t, "smb.conf", "/srv/files", c.share) +
@@ -89,7 +92,7 @@ func prepareNodes(t *testing.T, size int) *cluster {
 		c.nodes = append(c.nodes, n)
 		c.bootNode(t, n)
 	}
-	c.observer = startObserver(t, c.nodes)
+	c.observer = startObserver(t, l, c.nodes)
 	return c
 }
 
@@ -152,6 +155,9 @@ func startCluster(t *testing.T, size int) *cluster {
 		c.wan.Place(t, sites[i], n.Host, host)
 		config = strings.Replace(config, "devices:\n", "devices:\n"+n.bmc.DeviceYAML(host.Name())+"\n", 1)
 	}
+	// The witnesses raise alerts only if there is a receiver. Nothing listens at its address.
+	config = fmt.Sprintf("receivers: [{name: ops, driver: webhook, settings: {url: 'http://%s:8000/'}}]\n%s",
+		c.witnesses.Client.IP(), config)
 	c.witnesses.Apply(t, config+"  self_fencing: software\n  fence_window: 1s\n  power_on: manual\n")
 	for _, n := range c.nodes {
 		id := c.witnesses.IssueCert(t, "files-"+n.Name())
@@ -162,6 +168,7 @@ func startCluster(t *testing.T, size int) *cluster {
 		out := n.Run(t, lab.Build(t, "cmd/witness-agent"), "ctdb-check")
 		must.NoError(t, lab.CheckContains(out, "Errors: 0. Warnings: 0."))
 	}
+	c.witnesses.Client.Run(t, "ip", "address", "add", "fd00:8::1/64", "dev", "eth0", "nodad")
 	for _, address := range publicAddresses {
 		c.writers = append(c.writers, c.witnesses.Client.MustStart(t, lab.Command{Name: address, Argv: []string{
 			"sh", "-c", `while sleep 0.2; do /usr/bin/python3 "$0" "$1"; done`,

@@ -35,7 +35,7 @@ type fault struct {
 	inject func(round)
 }
 
-func listFaults() []fault {
+func listFaults(size int) []fault {
 	faults := []fault{
 		{"cut between the nodes", func(r round) {
 			r.cutFromPeers(r.follower)
@@ -66,6 +66,9 @@ func listFaults() []fault {
 		}},
 		{"switchover", func(r round) {
 			r.witnesses.Ctl(r.t, "switchover", "files", "--to", r.follower.Name(), "--reason", "test")
+			if !r.follower.isLeader() {
+				r.t.Error("the switchover was reported as complete before CTDB had its new leader")
+			}
 			r.waitForOtherLeader(r.leader)
 		}},
 		{"ctdb stop", func(r round) {
@@ -87,6 +90,11 @@ func listFaults() []fault {
 			r.waitForWrites(r.t)
 			r.disturbHelper(syscall.SIGKILL)
 		}},
+	}
+	if size == 3 {
+		faults = append(faults, fault{"cut between the followers", round.cutBetweenFollowers})
+	} else {
+		faults = append(faults, fault{"all nodes disabled", round.disableAllNodes})
 	}
 	for _, f := range nodeFaults {
 		faults = append(faults,
@@ -131,11 +139,38 @@ var nodeFaults = []struct {
 	{"kill of the agent", func(r round, n *node) {
 		r.signalAgent(n, syscall.SIGKILL)
 		r.waitUntilReplaced(n)
+		r.waitUntilSessionsClosed(n)
 	}},
 	{"pause of the agent", func(r round, n *node) {
 		r.signalAgent(n, syscall.SIGSTOP)
 		r.waitUntilReplaced(n)
+		r.waitUntilSessionsClosed(n)
 	}},
+}
+
+// disableAllNodes causes an outage while the leader is healthy. It must raise an alert.
+func (r round) disableAllNodes() {
+	for _, n := range r.nodes {
+		n.Run(r.t, "ctdb", "disable")
+	}
+	r.witnesses.WaitCtlOutput(r.t, waitTimeout, "no node serves", "cluster", "show", "files")
+	r.witnesses.WaitCtlOutput(r.t, waitTimeout, "no node serves", "alert", "list", "-o", "json")
+	for _, n := range r.nodes {
+		n.Run(r.t, "ctdb", "enable")
+	}
+}
+
+// cutBetweenFollowers needs three nodes. It follows the advice in the status, because CTDB does not
+// resolve this failure.
+func (r round) cutBetweenFollowers() {
+	third := r.nodes[slices.IndexFunc(r.nodes, func(n *node) bool { return n != r.leader && n != r.follower })]
+	r.lab.Cut(r.t, r.follower.Host, third.Host)
+	r.witnesses.WaitCtlOutput(r.t, waitTimeout, "clients may hang", "cluster", "show", "files")
+	third.Run(r.t, "ctdb", "stop")
+	r.waitUntilReplaced(third)
+	r.waitForWrites(r.t)
+	r.lab.Heal(r.t, third.Host)
+	third.Run(r.t, "ctdb", "continue")
 }
 
 func (r round) cutFromPeers(n *node) {
@@ -192,6 +227,15 @@ func (r round) waitUntilReplaced(n *node) {
 	r.waitForOtherLeader(n)
 }
 
+// waitUntilSessionsClosed waits until no smbd on the node has a client, and thus no file locks.
+func (r round) waitUntilSessionsClosed(n *node) {
+	local := lab.LocalHost(r.t) // The node may have been powered off.
+	r.waitFor(r.t, n.Name()+" to close its SMB sessions", func(ctx context.Context) error {
+		out, err := local.TryRun(ctx, "ss", "-N", n.Namespace(), "-Htn", "state", "established", "sport", "445")
+		return cmp.Or(err, lab.ErrorUnless(out == "", out))
+	})
+}
+
 // TestFaults injects faults while SMB clients write. A full run injects every fault into a cluster of
 // two nodes and into one of three. SEED repeats an order, and FAULTS selects faults by a pattern.
 func TestFaults(t *testing.T) {
@@ -204,7 +248,7 @@ func TestFaults(t *testing.T) {
 			sample = "."
 		}
 		selected := regexp.MustCompile(cmp.Or(os.Getenv("FAULTS"), sample))
-		faults := slices.DeleteFunc(listFaults(), func(f fault) bool { return !selected.MatchString(f.name) })
+		faults := slices.DeleteFunc(listFaults(size), func(f fault) bool { return !selected.MatchString(f.name) })
 		t.Run(fmt.Sprint(size, "nodes"), func(t *testing.T) {
 			t.Parallel()
 			startCluster(t, size).runCampaign(t, faults, rand.New(rand.NewPCG(seed, uint64(size))))
@@ -233,10 +277,10 @@ func (c *cluster) runCampaign(t *testing.T, faults []fault, random *rand.Rand) {
 			faults[i].name, served.Seconds(), time.Since(start).Seconds())
 	}
 	writes := must.Get(c.checkWrites())(t)
-	t.Logf("%d faults, %d leader changes, %d acknowledged writes, %d samples of leaders and addresses",
-		len(faults), changes, writes, c.observer.samples.Load())
+	t.Logf("%d faults, %d leader changes, %d acknowledged writes, %d samples of leaders, %d address events",
+		len(faults), changes, writes, c.observer.samples.Load(), c.observer.addressEvents.Load())
 
-	must.NoError(t, os.Truncate(filepath.Join(c.share, listAcknowledged(c.writers[0])[0]), 1))
+	must.NoError(t, os.Truncate(filepath.Join(c.share, listAcknowledged(c.writers[0].Output())[0]), 1))
 	if _, err := c.checkWrites(); err == nil {
 		t.Error("the check of the writes did not notice a damaged file")
 	}

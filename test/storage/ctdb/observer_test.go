@@ -20,20 +20,20 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
+const sampleInterval = 100 * time.Millisecond
+
 // observer looks for two leaders and for duplicate addresses. It uses only CTDB's log and the kernel.
 type observer struct {
-	samples    atomic.Int64
-	violations sync.Map
+	samples, addressEvents atomic.Int64
+	violations             sync.Map
 }
 
-func startObserver(t *testing.T, nodes []*node) *observer {
+func startObserver(t *testing.T, l *lab.Lab, nodes []*node) *observer {
 	o := &observer{}
+	o.watchAddresses(t, l, nodes)
 	must.Run(t, func(ctx context.Context) error {
-		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			o.checkAtMostOne(nodes, "are both the leader", (*node).isLeader)
-			for _, address := range publicAddresses {
-				o.checkAtMostOne(nodes, "both have "+address, func(n *node) bool { return n.hasAddress(address) })
-			}
+		for ; ctx.Err() == nil; time.Sleep(sampleInterval) {
+			o.checkLeaders(nodes)
 			o.samples.Add(1)
 		}
 		return nil
@@ -41,16 +41,16 @@ func startObserver(t *testing.T, nodes []*node) *observer {
 	return o
 }
 
-// checkAtMostOne checks the first node again after the second, so that a handover between two checks
+// checkLeaders checks the first leader again after the second, so that a handover between two checks
 // does not count as a violation.
-func (o *observer) checkAtMostOne(nodes []*node, what string, applies func(*node) bool) {
+func (o *observer) checkLeaders(nodes []*node) {
 	var first *node
 	for _, n := range nodes {
-		if !applies(n) {
+		if !n.isLeader() {
 			continue
 		}
-		if first != nil && applies(first) {
-			o.violations.LoadOrStore(first.Name()+" and "+n.Name()+" "+what, time.Now())
+		if first != nil && first.isLeader() {
+			o.violations.LoadOrStore(first.Name()+" and "+n.Name()+" are both the leader", time.Now())
 		}
 		first = n
 	}
@@ -69,19 +69,6 @@ func (n *node) readProc(name string) string {
 	defer n.mu.Unlock()
 	raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/root/proc/%s", n.initPID, name))
 	return string(raw)
-}
-
-func (n *node) hasAddress(address string) bool {
-	return strings.Contains(n.readProc("1/net/fib_trie"), "-- "+address+"\n")
-}
-
-func (n *node) countAddresses() (count int) {
-	for _, address := range publicAddresses {
-		if n.hasAddress(address) {
-			count++
-		}
-	}
-	return count
 }
 
 func (n *node) readLog() []byte {
@@ -125,8 +112,8 @@ func (c *cluster) findLeader() *node {
 
 var acknowledgedLine = regexp.MustCompile(`acknowledged (\d+-\S+)\n`)
 
-func listAcknowledged(writer *lab.Process) []string {
-	return lab.Map(acknowledgedLine.FindAllStringSubmatch(writer.Output(), -1), func(m []string) string { return m[1] })
+func listAcknowledged(output string) []string {
+	return lab.Map(acknowledgedLine.FindAllStringSubmatch(output, -1), func(m []string) string { return m[1] })
 }
 
 // waitForWrites waits until every public address has acknowledged a write that began after the call.
@@ -135,7 +122,9 @@ func (c *cluster) waitForWrites(t *testing.T) {
 	since := fmt.Sprint(time.Now().UnixNano())
 	for i, writer := range c.writers {
 		c.waitFor(t, "a write through "+publicAddresses[i], func(context.Context) error {
-			names := listAcknowledged(writer)
+			// Parsing the whole output of a long run would take much CPU time.
+			output := writer.Output()
+			names := listAcknowledged(output[max(0, len(output)-4096):])
 			return lab.ErrorUnless(len(names) > 0 && names[len(names)-1] > since, "none")
 		})
 	}
@@ -144,7 +133,7 @@ func (c *cluster) waitForWrites(t *testing.T) {
 // checkWrites returns the number of acknowledged files, and an error if one is missing or damaged.
 func (c *cluster) checkWrites() (count int, err error) {
 	for _, writer := range c.writers {
-		for _, name := range listAcknowledged(writer) {
+		for _, name := range listAcknowledged(writer.Output()) {
 			count++
 			if content, _ := os.ReadFile(filepath.Join(c.share, name)); string(content) != name {
 				err = errors.Join(err, fmt.Errorf("the acknowledged file %s contains %q", name, content))
@@ -169,5 +158,5 @@ ctdb event script enable legacy 10.interface`)
 		n.MustStart(t, lab.Command{Argv: []string{"ctdbd"}})
 	}
 	lab.WaitText(t, waitTimeout, func(context.Context) (string, error) { return c.observer.listViolations(), nil },
-		"are both the leader", "both have "+publicAddresses[0])
+		"are both the leader", "both have "+publicAddresses[0], "both have "+publicIPv6)
 }

@@ -19,7 +19,7 @@ guest.set_anonymous()
 connection = None
 while True:
     signal.alarm(8)
-    name = f"{time.time_ns()}-{address}"
+    name = f"{time.time_ns()}-{address}".replace(":", ".")
     try:
         connection = connection or libsmb.Conn(address, "files", settings, guest)
         connection.savefile(name, name.encode())
