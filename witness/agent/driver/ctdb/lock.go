@@ -22,6 +22,10 @@ const (
 // recoveryDaemonName is the name of the child of ctdbd that holds elections.
 const recoveryDaemonName = "ctdb_recoverd"
 
+// promotionWait is how long the helper waits for the lease. In a switchover, CTDB holds its election
+// just before the lease moves, and would hold the next one only after `leader timeout` (5 seconds).
+const promotionWait = 2 * time.Second
+
 var errContended = errors.New("the cluster lock is not available to this process")
 
 // HoldLock is the main function of CTDB's cluster lock helper. It writes one character to out. If it
@@ -31,7 +35,7 @@ var errContended = errors.New("the cluster lock is not available to this process
 // The lease stays with the agent when CTDB drops the lock, so an election needs no witness.
 func (d RunDir) HoldLock(ctx context.Context, out io.Writer) error {
 	h := lockHelper{dir: d}
-	err := h.takeLock()
+	err := h.takeLock(ctx)
 	defer h.file.Close()
 	if errors.Is(err, errContended) {
 		_, err = io.WriteString(out, lockContended)
@@ -61,7 +65,7 @@ type lockHelper struct {
 }
 
 // takeLock returns nil if the parent process may be the leader.
-func (h *lockHelper) takeLock() error {
+func (h *lockHelper) takeLock(ctx context.Context) error {
 	parent, err := inspectProcess(os.Getppid())
 	if err != nil {
 		return err
@@ -79,7 +83,9 @@ func (h *lockHelper) takeLock() error {
 	if err := h.replacePreviousHelper(); err != nil {
 		return err
 	}
-	if h.readDeadline() <= selffence.Now() {
+	ctx, cancel := context.WithTimeout(ctx, promotionWait)
+	defer cancel()
+	if !pollUntil(ctx, pollInterval/2, func() bool { return h.readDeadline() > selffence.Now() }) {
 		return errContended
 	}
 	if h.alarm, err = selffence.NewAlarm(syscall.SIGKILL); err != nil {
