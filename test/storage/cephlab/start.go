@@ -60,6 +60,10 @@ func Start(t testing.TB, l *lab.Lab, o Options) *Cluster {
 			h.Run(t, "ip", "address", "add", IPv6(h)+"/64", "dev", "eth0", "nodad")
 		}
 	}
+	// The default of this setting is a relative path in Debian 13's Ceph 18.
+	for _, dir := range must.Get(filepath.Glob("/usr/lib/*/rados-classes"))(t) {
+		o.Config += "\nosd class dir = " + dir
+	}
 	c.writeConfig(t, o)
 	keyring := lab.WriteFile(t, c.dir, "keyring", buildKeyring(o.Nodes))
 	for _, n := range o.Nodes {
