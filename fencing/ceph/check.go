@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -76,8 +75,8 @@ func (d *Device) describePeers(r *fencing.Readiness, peers []peer) {
 	}
 }
 
-// probeDaemons tries the commands that a confirmation needs. It queries one OSD at each address,
-// because the check runs regularly. It adds warnings to r, and returns the errors.
+// probeDaemons tries the commands that a confirmation needs. It adds warnings to r, and returns
+// the errors.
 func (d *Device) probeDaemons(ctx context.Context, m *osdMap, r *fencing.Readiness) []error {
 	pools, err := m.selectPools(d.pools)
 	if err != nil {
@@ -98,10 +97,8 @@ func (d *Device) probeDaemons(ctx context.Context, m *osdMap, r *fencing.Readine
 	for _, name := range servers {
 		probes = append(probes, func() error { return d.runCommand(ctx, nil, "tell", name, "status") })
 	}
-	seen := map[netip.Addr]bool{}
 	for _, o := range m.OSDs {
-		if ip := parseIP(o.Address); o.Up == 1 && !seen[ip] {
-			seen[ip] = true
+		if o.Up == 1 {
 			probes = append(probes, func() error {
 				_, err := d.hasRequestsInFlight(ctx, o.daemonName())
 				return err

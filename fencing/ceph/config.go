@@ -40,11 +40,11 @@ type Config struct {
 	ClientKey string
 	HostKeys  string
 
-	// CallTimeout limits one run of the ceph program. The default is 10 s.
+	// CallTimeout limits the login and each command. The default is 10 s.
 	CallTimeout time.Duration
 
-	// Program is the command that starts ceph on this machine. The default is "ceph". No setting
-	// changes it, because the configuration must not select the programs that a witness runs.
+	// Program is the command that starts Python on this machine. The default is "python3". No
+	// setting changes it, because the configuration must not select the programs that a witness runs.
 	Program []string
 	// Dial connects to an admin host. The default is that of [fencing.NewDialer].
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -84,14 +84,14 @@ func New(c Config) (*Device, error) {
 	c.Name = cmp.Or(c.Name, "ceph "+c.Addresses)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 10*time.Second)
 	if len(c.Program) == 0 {
-		c.Program = []string{"ceph"}
+		c.Program = []string{"python3"}
 	}
 	if c.Dial == nil {
 		c.Dial = fencing.NewDialer(c.CallTimeout).DialContext
 	}
 	d := &Device{
 		config:    c,
-		monitors:  parseServers(errs, "monitors", c.Monitors, "3300"),
+		monitors:  parseMonitors(errs, c.Monitors),
 		addresses: parseAddresses(errs, c.Addresses),
 		pools:     options.SplitList(c.Pools),
 	}
@@ -108,7 +108,7 @@ func New(c Config) (*Device, error) {
 	return d, nil
 }
 
-// configureTransports sets the places in which the ceph program can run.
+// configureTransports sets the places in which the helper can run.
 func (d *Device) configureTransports(errs *options.Errors) {
 	c := &d.config
 	if len(options.SplitList(c.SSHHosts)) == 0 {
@@ -116,7 +116,7 @@ func (d *Device) configureTransports(errs *options.Errors) {
 			errs.Add("`ssh_user`, `client_key` and `host_keys` have no effect without `ssh_hosts`. Remove them")
 		}
 		d.servers = d.monitors
-		d.transports = []transport{&localTransport{program: c.Program, monitors: d.monitors}}
+		d.transports = []transport{&helperTransport{config: c, monitors: d.monitors, launch: d.launchLocally}}
 		return
 	}
 	if c.SSHUser == "" || c.ClientKey == "" {
@@ -128,8 +128,9 @@ func (d *Device) configureTransports(errs *options.Errors) {
 		if d.isHostAddress(address) {
 			errs.Add("ssh_hosts: %s is the host that this device fences. List only other hosts", address)
 		}
-		pinned := keys.Require(errs, address, address)
-		d.transports = append(d.transports, &sshTransport{config: c, address: address, hostKeys: pinned})
+		host := &adminHost{config: c, address: address, hostKeys: keys.Require(errs, address, address)}
+		d.transports = append(d.transports,
+			&helperTransport{config: c, monitors: d.monitors, adminHost: address, launch: host.launch})
 	}
 }
 
@@ -153,6 +154,18 @@ func parseAddresses(errs *options.Errors, list string) (addresses []netip.Addr) 
 		}
 	}
 	return addresses
+}
+
+// parseMonitors rejects names. Ceph 16.2.15 contacts no monitor at all if one name does not resolve,
+// which can happen when a site is lost.
+func parseMonitors(errs *options.Errors, list string) []string {
+	monitors := parseServers(errs, "monitors", list, "3300")
+	for _, monitor := range monitors {
+		if host, _, _ := net.SplitHostPort(monitor); net.ParseIP(host) == nil {
+			errs.Add("monitors: %q is not an IP address. Run `ceph mon dump` to list the addresses", host)
+		}
+	}
+	return monitors
 }
 
 // parseServers returns the entries of a list in the form HOST:PORT.

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/fencing/fencetest"
@@ -50,23 +49,18 @@ type script struct {
 func (*script) connect(context.Context) error { return nil }
 func (*script) disconnect()                   {}
 
-func (s *script) runCeph(_ context.Context, args []string, stdin string, stdout, stderr io.Writer) (int, error) {
-	if strings.Contains(strings.Join(args, " "), testSecret) {
-		panic("the key is in the arguments")
-	}
-	command := strings.Join(slices.DeleteFunc(args, func(arg string) bool { return arg[0] == '-' }), " ")
+func (s *script) runCeph(_ context.Context, args []string) (response, error) {
+	command := strings.Join(args, " ")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if change, ok := strings.CutPrefix(command, "osd blocklist "); ok {
 		s.changes = append(s.changes, change)
-		return 0, nil
+		return response{}, nil
 	}
 	if s.responses[command] == "" {
-		fmt.Fprint(stderr, "invalid key ", stdin)
-		return 1, nil
+		return response{Code: 22, Message: "invalid key " + testSecret}, nil
 	}
-	fmt.Fprint(stdout, s.responses[command])
-	return 0, nil
+	return response{Output: s.responses[command]}, nil
 }
 
 func (s *script) replaceText(command, from, to string) {
@@ -144,25 +138,52 @@ func TestLocalAddressIsRefused(t *testing.T) {
 
 func TestMissingProgram(t *testing.T) {
 	d, _ := newScriptedDevice(t)
-	d.transports = []transport{&localTransport{program: []string{"no-such-program"}}}
+	d.config.Program = []string{"no-such-program"}
+	d.configureTransports(nil)
 	_, err := d.Read(t.Context())
 	must.Contain(t, fmt.Sprint(err), "Install ceph-common")
 }
 
 func TestShellCommandQuotesArguments(t *testing.T) {
 	const name = `mon.a'; echo "$HOME" \`
-	// A limit of zero would disable the timeout.
-	args, ok := strings.CutPrefix(buildShellCommand([]string{name}, 0), "exec timeout -s KILL 0.001 ceph")
-	must.Equal(t, ok, true)
+	args := " " + quoteArguments([]string{name})
 	must.Equal(t, string(must.Get(exec.CommandContext(t.Context(), "sh", "-c", "printf %s"+args).Output())(t)), name)
 }
 
 func TestInvalidSettings(t *testing.T) {
 	fencetest.ExpectInvalidSettings(t, Open, map[string]string{
-		"fsid": "x", "monitors": "--help", "user": "db", "clients": "client.db", "secret": testSecret,
+		"fsid": "x", "monitors": "--help, mon1", "user": "db", "clients": "client.db", "secret": testSecret,
 		"addresses": "10.0.0.1/32, 10.0.0.2", "ssh_hosts": "10.0.0.2",
 	}, "", "not a UUID", "monitors: entry 1", "unfence itself", `"10.0.0.1/32" is not`, "must also be set",
-		"the host that this device fences", "no SSH host key")
+		"the host that this device fences", "no SSH host key", `"mon1" is not an IP address`)
 	fencetest.ExpectInvalidSettings(t, Open, map[string]string{"addresses": ","}, "the setting ",
 		"`addresses`", "`clients`", "`fsid`", "`monitors`", "`secret`", "`user`")
+}
+
+func TestCheckQueriesEveryOSDOfAHost(t *testing.T) {
+	d, s := newScriptedDevice(t)
+	s.replaceText("osd dump", `"up":0`, `"up":1`)
+	r, _ := d.Check(t.Context())
+	must.Contain(t, fmt.Sprint(r.Errors), "osd.1 dump_ops_in_flight")
+}
+
+// The shell answers a request that has timed out just before it answers the next one.
+func TestLateResponseIsIgnored(t *testing.T) {
+	d, _ := newScriptedDevice(t)
+	d.config.CallTimeout = time.Minute
+	d.config.Program = []string{"sh", "-c", `read -r login; echo Welcome; echo '{"id":0}'
+while read -r line; do
+	id=$((id + 1))
+	case $line in *second*) echo '{"id":'$((id - 1))',"output":"1"}'; echo '{"id":'$id',"output":"2"}';; esac
+done`}
+	d.configureTransports(nil)
+	helper := d.transports[0]
+	defer helper.disconnect()
+	must.NoError(t, helper.connect(t.Context()))
+	short, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	must.Equal(t, errors.Is(d.runOn(short, helper, nil, "first"), fencing.ErrNoResponse), true)
+	var result int
+	must.NoError(t, d.runOn(t.Context(), helper, &result, "second"))
+	must.Equal(t, result, 2)
 }

@@ -46,10 +46,9 @@ type pool struct {
 }
 
 type osd struct {
-	ID      int `json:"osd"`
-	Up      int
-	UpFrom  uint64 `json:"up_from"` // UpFrom is zero if the OSD has never started.
-	Address string `json:"public_addr"`
+	ID     int `json:"osd"`
+	Up     int
+	UpFrom uint64 `json:"up_from"` // UpFrom is zero if the OSD has never started.
 }
 
 func (o osd) daemonName() string { return fmt.Sprint("osd.", o.ID) }
@@ -163,8 +162,8 @@ func (d *Device) readMapOn(ctx context.Context, t transport) (*osdMap, error) {
 		return &m, nil
 	}
 	t.disconnect()
-	if remote, ok := t.(*sshTransport); ok {
-		err = fmt.Errorf("admin host %s: %w", remote.address, err)
+	if remote, ok := t.(*helperTransport); ok && remote.adminHost != "" {
+		err = fmt.Errorf("admin host %s: %w", remote.adminHost, err)
 	}
 	return nil, err
 }

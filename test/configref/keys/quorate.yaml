@@ -621,7 +621,7 @@
   required: true
   example: 6f1c2a9e-3b7d-4e58-9a10-5c2d8e7f4b31
 - key: devices[].settings(ceph).monitors
-  text: The monitors of all sites as `HOST` or `HOST:PORT`, separated by commas.
+  text: The monitors of all sites as `IP` or `IP:PORT`, separated by commas. Names are not accepted, because one failed lookup would prevent fencing.
   required: true
   example: 10.0.1.31, 10.0.2.31, 10.0.3.31
 - key: devices[].settings(ceph).user
@@ -644,7 +644,7 @@
   text: Every pool to which the host can write, separated by commas. If it is set, an outage of other pools and their file systems does not delay fencing. Otherwise all pools count.
   example: rbd
 - key: devices[].settings(ceph).ssh_hosts
-  text: The admin hosts on which `ceph` runs, as `HOST` or `HOST:PORT`, separated by commas. One working host is enough. Without this setting, `ceph` runs on the witness.
+  text: The admin hosts on which the Ceph client runs, as `HOST` or `HOST:PORT`, separated by commas. One working host is enough. Without this setting, the Ceph client runs on the witness.
   typical: true
   example: ceph1.example.org
 - key: devices[].settings(ceph).ssh_user
@@ -660,7 +660,7 @@
   typical: true
   example: ceph1.example.org ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g
 - key: devices[].settings(ceph).call_timeout
-  text: The timeout for one run of `ceph`.
+  text: The timeout for the login to Ceph and for each command.
   default: 10s
   example: 20s
 - key: devices[].settings(ceph).name

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -180,4 +182,26 @@ func TestHyperconvergedHost(t *testing.T) {
 	lab.WaitText(t, cephlab.Timeout, func(context.Context) (string, error) {
 		return f.Process("mds.control").Output(), nil
 	}, "respawn")
+}
+
+// TestLateRemoval holds back a removal on its way to the helper, as a slow connection to an admin
+// host would, until another witness has confirmed the fence.
+func TestLateRemoval(t *testing.T) {
+	f := newFixture(t, nil)
+	w := f.startWriter(t, "rbd")
+	f.addEntries(t)
+	gate := filepath.Join(t.TempDir(), "gate")
+	must.NoError(t, syscall.Mkfifo(gate, 0o600))
+	slow := f.config
+	slow.Addresses = f.db.IP()
+	slow.Program = append([]string{"sh", "-c", `while read -r line; do
+	case $line in *'"rm"'*) timeout 300 cat "$0";; esac
+	printf '%s\n' "$line"
+done | "$@"`, gate}, slow.Program...)
+	must.Contain(t, fmt.Sprint(openDevice(t, slow).On(t.Context())), "blocklist rm", "timed out")
+	w.fenceAndVerify(t, func() {
+		must.NoError(t, must.Get(os.OpenFile(gate, os.O_WRONLY|syscall.O_NONBLOCK, 0))(t).Close())
+		f.Ceph(t, "osd", "set", "noout") // The monitors commit any pending removal with this change.
+		must.Contain(t, f.Ceph(t, "osd", "blocklist", "ls"), f.db.IP()+":0/0")
+	})
 }

@@ -44,6 +44,8 @@ func newFixture(t *testing.T, customize func(*fixture, *cephlab.Options)) *fixtu
 	if customize != nil {
 		customize(f, &o)
 	}
+	// The driver needs no manager module, and loading them takes much CPU time.
+	o.Config += "\nmgr module path = " + t.TempDir()
 	f.Cluster = cephlab.Start(t, l, o)
 	f.CreatePool(t, "rbd")
 	f.CreateImage(t, "rbd/disk")
@@ -52,8 +54,8 @@ func newFixture(t *testing.T, customize func(*fixture, *cephlab.Options)) *fixtu
 		FSID: f.FSID, Monitors: strings.Join(f.Monitors, ","),
 		User: "quorate", Secret: f.AddClient(t, "quorate", readDocumentedCaps(t)...),
 		Addresses: f.db.IP() + ", " + cephlab.IPv6(f.db), Clients: "db",
-		CallTimeout: 45 * time.Second, // The test machine may be overloaded.
-		Program:     []string{"ip", "netns", "exec", f.witness.Namespace(), "ceph"}, Dial: f.witness.DialContext,
+		CallTimeout: 20 * time.Second, // The test machine may be overloaded.
+		Program:     []string{"ip", "netns", "exec", f.witness.Namespace(), "python3"}, Dial: f.witness.DialContext,
 	}
 	return f
 }
