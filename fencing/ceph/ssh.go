@@ -45,7 +45,8 @@ func (a *adminHost) launch(ctx context.Context, args []string, stdin io.Reader, 
 	}
 	session.Stdin = stdin
 	session.Stdout = stdout
-	err = session.Run("exec python3 " + quoteArguments(args))
+	// Another Python in the PATH of the account would not have the modules of ceph-common.
+	err = session.Run("exec /usr/bin/python3 " + quoteArguments(args))
 	if exit, ok := errors.AsType[*ssh.ExitError](err); ok {
 		return exit.ExitStatus(), nil
 	}
