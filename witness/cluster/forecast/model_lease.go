@@ -114,12 +114,10 @@ func (leaseModel) lossLimit(p *Predictor) time.Duration {
 // the primary does not fence itself.
 func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) error {
 	switch status := lease.FailsafeStatusOf(p.cluster); {
-	case p.cluster.Settings.Pause:
-		return nil
-	case lease.IsMultiPrimary(p.cluster) && len(f.Hosts) == 0:
-		return nil
-	case lease.IsMultiPrimary(p.cluster):
+	case lease.IsMultiPrimary(p.cluster) && len(f.Hosts) > 0:
 		return fmt.Errorf("writes stop, because the cluster needs the witnesses to continue without %s", f.Hosts[0])
+	case p.cluster.Settings.Pause, lease.IsMultiPrimary(p.cluster):
+		return nil
 	case !status.Available:
 		return errors.New("the primary stops, because failsafe mode is unavailable: " + status.Reason)
 	case len(f.Hosts) > 0:
@@ -127,6 +125,11 @@ func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) er
 			f.Hosts[0])
 	}
 	return nil
+}
+
+// checkCanCommit requires that the survivor of a multi-primary pair would get the deciding vote.
+func (leaseModel) checkCanCommit(p *Predictor, _ *cluster.Failure, primary string) error {
+	return lease.CheckSurvivesPeer(p.cluster, primary)
 }
 
 // commitPause returns replicaTimeout if no synchronous replica remains. The primary needs the

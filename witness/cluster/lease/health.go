@@ -63,9 +63,8 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, report.WritesBlocked)
 	case !hasCandidate:
 		return newHealth(health.CauseNoCandidate, "%s", candidateFinding.Text)
-	case checkHolderMayContinue(c) != nil:
-		return newHealth(health.CauseNoCandidate, "%s could not continue without the other member: %s",
-			c.Primary, checkHolderMayContinue(c))
+	case CheckSurvivesPeer(c, c.Primary) != nil:
+		return newHealth(health.CauseNoCandidate, "%s", CheckSurvivesPeer(c, c.Primary))
 	case !c.ProtectsLeaderKey():
 		return newHealth(health.CauseUnfenced,
 			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",

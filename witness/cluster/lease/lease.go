@@ -159,6 +159,8 @@ func (k Kind) Reconfigure(tx cluster.Tx, c *cluster.Cluster) {
 		old, next := before.Member(m.Member), c.Spec.Member(m.Member)
 		return old == nil || next == nil || old.Host != next.Host
 	})
+	// The settings of a new member are unknown, and could let it continue without the deciding vote.
+	r.Tiebreak.Verified = r.Tiebreak.Verified && len(r.Replicas) == len(c.Spec.Members)
 	// The operator accepted the loss for the data that the target had then. A target without a
 	// session may have been replaced, so AcceptLoss is dropped.
 	if m := r.Switchover; m != nil && r.Replica(m.To).Session == 0 {

@@ -30,11 +30,16 @@ func IsMultiPrimary(c *cluster.Cluster) (isMultiPrimary bool) {
 	return isMultiPrimary
 }
 
-// isCoPrimary reports whether a member of a multi-primary pair is known to accept writes.
+// isCoPrimary reports whether a member of a multi-primary pair is known to accept writes in the
+// cluster's primary component. After a manual bootstrap, it may accept writes in another one.
 func isCoPrimary(c *cluster.Cluster, replica *Replica) bool {
-	own := replica.liveComponent()
-	isPaired := own.State == api.ComponentPaired && StateOf(c).Tiebreak.isCurrent(own)
-	return isPaired || own.State == api.ComponentAlone
+	vote, own := &StateOf(c).Tiebreak, replica.liveComponent()
+	if own.State == api.ComponentAlone {
+		peer := peerOf(c, replica.Member)
+		isSplit := vote.Owner == peer.Member && peer.liveComponent().State == api.ComponentAlone
+		return vote.isCurrent(own) && !isSplit
+	}
+	return own.State == api.ComponentPaired && vote.isCurrent(own)
 }
 
 // awaitsBootstrap reports whether a member could serve only after a bootstrap.
@@ -59,19 +64,26 @@ func checkInPrimaryComponent(c *cluster.Cluster, member string) error {
 		return errors.New("it is not in the primary component")
 	case state == api.ComponentAlone && peer.liveComponent().State == api.ComponentAlone:
 		return fmt.Errorf("it and %s report separate primary components (split-brain)", peer.Member)
+	case state == api.ComponentAlone && !isCoPrimary(c, replica):
+		return errors.New("it lacks the cluster's newest data, and may have been bootstrapped without the " +
+			"witnesses. Stop its server")
 	case state == api.ComponentAlone, c.Primary == "" && isCoPrimary(c, replica):
 		return nil
 	}
 	return checkMayContinueAlone(c, replica)
 }
 
-// checkHolderMayContinue returns an error if the lease holder would stop after a failure of the
-// other member, because that member has the deciding vote.
-func checkHolderMayContinue(c *cluster.Cluster) error {
-	if !IsMultiPrimary(c) {
+// CheckSurvivesPeer returns an error if a member of a multi-primary pair would stop after a failure
+// of the other member, because it would not get the deciding vote. It returns nil for other clusters.
+func CheckSurvivesPeer(c *cluster.Cluster, member string) error {
+	replica := StateOf(c).Replica(member)
+	if !IsMultiPrimary(c) || replica.Report.Component.State == api.ComponentAlone {
 		return nil
 	}
-	return checkMayContinueAlone(c, StateOf(c).Replica(c.Primary))
+	if err := checkMayContinueAlone(c, replica); err != nil {
+		return fmt.Errorf("%s could not continue without the other member: %w", member, err)
+	}
+	return nil
 }
 
 // multiPrimaryEvidence returns the only evidence that applies to a multi-primary pair. Self-fencing

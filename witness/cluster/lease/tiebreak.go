@@ -106,7 +106,7 @@ func trackNewestComponent(c *cluster.Cluster, replica *Replica) {
 	if isAgreed && c.Spec.Member(vote.Owner) == nil { // The owner may have been renamed.
 		*vote = Tiebreak{Verified: true}
 	}
-	beginsHistory := vote.Owner == replica.Member && own.History != vote.History
+	beginsHistory := vote.Forced && vote.Owner == replica.Member && own.History != vote.History
 	if own.State.IsPrimary() && (vote.isCurrent(own) || beginsHistory) {
 		vote.History = own.History
 		vote.Seqno = own.Seqno
@@ -129,6 +129,8 @@ func winsVote(s *cluster.Registry, c *cluster.Cluster, replica *Replica, now ent
 		return checkBootstrap(c, replica) == nil || mayForceBootstrap(s, c, replica)
 	case !own.State.IsPrimary():
 		return false
+	case vote.Owner == peer.Member && own.State == api.ComponentAlone: // It has shut down with the vote.
+		return vote.isCurrent(own) && checkPeerInactive(c, replica) == nil
 	case vote.Owner != "":
 		return vote.Owner == replica.Member
 	case own.State == api.ComponentAlone: // The other member has shut down gracefully.
@@ -218,6 +220,10 @@ func tiebreakResponse(c *cluster.Cluster, member string) *api.Tiebreak {
 	}
 	vote := &StateOf(c).Tiebreak
 	response := &api.Tiebreak{Peer: peerOf(c, member).liveComponent()}
+	if response.Peer.State == api.ComponentAlone && !vote.isCurrent(response.Peer) {
+		// The member must not join that component, because a state transfer would overwrite its data.
+		response.Peer.State = api.ComponentUnknown
+	}
 	if vote.Owner == member {
 		response.Granted = vote.Claim
 		response.Forced = vote.Forced

@@ -4,8 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
@@ -116,4 +118,87 @@ func TestAcceptedLossRequiresStoppedPeer(t *testing.T) {
 	if !lease.StateOf(env.State().Cluster("db")).Tiebreak.Forced {
 		t.Error("the member was not told to begin a new history")
 	}
+}
+
+// The agent starts its server to join a member that is alone, which overwrites the server's data.
+func TestManualBootstrapWithOtherDataIsNotJoined(t *testing.T) {
+	for name, own := range map[string]api.Component{
+		"reinstalled": {State: api.ComponentAlone, History: "empty", Seqno: 1, Claim: "a2"},
+		"old backup":  component(api.ComponentAlone, 5, "a2", ""),
+	} {
+		t.Run(name, func(t *testing.T) {
+			env := newMultiPrimary(t)
+			env.expectVote("a", component(api.ComponentAlone, 20, "a1", ""), "a")
+			env.expectVote("b", component(api.ComponentInactive, 19, "b1", ""), "a")
+			env.releaseMultiPrimary()
+			env.expectVote("a", own, "a")
+			if got := env.responseTo(env.newUpdate("db/b", ready)).Tiebreak.Peer; got.State == api.ComponentAlone {
+				t.Errorf("b is told to join %+v", got)
+			}
+			env.expectPrimary("db", "", "bootstrapped without the witnesses")
+
+			// An operator accepts that data by starting the other server.
+			joined := api.Component{State: api.ComponentPaired, History: own.History, Seqno: 6, Returned: "a2"}
+			env.expectVote("a", joined, "")
+			joined.Returned = ""
+			env.expectVote("b", joined, "")
+			env.expectVote("a", joined, "")
+			env.expectPrimary("db", "a", "")
+		})
+	}
+}
+
+// releaseMultiPrimary makes member a release the lease, because its server has stopped.
+func (env *testEnv) releaseMultiPrimary() {
+	env.MustApply(env.newRelease("db/a", lease.MemberReport{Component: api.Component{State: api.ComponentInactive}}))
+}
+
+func TestSecondPrimaryComponentGetsNoClients(t *testing.T) {
+	env := newMultiPrimary(t)
+	env.expectVote("a", component(api.ComponentAlone, 20, "a1", ""), "a")
+	env.expectVote("b", component(api.ComponentAlone, 20, "b1", ""), "a")
+	passes := lease.Kind{}.HealthCheckFilter(&env.State().Registry, env.State().Cluster("db"), "read-write")
+	if !passes("a") || passes("b") {
+		t.Errorf("a passes: %v, b passes: %v", passes("a"), passes("b"))
+	}
+}
+
+// Without the vote, a would stop if b failed during its state transfer.
+func TestVoteMovesAfterOwnerShutsDown(t *testing.T) {
+	env := newMultiPrimary(t)
+	env.expectVote("b", component(api.ComponentAlone, 20, "b1", ""), "b")
+	alone := component(api.ComponentAlone, 40, "a1", "")
+	env.expectVote("b", component(api.ComponentInactive, 39, "b2", "an older claim"), "b")
+	env.expectVote("a", alone, "b")
+	env.expectVote("b", component(api.ComponentInactive, 39, "b2", "a1"), "b")
+	env.expectVote("a", alone, "a")
+}
+
+func TestReplacedMemberMustBeVerified(t *testing.T) {
+	env := newMultiPrimary(t)
+	env.expireSessions("db/b")
+	env.MustApply(witness.Configure{Config: newConfig(leaseSpec("db", "ab", func(c *cluster.ClusterSpec) {
+		c.Fencing = cluster.FencingSelf
+		c.Members[1].Host = "c"
+	}))})
+	env.expectVote("a", component(api.ComponentWaiting, 30, "a1", ""), "")
+}
+
+func TestForecastForLossOfCoPrimary(t *testing.T) {
+	env := newMultiPrimary(t)
+	expectStop := func(want bool) {
+		t.Helper()
+		predictor := forecast.NewPredictor(env.View(), env.State().Cluster("db"), nil, nil)
+		got := predictor.Predict(cluster.Failure{Hosts: []string{"b"}})
+		if (got.Outcome == forecast.OutcomeStops) != want {
+			t.Errorf("got %+v, want a stop: %v", got, want)
+		}
+	}
+	expectStop(false)
+	env.expectVote("b", component(api.ComponentWaiting, 10, "b1", ""), "")
+	env.advanceTime(2 * time.Second)
+	env.expectVote("b", component(api.ComponentWaiting, 10, "b1", ""), "b")
+	expectStop(true)
+	env.expectVote("a", component(api.ComponentAlone, 20, "a1", ""), "b")
+	expectStop(false)
 }
