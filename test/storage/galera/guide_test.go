@@ -96,6 +96,34 @@ func TestReplaceGarbd(t *testing.T) {
 	p.checkSafety(t)
 }
 
+// A node that rejects clients must lose the lease, and must not keep the other node from continuing.
+func TestNodeThatRejectsClients(t *testing.T) {
+	t.Parallel()
+	p := preparePair(t, false)
+	waitHolder := func(m *pairs.Member) {
+		lab.Wait(t, lab.DefaultTimeout, "the lease on "+m.Name, func(ctx context.Context) error {
+			view, err := p.View(ctx)
+			if err != nil {
+				return err
+			}
+			return lab.ErrorUnless(view.Primary == m.Name && !view.SurvivesHostFailure(), view)
+		})
+	}
+	holder := p.healBoth(t)
+	p.execSQL(t, holder, "SET GLOBAL read_only = ON")
+	waitHolder(holder.Peer)
+	p.execSQL(t, holder, "SET GLOBAL read_only = OFF")
+
+	holder = p.healBoth(t)
+	p.execSQL(t, holder, "SET GLOBAL wsrep_reject_queries = 'ALL'")
+	waitHolder(holder.Peer)
+	p.waitShown(t, "wsrep_reject_queries")
+	p.CutPower(t, holder)
+	round{pair: p, t: t, m: holder}.expectSurvivor()
+	p.healBoth(t)
+	p.checkSafety(t)
+}
+
 // This is the failure in which TestCheckersDetectManualBootstrap loses a write.
 func TestLastWriteSurvivesSiteLoss(t *testing.T) {
 	t.Parallel()

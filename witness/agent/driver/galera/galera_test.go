@@ -71,6 +71,8 @@ func TestUnsafeOptionFiles(t *testing.T) {
 		"\n--wsrep_provider_options=gcache.size=1G":  "pc.recovery",
 		"\n--wsrep_cluster_address=gcomm://":         "wsrep_cluster_address",
 		"\n--wsrep_cluster_address=gcomm://a?pc.x=1": "wsrep_cluster_address",
+		"\n--wsrep_cluster_address=gcomm://0.0.0.0":  "wsrep_cluster_address",
+		"\n--wsrep_cluster_address=dummy://":         "wsrep_cluster_address",
 		"\n--loose-wsrep-new-cluster":                "wsrep_new_cluster",
 		"\n--wsrep_on=OFF":                           "wsrep_on",
 	} {
@@ -86,6 +88,30 @@ func TestRecoveredPosition(t *testing.T) {
 		recovered := recoveredPositionPattern.FindStringSubmatch("--wsrep_start_position=" + position)
 		if history, seqno := parsePosition(saved, recovered); seqno != want || (history == "") != (want == 0) {
 			t.Errorf("%q: got %s:%d", position, history, seqno)
+		}
+	}
+}
+
+func TestSettingsOfRunningServer(t *testing.T) {
+	for _, test := range []struct {
+		name, value, want string
+		state             api.ComponentState
+	}{
+		{"read_only", "0", "", api.ComponentPaired},
+		{"read_only", "1", "read_only", api.ComponentPaired},
+		{"wsrep_reject_queries", "ALL", "wsrep_reject_queries", api.ComponentUnknown},
+		{"sync_binlog", "0", "sync_binlog", api.ComponentPaired},
+	} {
+		server := values{
+			"wsrep_on": "1", "wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "4",
+			"wsrep_local_state_uuid": "h", "wsrep_last_committed": "5", "wsrep_reject_queries": "NONE",
+			"innodb_flush_log_at_trx_commit": "1", "log_bin": "1", "sync_binlog": "1",
+		}
+		server[test.name] = test.value
+		seen := interpretServer(server)
+		text := seen.reason + strings.Join(seen.warnings, "")
+		if seen.state != test.state || !strings.Contains(text, test.want) || (text == "") != (test.want == "") {
+			t.Errorf("%s = %s: got %s, %q", test.name, test.value, seen.state, text)
 		}
 	}
 }

@@ -94,6 +94,8 @@ func (l *loop) repairServer(ctx context.Context, seen observation, tiebreak api.
 	case l.hasVote(tiebreak):
 		return l.bootstrapServer(ctx, seen, tiebreak.Forced)
 	case !seen.isStopped: // A running node rejoins automatically.
+	case peer.State == api.ComponentAlone && peer.Claim != "" && !tiebreak.PeerHasVote:
+		// Without the vote, the other node would not survive a failure of this one while it joins.
 	case peer.State == api.ComponentAlone && l.claim != "" && peer.Answers == l.claim:
 		l.log.Info("starting the server, so that it joins the other node")
 		return l.startCommand(ctx, l.config.StartCommand)

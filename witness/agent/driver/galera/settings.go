@@ -77,11 +77,13 @@ func parseOptionFiles(out string) values {
 // could not use the vote.
 func checkOptionFiles(file values) (unsafe []string) {
 	provider := parseProviderOptions(file["wsrep_provider_options"])
-	nodes, parameters, _ := strings.Cut(strings.TrimPrefix(file["wsrep_cluster_address"], "gcomm://"), "?")
+	_, address, _ := strings.Cut(file["wsrep_cluster_address"], "gcomm://")
+	nodes, parameters, _ := strings.Cut(address, "?")
 	if !isOn(file["wsrep_on"]) {
 		unsafe = append(unsafe, "the server would start without Galera. Set wsrep_on = ON in the option files")
 	}
-	if nodes == "" || parameters != "" {
+	// Galera treats the address 0.0.0.0 like an empty list.
+	if nodes == "" || strings.HasPrefix(nodes, "0.0.0.0") || parameters != "" {
 		unsafe = append(unsafe, "a restarted node could form its own cluster. "+
 			"List both nodes in wsrep_cluster_address, without any options")
 	}
@@ -131,6 +133,10 @@ func checkRunningServer(server values) (unsafe, warnings []string) {
 		warnings = append(warnings, "a power failure can lose acknowledged writes. "+
 			"Set innodb_flush_log_at_trx_commit = 1")
 	}
+	// Crash recovery rolls back a transaction that is missing from the binary log.
+	if isOn(server["log_bin"]) && server["sync_binlog"] != "1" {
+		warnings = append(warnings, "a power failure can lose acknowledged writes. Set sync_binlog = 1")
+	}
 	return unsafe, warnings
 }
 
@@ -163,7 +169,7 @@ func (n *Node) Preflight(ctx context.Context) (problems []string, err error) {
 		problems = append(problems, "both nodes could continue after a partition. "+
 			"Set pc.ignore_sb=false on the running server")
 	}
-	if !seen.state.IsPrimary() {
+	if seen.reason != "" {
 		problems = append(problems, seen.reason)
 	}
 	isFound, _ := n.config.hasServerProcess()

@@ -19,6 +19,9 @@ const (
 	statusQuery    = `SHOW GLOBAL STATUS LIKE 'wsrep\_%'`
 	variablesQuery = "SELECT 'wsrep_provider_options', @@wsrep_provider_options " +
 		"UNION ALL SELECT 'innodb_flush_log_at_trx_commit', @@innodb_flush_log_at_trx_commit " +
+		"UNION ALL SELECT 'log_bin', @@log_bin + 0 UNION ALL SELECT 'sync_binlog', @@sync_binlog " +
+		"UNION ALL SELECT 'read_only', @@read_only + 0 " +
+		"UNION ALL SELECT 'wsrep_reject_queries', @@wsrep_reject_queries " +
 		"UNION ALL SELECT 'wsrep_on', @@global.wsrep_on + 0"
 )
 
@@ -138,10 +141,15 @@ func interpretServer(server values) observation {
 		seen.reason = "the node has left the Galera cluster. If this persists, read its error log and restart it"
 	case !isOn(server["wsrep_ready"]) || server.parseNumber("wsrep_local_state") <= joining || seen.history == "":
 		seen.reason = "the node is receiving a state transfer"
+	case server["wsrep_reject_queries"] != "NONE": // The probe fails too, which must not cause a claim.
+		seen.reason = "the node rejects all queries. Set wsrep_reject_queries = NONE"
 	case server["wsrep_cluster_size"] == "1":
 		seen.state = api.ComponentAlone
 	default:
 		seen.state = api.ComponentPaired
+	}
+	if seen.reason == "" && isOn(server["read_only"]) {
+		seen.reason = "the node rejects the writes of applications. Set read_only = OFF"
 	}
 	return seen
 }

@@ -12,7 +12,7 @@ import (
 // observation is the result of one check of the server.
 type observation struct {
 	state  api.ComponentState
-	reason string // reason says why the server is not in the primary component.
+	reason string // reason says why the server cannot serve clients.
 	// instance changes when the server restarts, or has run since it was last seen stopped.
 	instance  string
 	isStopped bool
