@@ -115,3 +115,16 @@ func TestSettingsOfRunningServer(t *testing.T) {
 		}
 	}
 }
+
+// The report "inactive" allows the other node to bootstrap.
+func TestJoiningNodeIsNotInactive(t *testing.T) {
+	for name, want := range map[string]api.ComponentState{
+		"wsrep_cluster_size":     api.ComponentInactive,
+		"wsrep_local_state":      api.ComponentUnknown,
+		"wsrep_local_recv_queue": api.ComponentUnknown,
+	} {
+		if got := interpretServer(values{"wsrep_cluster_status": "non-Primary", name: "1"}).state; got != want {
+			t.Errorf("%s = 1: got %s, want %s", name, got, want)
+		}
+	}
+}

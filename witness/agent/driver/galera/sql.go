@@ -133,7 +133,12 @@ func interpretServer(server values) observation {
 	}
 	seen.unsafe, seen.warnings = checkRunningServer(server)
 	const joining = 1 // The higher values of wsrep_local_state are Donor, Joined and Synced.
+	// A node that has joined a primary component shows non-Primary until it has applied that change.
+	isCatchingUp := server.parseNumber("wsrep_local_state") >= joining ||
+		server.parseNumber("wsrep_local_recv_queue") > 0
 	switch status := server["wsrep_cluster_status"]; {
+	case status == "non-Primary" && isCatchingUp:
+		seen.reason = "the node is catching up with the other node"
 	case status == "non-Primary":
 		seen.state = api.ComponentInactive
 		seen.reason = "the node is outside the primary component. Check its connection to the other node"
