@@ -108,6 +108,9 @@ var faults = []fault{
 		r.CutPower(r.t, r.m)
 		r.sleepUpTo(2 * r.TTL)
 		r.CutPower(r.t, r.m.Peer)
+		for _, m := range r.Members { // A reboot empties /run.
+			must.NoError(r.t, os.RemoveAll(m.Dir+"/run"))
+		}
 	}},
 	{"unreported-shutdown", func(r round) { // The witnesses do not learn that the other node is alone.
 		r.Lab.Partition(r.t, []*lab.Host{r.m.Peer.Host}, r.Witnesses.Hosts())

@@ -30,13 +30,13 @@ const smallServerOptions = "innodb_buffer_pool_size = 16M\ninnodb_log_file_size 
 
 // startScript does what Debian's systemd unit does: it recovers the position, starts the server, and
 // returns when the server is ready or has exited. Like systemd, it runs one server at a time.
-const startScript = `cd %s; rm -f ended
+const startScript = `cd %s; rm -f ended; install -d -o mysql run
 setsid -f flock -n lock sh -c 'o=--defaults-file=$PWD/my.cnf
 	p=$(galera_recovery $o) && timeout -s KILL 1h mariadbd $o $p "$@"; touch ended' sh "$@" >>out 2>&1
 for i in $(seq 600); do
 	sleep 0.3
 	[ ! -e ended ] || exit 1
-	! mariadb-admin --no-defaults -S s ping >/dev/null 2>&1 || exit 0
+	! mariadb-admin --no-defaults -S run/s ping >/dev/null 2>&1 || exit 0
 done
 exit 1
 `
@@ -58,7 +58,7 @@ func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
 		"10.0.1.21", m.Host.IP(), "10.0.2.21", m.Peer.Host.IP(), `"pc.`, `"gcache.size=16M;pc.`,
 	).Replace(lab.ReadExample(t, "galera/90-galera.cnf"))
 	config := lab.WriteFile(t, m.Dir, "my.cnf", options+smallServerOptions+fmt.Sprintf(
-		"datadir = %s/data\ntmpdir = %[1]s\nsocket = %[1]s/s\npid_file = %[1]s/pid\n"+
+		"datadir = %s/data\ntmpdir = %[1]s\nsocket = %[1]s/run/s\npid_file = %[1]s/run/pid\n"+
 			"log_error = %[1]s/server.log\nwsrep_node_address = %s\nwsrep_node_name = %s\n",
 		m.Dir, m.Host.IP(), m.Name))
 	lab.WriteFile(t, m.Dir, "start", fmt.Sprintf(startScript, m.Dir))
@@ -76,7 +76,7 @@ func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
 }
 
 func driverSection(m *pairs.Member) string {
-	return fmt.Sprintf("galera: {socket: %s/s, datadir: %[1]s/data, defaults_file: %[1]s/my.cnf, "+
+	return fmt.Sprintf("galera: {socket: %s/run/s, datadir: %[1]s/data, defaults_file: %[1]s/my.cnf, "+
 		"start: [sh, %[1]s/start], bootstrap: [sh, %[1]s/start, --wsrep-new-cluster]}", m.Dir)
 }
 
@@ -99,7 +99,7 @@ func (s *service) connect(m *pairs.Member) *sql.DB {
 	db, isKnown := s.pools.Load(m)
 	if !isKnown {
 		// Open fails only for a malformed DSN.
-		fresh, _ := sql.Open("mysql", fmt.Sprintf("root@unix(%s/s)/?multiStatements=true", m.Dir))
+		fresh, _ := sql.Open("mysql", fmt.Sprintf("root@unix(%s/run/s)/?multiStatements=true", m.Dir))
 		db, _ = s.pools.LoadOrStore(m, fresh)
 	}
 	return db.(*sql.DB)
@@ -161,7 +161,7 @@ func (s *service) Rows(ctx context.Context, m *pairs.Member) (all []int64, err e
 
 // PID returns the process ID in the server's PID file, or 0 if there is none.
 func (s *service) PID(m *pairs.Member) int {
-	raw, _ := os.ReadFile(m.Dir + "/pid")
+	raw, _ := os.ReadFile(m.Dir + "/run/pid")
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(raw)))
 	return pid
 }

@@ -222,6 +222,9 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		}
 	}
 	if stuck && len(lacking) > 0 {
+		lacking = addUnknownPositionSteps(builder, lacking)
+	}
+	if stuck && len(lacking) > 0 {
 		sortByData(c, lacking)
 		addBootstrapStep(builder, lacking[0])
 		advice := fmt.Sprintf("%s has the newest data among the available members (%s), but may still be missing "+

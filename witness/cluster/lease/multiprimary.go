@@ -103,6 +103,21 @@ func multiPrimaryEvidence(c *cluster.Cluster) []cluster.EvidenceStatus {
 	return []cluster.EvidenceStatus{status}
 }
 
+// addUnknownPositionSteps tells an operator to examine each of the members of a multi-primary pair
+// that has no position. It returns the other members, because only their data can be compared.
+func addUnknownPositionSteps(builder *cluster.RemediationBuilder, members []string) (known []string) {
+	c := builder.Cluster
+	for _, member := range members {
+		if !IsMultiPrimary(c) || StateOf(c).Replica(member).Report.Component.History != "" {
+			known = append(known, member)
+			continue
+		}
+		builder.AddStep("the position of "+member+" is unknown, so it may have the newest data. "+
+			"Check whether its crash recovery has failed:", c.Spec.Member(member).Host, "journalctl -u witness-agent -e")
+	}
+	return known
+}
+
 // addBootstrapStep tells an operator to confirm that a disconnected member is off, which a forced
 // bootstrap of the given member requires.
 func addBootstrapStep(builder *cluster.RemediationBuilder, member string) {

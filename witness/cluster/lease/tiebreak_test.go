@@ -1,6 +1,8 @@
 package lease_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -101,6 +103,18 @@ func TestBootstrapRequiresNewestData(t *testing.T) {
 			env.expectVote("a", test.peer, "")
 			env.expectVote("b", component(api.ComponentInactive, test.own, "b1", ""), test.owner)
 		})
+	}
+}
+
+func TestNoDataLossIsAdvisedWithoutPositions(t *testing.T) {
+	env := newMultiPrimary(t)
+	env.expireSessions("db/a")
+	env.runDecisions("")
+	env.expectVote("b", api.Component{State: api.ComponentInactive, Claim: "b1", Answers: "a1"}, "")
+	env.expectVote("a", api.Component{State: api.ComponentInactive, Claim: "a1", Answers: "b1"}, "")
+	advice := fmt.Sprint(env.View().Clusters().Remediation("db"))
+	if strings.Contains(advice, cluster.RuleBehind) || !strings.Contains(advice, "position of b is unknown") {
+		t.Errorf("the advice is %s", advice)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -119,6 +120,9 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 	if saved == nil || saved[1] == noHistory {
 		return observation{instance: c.fingerprintData()}, nil
 	}
+	if err := c.createRuntimeDirs(ctx); err != nil {
+		return observation{}, err
+	}
 	before, beforeErr := os.Stat(path)
 	out, err := runCommand(ctx, c.withDefaultsFile("galera_recovery"))
 	seen := observation{instance: c.fingerprintData()}
@@ -131,6 +135,31 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 	}
 	seen.history, seen.committed = parsePosition(saved, recoveredPositionPattern.FindStringSubmatch(out))
 	return seen, nil
+}
+
+// createRuntimeDirs creates the directories of the socket and the PID file if they are missing. The
+// crash recovery of MariaDB 10.11 binds the socket, but after a reboot Debian creates /run/mysqld
+// only when mariadb.service starts.
+func (c Config) createRuntimeDirs(ctx context.Context) error {
+	file, err := c.readOptionFiles(ctx)
+	if err != nil {
+		return err
+	}
+	var dataDir syscall.Stat_t
+	if err := syscall.Stat(c.DataDir, &dataDir); err != nil {
+		return fmt.Errorf("the owner of %s cannot be read: %w", c.DataDir, err)
+	}
+	for _, path := range []string{c.Socket, file["pid_file"]} {
+		dir := filepath.Dir(path)
+		if _, err := os.Stat(dir); err == nil || !filepath.IsAbs(dir) {
+			continue
+		}
+		argv := []string{"install", "-d", "-m", "755", "-o", fmt.Sprint(dataDir.Uid), dir}
+		if _, err := runCommand(ctx, argv); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // parsePosition combines the matches for the positions in grastate.dat and in InnoDB. The history is
@@ -223,6 +252,8 @@ func (c Config) withDefaultsFile(program string) []string {
 func runCommand(ctx context.Context, argv []string) (string, error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.WaitDelay = time.Second // The server may keep the command's output open.
+	// The server would otherwise report its own state to systemd as that of the agent's unit.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "NOTIFY_SOCKET=") })
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return "", fmt.Errorf("`%s` failed (%w): %s", cmd, err, strings.TrimSpace(string(out[max(0, len(out)-300):])))
