@@ -128,3 +128,12 @@ func TestJoiningNodeIsNotInactive(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedCommandReportsFirstServerError(t *testing.T) {
+	t.Setenv("NOTIFY_SOCKET", "/run/systemd/notify")
+	script := `echo "0 [Note] Starting"; echo "0 [ERROR] No socket$NOTIFY_SOCKET"; echo "0 [ERROR] Aborting"; exit 1`
+	_, err := runCommand(t.Context(), []string{"sh", "-c", script})
+	if err == nil || !strings.HasSuffix(err.Error(), "(exit status 1): No socket") {
+		t.Errorf("the error is %v", err)
+	}
+}

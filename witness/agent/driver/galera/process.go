@@ -248,7 +248,7 @@ func (c Config) withDefaultsFile(program string) []string {
 	return []string{program, "--defaults-file=" + c.DefaultsFile}
 }
 
-// runCommand returns the output of a command. An error includes the end of that output.
+// runCommand returns the output of a command. An error includes the cause from that output.
 func runCommand(ctx context.Context, argv []string) (string, error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.WaitDelay = time.Second // The server may keep the command's output open.
@@ -256,7 +256,16 @@ func runCommand(ctx context.Context, argv []string) (string, error) {
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "NOTIFY_SOCKET=") })
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return "", fmt.Errorf("`%s` failed (%w): %s", cmd, err, strings.TrimSpace(string(out[max(0, len(out)-300):])))
+		return "", fmt.Errorf("`%s` failed (%w): %s", cmd, err, findCause(string(out)))
 	}
 	return string(out), nil
+}
+
+// findCause returns the server's first error in the output of a command, or else the end of that
+// output on one line.
+func findCause(out string) string {
+	if _, rest, hasError := strings.Cut(out, "[ERROR] "); hasError {
+		out, _, _ = strings.Cut(rest, "\n")
+	}
+	return strings.Join(strings.Fields(out[max(0, len(out)-300):]), " ")
 }
