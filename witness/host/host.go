@@ -294,6 +294,9 @@ func (tx Tx) Restore() {
 		next.Trust = h.unfinishedStops()
 		next.Location = Location{}
 		next.PowerOn = AutoPowerOn{} // An operator may have requested a power-off after the backup.
+		if h.IsBlocklisted() {
+			next.Blocklist = BlocklistUnconfirmed // The host may have been unblocked after the backup.
+		}
 		tx.SetHost(&next)
 	}
 }

@@ -171,7 +171,7 @@ func checkPromotionAfterMigration(s *cluster.Registry, c *cluster.Cluster, membe
 // mayRunAsPrimary reports whether a configured member could be running as a primary: its host is
 // not fenced, and it has either no member key or one that claims the primary role.
 func mayRunAsPrimary(s *cluster.Registry, c *cluster.Cluster, spec cluster.MemberSpec) bool {
-	if s.Host(spec.Host).Fenced {
+	if h := s.Host(spec.Host); h.Fenced && !h.HasLostStorageFence() {
 		return false
 	}
 	m := c.MemberNamed(spec.Name)
