@@ -379,7 +379,10 @@ func (tx Tx) closeAction(old *Action, result ActionResult, reason message.Messag
 	switch {
 	case act.Kind == ActionUnblock:
 	case act.Kind == ActionFenceOff && act.Outcome == OutcomeConfirmed:
-		tx.RecordPowerOffDuration(act.Host, act.EndedAt.Sub(act.PlannedAt))
+		// The duration of a storage fence says nothing about the other devices of the host.
+		if act.EvidenceKind.ConfirmsPowerOff() || tx.State.HostSpec(act.Host).HasOnlyStorageDevice(tx.State.Config) {
+			tx.RecordPowerOffDuration(act.Host, act.EndedAt.Sub(act.PlannedAt))
+		}
 		tx.markFenced(act.Host, Release{
 			Evidence:     act.EvidenceKind,
 			Reason:       act.Reason,

@@ -225,6 +225,9 @@ func (v View) SurvivingFenceLevel(c *Cluster, failure *Failure, name string) (of
 			off.UnreachableLevels++
 		case c.Spec.AcceptsEvidence(off.Evidence) && s.LevelWorks(spec, level, survivors):
 			off.Tested = s.IsLevelTested(spec, level)
+			if off.Evidence == host.EvidenceStorage {
+				off.Tested = s.IsStorageFenceTested(name)
+			}
 			return off, true
 		}
 	}

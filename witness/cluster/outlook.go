@@ -262,7 +262,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case verified:
 	case assumed, reliesOnGuestWatchdog:
 		// A tested device that answers at once is faster than the assumption.
-		if !canPowerOff || !level.Tested || level.UnreachableLevels > 0 {
+		isDelayed := level.UnreachableLevels > 0 || level.Evidence == host.EvidenceStorage
+		if !canPowerOff || !level.Tested || isDelayed {
 			assessment.Outcome = health.OutcomeAssumed
 		}
 		assessment.Cause = health.CauseAssumed
@@ -312,11 +313,13 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	switch {
 	case level.IsHypervisor && verified: // The hypervisor is not powered off in that case.
 	case canPowerOff && level.Evidence == host.EvidenceStorage:
-		if !verified {
+		if !verified && !level.Tested {
 			assessment.Cause = health.CauseUntestedDevice
-			assessment.Reason = fmt.Sprintf("%s would rely on the Ceph blocklist alone. "+
-				"A hung host would keep running, and Quorate cannot test a Ceph device automatically", failure)
-			assessment.NextSteps = EvidenceNextSteps(evidence)
+			assessment.Reason = fmt.Sprintf("%s would rely on an untested Ceph device. "+
+				"That device might block the wrong addresses", failure)
+			assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
+				Text: "test the storage fence of " + failure.Host + " as described in docs/guides/ceph-fencing.md",
+			})
 		}
 	case level.IsHypervisor && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice

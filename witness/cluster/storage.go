@@ -136,6 +136,7 @@ func (tx Tx) recordStorageAction(action *Action, paths []host.Observation) {
 	case action.Outcome == OutcomeRefused:
 	case action.Outcome == OutcomeConfirmed && action.EvidenceKind == host.EvidenceStorage:
 		state = host.BlocklistConfirmed
+		tx.RecordStorageFence(action.Host, action.ExecutedBy)
 	case action.Kind == ActionUnblock, wasCommandSent && state == host.BlocklistNone:
 		state = host.BlocklistUnconfirmed
 	}

@@ -150,3 +150,50 @@ func (v *Validator) checkBlockedAddresses(list []Host) {
 		}
 	}
 }
+
+// IsStorageLevel reports whether a fencing level consists of the host's storage fence device.
+func (h *Host) IsStorageLevel(cfg Config, level int) bool {
+	d := h.StorageDevice(cfg)
+	return d != nil && slices.Contains(h.Fence, FenceStep{Level: level, Device: d.Name})
+}
+
+// observeStorageClients records that a check has found every Ceph user of a storage fence device
+// connected, and only from the addresses that the device blocks.
+func (tx Tx) observeStorageClients(witness string, item Observation) {
+	if trust := tx.State.DeviceTrust(item.Host, item.Device); !trust.ReportedOn && !item.Down {
+		trust.ReportedOn = true
+		tx.storeTrust(item.Host, witness, trust)
+	}
+}
+
+// RecordStorageFence marks the storage fence device of a host as tested after a confirmed fence.
+//
+// Ceph confirms an entry for any address. The fence therefore counts as a test only if the device's
+// Ceph users were seen at the blocked addresses, and all of these are addresses of this host.
+func (tx Tx) RecordStorageFence(name, executor string) {
+	spec := tx.State.HostSpec(name)
+	d := spec.StorageDevice(tx.State.Config)
+	isUnknown := func(address string) bool { return !slices.Contains(spec.Addresses, address) }
+	if d == nil || slices.ContainsFunc(d.blockedAddresses(), isUnknown) {
+		return
+	}
+	if trust := tx.State.DeviceTrust(name, d.Name); trust.ReportedOn && !trust.FollowsHost {
+		trust.FollowsHost = true
+		tx.storeTrust(name, executor, trust)
+	}
+}
+
+func (tx Tx) storeTrust(name, witness string, trust DeviceTrust) {
+	trust.Witness = witness
+	trust.Since = tx.State.Now
+	trust.Index = tx.Entry.Index
+	h := *tx.State.Host(name)
+	h.setDeviceTrust(trust)
+	tx.SetHost(&h)
+}
+
+// IsStorageFenceTested reports whether the host has a storage fence device that was tested.
+func (s *Inventory) IsStorageFenceTested(name string) bool {
+	d := s.HostSpec(name).StorageDevice(s.Config)
+	return d != nil && s.DeviceTrust(name, d.Name).FollowsHost
+}

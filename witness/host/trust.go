@@ -33,7 +33,7 @@ type DeviceTrust struct {
 	// ReportedOn is true if the device has reported On while the host was alive.
 	ReportedOn bool `json:"alive,omitempty"`
 	// FollowsHost is true if the host stopped responding when the device switched to Off, so the
-	// device is certainly the right one.
+	// device is certainly the right one. For a storage fence device, see [Tx.RecordStorageFence].
 	FollowsHost bool `json:"follows,omitempty"`
 	// WrongReason is set if the device reported Off while the host was alive, and describes that
 	// observation. An Off reading of such a device confirms nothing.
@@ -109,6 +109,7 @@ func (tx Tx) ObservePower(witness string, item Observation) {
 		return
 	}
 	if tx.State.Config.Device(item.Device).FencesStorage() {
+		tx.observeStorageClients(witness, item)
 		return // Its readings say nothing about the power of the host.
 	}
 	previous := old.deviceTrust(item.Device)
@@ -274,9 +275,9 @@ func (s *Inventory) IsFencingTested(host string) bool {
 }
 
 // IsLevelTested reports whether every device of a level has been seen to power this host off
-// (DeviceTrust.FollowsHost).
+// (DeviceTrust.FollowsHost). That is never true for a storage fence device.
 func (s *Inventory) IsLevelTested(spec *Host, level int) bool {
-	return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool {
+	return !spec.IsStorageLevel(s.Config, level) && !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool {
 		return step.Level == level && !s.Host(spec.Name).deviceTrust(step.Device).FollowsHost
 	})
 }

@@ -305,7 +305,14 @@ func (v View) checkPrimaryChange(
 					"Name the target node or site with `--to`", c.Name),
 		}
 	}
-	if host := v.State.LocateMember(c.Spec, target).Host; v.State.clusters.Host(host).Fenced {
+	host := v.State.LocateMember(c.Spec, target).Host
+	if v.State.clusters.Host(host).IsBlocklisted() {
+		return []health.Finding{
+			newRefusal("switchover.target", "cannot promote %s, because its host %s may be on the Ceph blocklist. "+
+				"Reboot that host, then run `witnessctl fence unblock %[2]s --reason TEXT`", target, host),
+		}
+	}
+	if v.State.clusters.Host(host).Fenced {
 		return []health.Finding{
 			newRefusal("switchover.target", "cannot promote %s, because its host %s is powered off. "+
 				"Save any data that exists only on that host, "+

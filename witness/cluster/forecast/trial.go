@@ -17,6 +17,9 @@ const (
 	powerOffTime = 2 * time.Second
 	promoteTime  = time.Second
 
+	// storageFenceTime allows for the runs of the ceph program that add and confirm the entries.
+	storageFenceTime = 10 * time.Second
+
 	// raceTime is how long a Patroni candidate waits for the REST API of the failed primary.
 	raceTime = 2 * time.Second
 	// deviceTimeout is how long a witness tries a fence device that does not answer.
@@ -268,7 +271,15 @@ func (t *trial) survivingFenceLevel(name string) (cluster.SurvivingLevel, bool) 
 // powerOffDuration returns how long a power-off of a host takes. A [Predictor] rounds the duration
 // to seconds, so that a shared trial does not depend on the cluster for which it was run.
 func (t *trial) powerOffDuration(name string) time.Duration {
-	d := cmp.Or(t.before.State.Host(name).MedianPowerOffTime(), powerOffTime)
+	s := t.before.State
+	assumed := powerOffTime
+	if level, _ := t.survivingFenceLevel(name); level.Evidence == host.EvidenceStorage {
+		if !s.HostSpec(name).HasOnlyStorageDevice(s.Config) {
+			return storageFenceTime // The recorded durations are those of power-offs.
+		}
+		assumed = storageFenceTime
+	}
+	d := cmp.Or(s.Host(name).MedianPowerOffTime(), assumed)
 	if t.failure.Scenario == cluster.ScenarioCustom {
 		return d.Round(time.Second)
 	}

@@ -33,13 +33,17 @@ func newCephConfig(specs ...cluster.ClusterSpec) witness.Config {
 func newStorageFencedPair(t *testing.T) *testEnv {
 	env := newDatabase(t, "ab", "", onCeph)
 	env.MustApply(witness.Configure{Config: newCephConfig(leaseSpec("db", "ab", onCeph))})
+	env.fencePrimaryFromCeph()
+	return env
+}
+
+func (env *testEnv) fencePrimaryFromCeph() {
 	env.expireSessions("db/a")
 	env.runDecisions("")
 	env.MustApply(cluster.ActionResult{
 		Action: env.State().PendingPowerOff("a").ID, Executor: "w1",
 		Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceStorage,
 	})
-	return env
 }
 
 func TestStorageFencedPrimaryKeepsCalling(t *testing.T) {
@@ -139,4 +143,26 @@ func (env *testEnv) applyRandomStorageEvent(rng *rand.Rand, name string) {
 		env.Do(update)
 	}
 	env.runDecisions("")
+}
+
+func TestOnlyAFenceOfVerifiedAddressesTestsTheDevice(t *testing.T) {
+	isTested := func(address string, wereClientsSeen bool) bool {
+		env := newDatabase(t, "ab", "", onCeph)
+		cfg := newCephConfig(leaseSpec("db", "ab", onCeph))
+		cfg.Devices[1].Settings["addresses"] = address
+		env.MustApply(witness.Configure{Config: cfg})
+		if wereClientsSeen {
+			seen := host.Observation{Host: "a", Kind: host.SignalPower, Device: "ceph-a"}
+			env.MustApply(host.Observe{Witness: "w1", Items: []host.Observation{seen}})
+		}
+		must.Equal(t, env.State().IsStorageFenceTested("a"), false)
+		env.fencePrimaryFromCeph()
+		s := env.State()
+		must.Equal(t, s.IsLevelTested(s.HostSpec("a"), 2), false, "the level counts as a tested power-off")
+		must.Equal(t, len(s.Host("a").PowerOffDurations), 0)
+		return s.IsStorageFenceTested("a")
+	}
+	must.Equal(t, isTested("10.0.0.1", true), true)
+	must.Equal(t, isTested("10.0.0.1", false), false)
+	must.Equal(t, isTested("10.0.0.1, 10.9.0.1", true), false)
 }

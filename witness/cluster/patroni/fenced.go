@@ -44,14 +44,16 @@ func (k Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string,
 
 // hasOnlyTestedDevices reports whether every fencing level of a host is tested. Any of them may
 // have confirmed a power-off. The levels that power off a hypervisor are left out. They are never
-// tested, and Release.ByHypervisor shows whether one of them was used.
+// tested, and Release.ByHypervisor shows whether one of them was used. A storage fence device is
+// also left out, because it never confirms a power-off.
 func hasOnlyTestedDevices(s *cluster.Registry, name string) bool {
 	spec := s.HostSpec(name)
 	if spec == nil || len(spec.FenceLevels()) == 0 {
 		return false
 	}
 	return !slices.ContainsFunc(spec.FenceLevels(), func(level int) bool {
-		return spec.LevelHypervisor(s.Config, level) == "" && !s.IsLevelTested(spec, level)
+		switchesHost := spec.LevelHypervisor(s.Config, level) == "" && !spec.IsStorageLevel(s.Config, level)
+		return switchesHost && !s.IsLevelTested(spec, level)
 	})
 }
 

@@ -29,7 +29,7 @@ type HostCheck struct {
 	isInconclusive bool
 	// poweredOn holds the observation that the host has power although it is recorded as off, if any.
 	poweredOn []host.Observation
-	// blocklistChanges holds the observation that the blocklist differs from its record, if any.
+	// blocklistChanges holds what a storage fence device has shown that is not recorded yet.
 	blocklistChanges []host.Observation
 }
 

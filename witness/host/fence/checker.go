@@ -169,8 +169,12 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 	if cfg := c.Node.State().Config; cfg.Host(host) != nil {
 		prepareHost(ctx, c.Fencer.openHost(cfg, cfg.Host(host)))
 	}
-	checkCtx, cancel := context.WithTimeout(ctx, c.Timing.Timeout)
 	before := c.Node.State()
+	timeout := c.Timing.Timeout
+	if before.HostSpec(host).StorageDevice(before.Config) != nil {
+		timeout += storageCheckTime
+	}
+	checkCtx, cancel := context.WithTimeout(ctx, timeout)
 	wasInTouch := hasMemberInTouch(before, host)
 	res, err := c.Fencer.Check(checkCtx, before, host)
 	cancel()

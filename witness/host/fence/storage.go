@@ -3,12 +3,17 @@ package fence
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 )
+
+// storageCheckTime is the additional time for the check of a host with a storage fence device, which
+// runs a program many times. The device has its own limit, which is 30 s by default.
+const storageCheckTime = 90 * time.Second
 
 // withAllowedDevices returns a copy of the host with only the devices that an action may use.
 //
@@ -71,6 +76,16 @@ func (c *HostCheck) addStorageReading(s *witness.State, states []fencing.DeviceS
 				Host: c.Host, Kind: host.SignalStorage, Device: d.Device, Down: isAdded,
 				AfterFencedIndex: recorded.BlocklistIndex,
 			}}
+		}
+		if d.State != fencing.PowerOn {
+			// For a blocklisted host, the driver does not separate timeouts from permanent errors.
+			d.Definitive = states[i].Permanent
+			continue
+		}
+		hasSeenClients := d.Ready && len(states[i].Readiness.Unverified) == 0
+		if hasSeenClients && !s.DeviceTrust(c.Host, d.Device).ReportedOn {
+			c.blocklistChanges = append(c.blocklistChanges,
+				host.Observation{Host: c.Host, Kind: host.SignalPower, Device: d.Device})
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
@@ -24,7 +25,15 @@ func (b blocklist) Read(ctx context.Context) (fencing.Reading, error) {
 	return r, err
 }
 
+func (blocklist) TimingOverrides() fencing.Timing {
+	return fencing.Timing{ContactTimeout: 30 * time.Second}
+}
+
+// Check takes longer than CheckTiming.Timeout.
 func (b blocklist) Check(ctx context.Context) (fencing.Readiness, error) {
+	if !retry.Sleep(ctx, 20*time.Second) {
+		return fencing.Readiness{}, ctx.Err()
+	}
 	return fencing.NewReadiness(b.Read(ctx))
 }
 
@@ -56,6 +65,7 @@ func TestStorageFenceOfRunningHost(t *testing.T) {
 		request(cluster.RequestFenceOff, false)
 		request(cluster.RequestReboot, false)
 		must.Equal(t, ceph.receivedCommands(), "")
+		must.Equal(t, node.State().DeviceTrust("h3", "ceph").ReportedOn, true)
 		must.Equal(t, request(cluster.RequestFenceOff, true).IsStorageFenced(), true)
 		must.Equal(t, request(cluster.RequestFenceOn, false).Blocklist, host.BlocklistConfirmed)
 		must.Equal(t, ceph.receivedCommands(), "off")
@@ -63,7 +73,7 @@ func TestStorageFenceOfRunningHost(t *testing.T) {
 
 		for _, state := range []fencing.PowerState{fencing.PowerOn, fencing.PowerTransition} {
 			ceph.set(func(b *bmc) { b.state = state })
-			time.Sleep(30 * time.Second)
+			time.Sleep(50 * time.Second)
 			must.Equal(t, node.State().Host("h3").HasLostStorageFence(), true)
 			must.Equal(t, request(cluster.RequestFenceOff, true).HasLostStorageFence(), false)
 		}

@@ -249,7 +249,7 @@ func (a *analyzer) assessEvidence(c *usedCluster, recoveries []failure) {
 			services: c.services,
 		})
 	}
-	isByStorage := func(f failure) bool { return f.Evidence == host.EvidenceStorage }
+	isByStorage := func(f failure) bool { return f.Untested && f.Evidence == host.EvidenceStorage }
 	if slices.ContainsFunc(recoveries, isByStorage) {
 		a.addUnknown(finding{
 			kind:     KindNoFencing,
