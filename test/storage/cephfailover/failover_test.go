@@ -17,6 +17,7 @@ var claimsPowerOff = regexp.MustCompile(`.*(powered off|confirmed off|gw1 is off
 
 func TestFrozenPrimary(t *testing.T) {
 	f := newFixture(t)
+	f.waitForVerifiedAddresses(t, f.a)
 	t.Log(f.Ctl(t, "cluster", "show", "disk"))
 	writer := f.a.startWriter(t)
 	must.Equal(t, f.canOverwrite(t, writer), true, "the check detects the writes of an unfenced host")
@@ -28,8 +29,7 @@ func TestFrozenPrimary(t *testing.T) {
 	must.NoError(t, lab.CheckContains(writer.Output(), "write failed")) // Its qemu-nbd is still running.
 	f.WaitCtlOutput(t, cephlab.Timeout, "Ceph blocklist (confirmed)", "fence", "status", "gw1")
 	for _, command := range []string{
-		"status", "cluster show disk", "fence status", "fence test gw1", "events", "alert list", "doctor",
-		"explain disk",
+		"status", "cluster show disk", "fence status", "fence test gw1", "events", "doctor", "cluster explain disk",
 	} {
 		out, _ := f.CtlWithInput(t, "", strings.Fields(command)...)
 		t.Logf("witnessctl %s\n%s", command, out)
@@ -56,6 +56,8 @@ func TestFrozenPrimary(t *testing.T) {
 	f.unblock(t, f.a)
 	f.Ctl(t, "switchover", "disk", "--to", "a", "--reason", "test")
 	f.waitForPrimary(t, f.a)
+	// The failover has tested the device of gw1.
+	f.WaitCtlOutput(t, cephlab.Timeout, `"host": "automatic"`, "cluster", "show", "disk", "-o", "json")
 }
 
 // The primary, its BMC and the Raft leader are cut off together, but the primary still reaches Ceph.

@@ -49,6 +49,7 @@ func newFixture(t *testing.T) *fixture {
 		"10.0.1.41, 10.0.1.42, 10.0.1.43", store.IP(),
 		"CHANGE-ME", f.ceph.AddClient(t, "quorate", readDocumentedCaps(t)...),
 		"10.0.1.", subnet,
+		"user: quorate", "user: quorate\n    call_timeout: 30s", // The ceph program starts slowly under load.
 	).Replace(lab.ReadExample(t, "ceph-fencing/quorate.yaml"))
 	f.a = f.addGateway(t, "a", l.AddHost(t, "gw1", 21))
 	f.b = f.addGateway(t, "b", l.AddHost(t, "gw2", 22))
@@ -154,4 +155,16 @@ func (f *fixture) unblock(t *testing.T, g *gateway) {
 		"fence", "unblock", g.Name(), "--yes", "--reason", "rebooted")
 	must.Equal(t, f.isBlocklisted(t, g), false)
 	f.waitForStandby(t)
+}
+
+// waitForVerifiedAddresses tests the device of a gateway until a witness has seen its Ceph user.
+func (f *fixture) waitForVerifiedAddresses(t *testing.T, g *gateway) {
+	t.Helper()
+	lab.WaitFor(t, cephlab.Timeout, "a check of the addresses of "+g.Name(), func() bool {
+		if strings.Contains(f.Ctl(t, "fence", "status", g.Name(), "-o", "json"), `"reported_on": true`) {
+			return true
+		}
+		f.CtlWithInput(t, "", "fence", "test", g.Name()) // After a timeout, the witnesses repeat the check.
+		return false
+	})
 }
