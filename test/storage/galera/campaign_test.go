@@ -4,6 +4,8 @@ package galera
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -56,6 +58,21 @@ func (r round) shutDown() {
 	r.m.Signal(r.t, syscall.SIGTERM, pid)
 	lab.WaitFor(r.t, lab.DefaultTimeout, "the shutdown", func() bool { return r.PID(r.m) != pid })
 	r.expectSurvivor()
+}
+
+// repairIncompleteData follows the guide for a node whose state transfer was interrupted. It first
+// removes files that arrive late in a transfer, because the damage otherwise depends on the timing.
+func (r round) repairIncompleteData() {
+	data := r.m.Dir + "/data"
+	r.m.Host.Run(r.t, "rm", "-f", data+"/grastate.dat", data+"/ib_logfile0")
+	r.m.StartAgent(r.t)
+	lab.Wait(r.t, lab.DefaultTimeout, "the advice to repair the node", func(ctx context.Context) error {
+		view, err := r.View(ctx)
+		return errors.Join(err, lab.ErrorUnless(strings.Contains(fmt.Sprint(view), "Repair a node"), view))
+	})
+	r.m.Host.KillAll(r.t)
+	must.NoError(r.t, os.RemoveAll(data))
+	r.m.Host.Run(r.t, "install", "-d", "-o", "mysql", data)
 }
 
 // A fault returns when the pair has reacted as it must while the fault lasts.
@@ -126,6 +143,7 @@ var faults = []fault{
 		r.sleepUpTo(5 * time.Second)
 		r.m.Host.KillAll(r.t)
 		r.expectSurvivor()
+		r.repairIncompleteData()
 	}},
 }
 

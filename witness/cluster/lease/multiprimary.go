@@ -127,7 +127,7 @@ func addBootstrapStep(builder *cluster.RemediationBuilder, member string) {
 	if !IsMultiPrimary(c) || spec == nil || peer.Session != 0 {
 		return
 	}
-	if c.PendingFence == nil && !isConfirmedOff(builder.State, c, spec.Host) {
+	if c.PendingFence == nil && !isPoweredOff(builder.State, c, spec.Host) {
 		addConfirmLostStep(builder, spec.Host)
 	}
 }

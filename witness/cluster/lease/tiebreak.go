@@ -209,8 +209,14 @@ func checkBootstrap(c *cluster.Cluster, replica *Replica) error {
 // not to be running. Accepting data loss does not accept two primary components.
 func mayForceBootstrap(s *cluster.Registry, c *cluster.Cluster, replica *Replica) bool {
 	peerHost := c.Spec.Member(peerOf(c, replica.Member).Member).Host
-	isPeerStopped := isConfirmedOff(s, c, peerHost) || checkPeerInactive(c, replica) == nil
+	isPeerStopped := isPoweredOff(s, c, peerHost) || checkPeerInactive(c, replica) == nil
 	return isPeerStopped && isLossAccepted(c, replica.Member)
+}
+
+// isPoweredOff is like isConfirmedOff, but rejects a storage fence. A node that cannot reach its
+// storage can still be a primary component.
+func isPoweredOff(s *cluster.Registry, c *cluster.Cluster, hostName string) bool {
+	return isConfirmedOff(s, c, hostName) && !s.Host(hostName).IsStorageFenced()
 }
 
 // tiebreakResponse returns the state of the vote for a member, or nil if the cluster has no vote.

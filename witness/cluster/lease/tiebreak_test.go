@@ -118,6 +118,18 @@ func TestNoDataLossIsAdvisedWithoutPositions(t *testing.T) {
 	}
 }
 
+func TestStorageFenceAllowsNoForcedBootstrap(t *testing.T) {
+	env := newMultiPrimary(t)
+	env.MustApply(witness.Configure{Config: newCephConfig(leaseSpec("db", "ab", onCeph))})
+	env.fencePrimaryFromCeph()
+	stale := component(api.ComponentInactive, 15, "b1", "")
+	env.expectVote("b", stale, "")
+	env.submitRequest(cluster.Request{
+		Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.RuleBehind},
+	})
+	env.expectVote("b", stale, "")
+}
+
 func TestAcceptedLossRequiresStoppedPeer(t *testing.T) {
 	env := newMultiPrimary(t)
 	stale := component(api.ComponentInactive, 15, "b1", "")

@@ -83,8 +83,27 @@ func (l *loop) observeProcess(queryErr error) observation {
 	seen.reason = "the server is stopped"
 	if l.commandErr != nil {
 		seen.warnings = []string{l.commandErr.Error()}
+		// An interrupted rsync transfer leaves InnoDB files that do not match. MariaDB 10.11 then fails
+		// in the recovery that precedes every start, and never requests another transfer.
+		if saved, err := l.config.readSavedPosition(); err == nil && saved == nil {
+			seen.reason = "the server does not start, possibly because of an interrupted state transfer. " +
+				`See "Repair a node" in docs/guides/galera.md`
+		}
 	}
 	return seen
+}
+
+// readSavedPosition returns the match for the position in grastate.dat. It returns nil if the file
+// is missing, or marks the data as incomplete.
+func (c Config) readSavedPosition() (saved []string, err error) {
+	raw, err := os.ReadFile(filepath.Join(c.DataDir, stateFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if match := savedPositionPattern.FindStringSubmatch(string(raw)); match != nil && match[1] != noHistory {
+		saved = match
+	}
+	return saved, nil
 }
 
 // repairServer takes the next step to bring an inactive server into a primary component.
@@ -112,12 +131,11 @@ func (l *loop) repairServer(ctx context.Context, seen observation, tiebreak api.
 // history is empty if Galera has marked the data as incomplete, as it does during a state transfer.
 func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 	path := filepath.Join(c.DataDir, stateFile)
-	raw, err := os.ReadFile(path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	saved, err := c.readSavedPosition()
+	if err != nil {
 		return observation{}, err
 	}
-	saved := savedPositionPattern.FindStringSubmatch(string(raw))
-	if saved == nil || saved[1] == noHistory {
+	if saved == nil {
 		return observation{instance: c.fingerprintData()}, nil
 	}
 	if err := c.createRuntimeDirs(ctx); err != nil {
