@@ -192,6 +192,7 @@ list_parts() {
 		# These start before the CPU-intensive packages, because the first test of the Patroni suite
 		# compares durations.
 		*/test/onboarding | */test/patronistack) rank=3 ;;
+		*/test/storage/stretch | */test/storage/galera | */test/storage/ctdb) rank=5 ;;
 		*/test/image | */test/security | */test/api) rank=4 ;;
 		*/test/patroni | */test/fencing | here./test/pairs/mariadb | here./test/pairs/valkey) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;

@@ -35,6 +35,10 @@ type fault struct {
 	inject func(round)
 }
 
+// alertFault names the fault that checks an alert. It runs first, because the other faults make the
+// cluster's alert flap, and a flapping alert is updated only when the situation gets worse.
+const alertFault = "all nodes disabled"
+
 func listFaults(size int) []fault {
 	faults := []fault{
 		{"cut between the nodes", func(r round) {
@@ -94,7 +98,7 @@ func listFaults(size int) []fault {
 	if size == 3 {
 		faults = append(faults, fault{"cut between the followers", round.cutBetweenFollowers})
 	} else {
-		faults = append(faults, fault{"all nodes disabled", round.disableAllNodes})
+		faults = append(faults, fault{alertFault, round.disableAllNodes})
 	}
 	for _, f := range nodeFaults {
 		faults = append(faults,
@@ -261,7 +265,11 @@ func (c *cluster) runCampaign(t *testing.T, faults []fault, random *rand.Rand) {
 	c.witnesses.WaitCtlOutput(t, waitTimeout, "keeps running if the witnesses fail", "cluster", "show", "files")
 	c.witnesses.WaitCtlOutput(t, waitTimeout, "would take over in", "cluster", "show", "files")
 	changes := 0
-	for _, i := range random.Perm(len(faults)) {
+	order := random.Perm(len(faults))
+	if at := slices.IndexFunc(order, func(i int) bool { return faults[i].name == alertFault }); at > 0 {
+		order[0], order[at] = order[at], order[0]
+	}
+	for _, i := range order {
 		follower := c.nodes[(leader.number+1+random.IntN(len(c.nodes)-1))%len(c.nodes)]
 		r := round{c, t, leader, follower}
 		start := time.Now()
