@@ -310,7 +310,7 @@ words:
   - {go: witness/health ^Status$, of: [Health.status, ServiceSummary.status]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
-  - {go: witness/api ^Role(Primary|Replica|Absent), of: [MemberView.role]}
+  - {go: witness/api ^Role(Primary|Replica|Absent|CoPrimary), of: [MemberView.role]}
   - {go: witness/manifest ^(Added|Removed|Changed)$, of: [Change.op]}
   - {go: witness/membership ^Credential, of: [PendingWitness.credential]}
   - {go: hw ^ShutdownKind$, of: [HardwareBody.last_shutdown]}

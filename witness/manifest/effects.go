@@ -74,6 +74,8 @@ var changeEffects = map[string]string{
 	"clusters.power_on": "`power_on` controls whether a fenced host is powered on automatically after " +
 		"a failover",
 	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
+	"clusters.data_on_ceph": "a Ceph blocklist entry can replace the power-off of a failed primary only if all " +
+		"its data is on this Ceph cluster",
 	"clusters.wait_for_all": "`wait_for_all` must match corosync.conf. " +
 		"Otherwise the wrong partition can get the quorum device's vote at startup",
 	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +

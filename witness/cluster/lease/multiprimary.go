@@ -113,7 +113,8 @@ func addUnknownPositionSteps(builder *cluster.RemediationBuilder, members []stri
 			continue
 		}
 		builder.AddStep("the position of "+member+" is unknown, so it may have the newest data. "+
-			"Check whether its crash recovery has failed:", c.Spec.Member(member).Host, "journalctl -u witness-agent -e")
+			"Check whether its crash recovery has failed:",
+			c.Spec.Member(member).Host, "journalctl -u witness-agent -e")
 	}
 	return known
 }

@@ -55,8 +55,8 @@ type MemberReport struct {
 	// part.
 	Failsafe FailsafeReport `json:"failsafe,omitzero"`
 	// Component and Conflicts are set only by the members of a multi-primary pair.
-	Component api.Component `json:"component,omitzero"`
-	Conflicts api.Conflicts `json:"conflicts,omitzero"`
+	Component Component `json:"component,omitzero"`
+	Conflicts Conflicts `json:"conflicts,omitzero"`
 	// Mode is the primary's replication mode. Empty means asynchronous replication.
 	Mode api.ReplicationMode `json:"mode,omitempty"`
 	// Seq orders the reports of a session. A report with a lower value than the stored one is

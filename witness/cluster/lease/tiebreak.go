@@ -21,6 +21,23 @@ import (
 // the link between the members fails, clients that follow the lease then do not have to move.
 const voteHeadStart = time.Second
 
+// Component is the stored form of [api.Component], which describes the fields.
+type Component struct {
+	State    api.ComponentState `json:"state"`
+	History  string             `json:"history,omitempty"`
+	Seqno    uint64             `json:"seqno,omitempty"`
+	Claim    string             `json:"claim,omitempty"`
+	Answers  string             `json:"answers,omitempty"`
+	Returned string             `json:"returned,omitempty"`
+	Unsafe   string             `json:"unsafe,omitempty"`
+}
+
+// Conflicts is the stored form of [api.Conflicts].
+type Conflicts struct {
+	Failed  uint64 `json:"failed,omitempty"`
+	Aborted uint64 `json:"aborted,omitempty"`
+}
+
 // Tiebreak is the replicated state of the deciding vote.
 type Tiebreak struct {
 	// Owner is the member that has the vote, or "". Claim is the claim that was granted.
@@ -38,7 +55,7 @@ type Tiebreak struct {
 
 // isCurrent reports whether a member has reached the newest known primary component. A member that
 // was paused may still report a component that the other member has left.
-func (t *Tiebreak) isCurrent(own api.Component) bool {
+func (t *Tiebreak) isCurrent(own Component) bool {
 	return t.History == "" || own.History == t.History && own.Seqno >= t.Seqno
 }
 
@@ -53,16 +70,16 @@ func peerOf(c *cluster.Cluster, member string) *Replica {
 }
 
 // liveComponent returns the member's last report, or the zero value if it is not connected.
-func (m *Replica) liveComponent() api.Component {
+func (m *Replica) liveComponent() Component {
 	if m.Session == 0 {
-		return api.Component{}
+		return Component{}
 	}
 	return m.Report.Component
 }
 
 // trackTiebreak updates the vote after a member's report was stored. previous is the report before
 // it. The cluster's state must have been copied with editState.
-func trackTiebreak(tx cluster.Tx, c *cluster.Cluster, replica *Replica, previous api.Component) {
+func trackTiebreak(tx cluster.Tx, c *cluster.Cluster, replica *Replica, previous Component) {
 	if !IsMultiPrimary(c) {
 		return
 	}
@@ -100,7 +117,7 @@ func trackTiebreak(tx cluster.Tx, c *cluster.Cluster, replica *Replica, previous
 // trackNewestComponent updates Verified, History and Seqno from a member's stored report.
 func trackNewestComponent(c *cluster.Cluster, replica *Replica) {
 	vote, own := &StateOf(c).Tiebreak, replica.Report.Component
-	settled := api.Component{State: api.ComponentPaired, History: own.History, Seqno: own.Seqno}
+	settled := Component{State: api.ComponentPaired, History: own.History, Seqno: own.Seqno}
 	isAgreed := own == settled && peerOf(c, replica.Member).liveComponent() == settled
 	vote.Verified = isAgreed || vote.Verified && own.Unsafe == ""
 	if isAgreed && c.Spec.Member(vote.Owner) == nil { // The owner may have been renamed.
@@ -225,8 +242,9 @@ func tiebreakResponse(c *cluster.Cluster, member string) *api.Tiebreak {
 		return nil
 	}
 	vote := &StateOf(c).Tiebreak
-	response := &api.Tiebreak{Peer: peerOf(c, member).liveComponent()}
-	if response.Peer.State == api.ComponentAlone && !vote.isCurrent(response.Peer) {
+	peer := peerOf(c, member).liveComponent()
+	response := &api.Tiebreak{Peer: api.Component(peer)}
+	if peer.State == api.ComponentAlone && !vote.isCurrent(peer) {
 		// The member must not join that component, because a state transfer would overwrite its data.
 		response.Peer.State = api.ComponentUnknown
 	}

@@ -14,12 +14,12 @@ import (
 )
 
 // component returns a report in the history h.
-func component(state api.ComponentState, seqno uint64, claim, answers string) api.Component {
-	return api.Component{State: state, History: "h", Seqno: seqno, Claim: claim, Answers: answers}
+func component(state api.ComponentState, seqno uint64, claim, answers string) lease.Component {
+	return lease.Component{State: state, History: "h", Seqno: seqno, Claim: claim, Answers: answers}
 }
 
 // expectVote sends a member's report, and requires that owner then has the deciding vote.
-func (env *testEnv) expectVote(member string, own api.Component, owner string) {
+func (env *testEnv) expectVote(member string, own lease.Component, owner string) {
 	env.T.Helper()
 	update := env.newUpdate("db/"+member, lease.MemberReport{
 		Component: own,
@@ -77,16 +77,16 @@ func TestOutdatedComponentGetsNoVote(t *testing.T) {
 
 func TestUnsafeSettingOutlastsAgentRestart(t *testing.T) {
 	env := newMultiPrimary(t)
-	env.expectVote("b", api.Component{State: api.ComponentPaired, Unsafe: "pc.weight"}, "")
+	env.expectVote("b", lease.Component{State: api.ComponentPaired, Unsafe: "pc.weight"}, "")
 	env.expectPrimary("db", "a", "pc.weight")
-	env.expectVote("b", api.Component{State: api.ComponentUnknown}, "")
+	env.expectVote("b", lease.Component{State: api.ComponentUnknown}, "")
 	env.expectVote("a", component(api.ComponentWaiting, 10, "a1", ""), "")
 }
 
 func TestBootstrapRequiresNewestData(t *testing.T) {
 	for name, test := range map[string]struct {
 		own   uint64
-		peer  api.Component
+		peer  lease.Component
 		owner string
 	}{
 		"newest":        {15, component(api.ComponentInactive, 14, "a1", "b1"), "b"},
@@ -95,8 +95,8 @@ func TestBootstrapRequiresNewestData(t *testing.T) {
 		"old report":    {15, component(api.ComponentInactive, 14, "a1", "b0"), ""},
 		"starting":      {15, component(api.ComponentUnknown, 14, "", "b1"), ""},
 		"both restored": {9, component(api.ComponentInactive, 8, "a1", "b1"), ""},
-		"no position":   {15, api.Component{State: api.ComponentInactive, Answers: "b1"}, ""},
-		"other history": {15, api.Component{State: api.ComponentInactive, History: "x", Answers: "b1"}, ""},
+		"no position":   {15, lease.Component{State: api.ComponentInactive, Answers: "b1"}, ""},
+		"other history": {15, lease.Component{State: api.ComponentInactive, History: "x", Answers: "b1"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			env := newMultiPrimary(t)
@@ -110,8 +110,8 @@ func TestNoDataLossIsAdvisedWithoutPositions(t *testing.T) {
 	env := newMultiPrimary(t)
 	env.expireSessions("db/a")
 	env.runDecisions("")
-	env.expectVote("b", api.Component{State: api.ComponentInactive, Claim: "b1", Answers: "a1"}, "")
-	env.expectVote("a", api.Component{State: api.ComponentInactive, Claim: "a1", Answers: "b1"}, "")
+	env.expectVote("b", lease.Component{State: api.ComponentInactive, Claim: "b1", Answers: "a1"}, "")
+	env.expectVote("a", lease.Component{State: api.ComponentInactive, Claim: "a1", Answers: "b1"}, "")
 	advice := fmt.Sprint(env.View().Clusters().Remediation("db"))
 	if strings.Contains(advice, cluster.RuleBehind) || !strings.Contains(advice, "position of b is unknown") {
 		t.Errorf("the advice is %s", advice)
@@ -148,7 +148,7 @@ func TestAcceptedLossRequiresStoppedPeer(t *testing.T) {
 
 // The agent starts its server to join a member that is alone, which overwrites the server's data.
 func TestManualBootstrapWithOtherDataIsNotJoined(t *testing.T) {
-	for name, own := range map[string]api.Component{
+	for name, own := range map[string]lease.Component{
 		"reinstalled": {State: api.ComponentAlone, History: "empty", Seqno: 1, Claim: "a2"},
 		"old backup":  component(api.ComponentAlone, 5, "a2", ""),
 	} {
@@ -164,7 +164,7 @@ func TestManualBootstrapWithOtherDataIsNotJoined(t *testing.T) {
 			env.expectPrimary("db", "", "bootstrapped without the witnesses")
 
 			// An operator accepts that data by starting the other server.
-			joined := api.Component{State: api.ComponentPaired, History: own.History, Seqno: 6, Returned: "a2"}
+			joined := lease.Component{State: api.ComponentPaired, History: own.History, Seqno: 6, Returned: "a2"}
 			env.expectVote("a", joined, "")
 			joined.Returned = ""
 			env.expectVote("b", joined, "")
@@ -176,7 +176,7 @@ func TestManualBootstrapWithOtherDataIsNotJoined(t *testing.T) {
 
 // releaseMultiPrimary makes member a release the lease, because its server has stopped.
 func (env *testEnv) releaseMultiPrimary() {
-	env.MustApply(env.newRelease("db/a", lease.MemberReport{Component: api.Component{State: api.ComponentInactive}}))
+	env.MustApply(env.newRelease("db/a", lease.MemberReport{Component: lease.Component{State: api.ComponentInactive}}))
 }
 
 func TestSecondPrimaryComponentGetsNoClients(t *testing.T) {

@@ -65,7 +65,7 @@ func (c Config) fingerprintData() string {
 // observeProcess describes a server that could not be queried.
 func (l *loop) observeProcess(queryErr error) observation {
 	dialErr, isSyscall := errors.AsType[*os.SyscallError](queryErr)
-	hasNoSocket := isSyscall && (dialErr.Err == syscall.ENOENT || dialErr.Err == syscall.ECONNREFUSED)
+	hasNoSocket := isSyscall && (errors.Is(dialErr, syscall.ENOENT) || errors.Is(dialErr, syscall.ECONNREFUSED))
 	if !hasNoSocket {
 		return unknownBecause("the agent cannot query the server: " + queryErr.Error())
 	}
