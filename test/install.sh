@@ -133,7 +133,8 @@ if [ -d /run/systemd/system ]; then
 	case " $missing " in
 	*" vip-manager2 "*) systemctl disable --now vip-manager >/dev/null 2>&1 || true ;;
 	esac
-	for pair in samba:smbd samba:nmbd ctdb:ctdb glusterfs-server:glusterd galera-arbitrator-4:garb; do
+	for pair in samba:smbd samba:nmbd ctdb:ctdb glusterfs-server:glusterd galera-arbitrator-4:garb \
+		samba:samba-ad-dc ceph-common:ceph.target ceph-common:rbdmap ceph-mon:ceph-crash; do
 		case " $missing " in
 		*" ${pair%:*} "*) systemctl disable --now "${pair#*:}" >/dev/null 2>&1 || true ;;
 		esac

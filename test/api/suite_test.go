@@ -120,6 +120,7 @@ var unreachableOperations = []string{
 	"run-drill", "skip-drill", "get-report", "add-note",
 	// No availability is recorded without a service. See test/services/report.
 	"get-service-report",
+	"report-storage",                                  // No storage check is configured. See test/storage/stretch.
 	"get-alert", "acknowledge-alert", "test-receiver", // No receiver is configured, so there is no alert.
 	// The suite knows no token to send, and there is no identity provider. See test/webui.
 	"sign-in", "to-provider", "from-provider",

@@ -168,3 +168,34 @@ func TestForcedBootstrap(t *testing.T) {
 	}
 	p.healBoth(t)
 }
+
+// An operator who bootstraps the wrong node must not cost the only copy of the newest writes.
+func TestManualBootstrapKeepsNewerData(t *testing.T) {
+	t.Parallel()
+	p := preparePair(t, false)
+	newest := p.healBoth(t)
+	stale := newest.Peer
+	p.CutPower(t, stale)
+	round{pair: p, t: t, m: stale}.expectSurvivor()
+	for row := range int64(500) {
+		must.NoError(t, p.Write(t.Context(), newest, -1-row))
+	}
+	p.CutPower(t, newest)
+	// The second bootstrap starts above the position at which the witnesses saw the last component.
+	for attempt := range int64(2) {
+		stale.Host.KillAll(t)
+		stale.Host.Run(t, "sed", "-i", "s/safe_to_bootstrap: 0/safe_to_bootstrap: 1/", stale.Dir+"/data/grastate.dat")
+		stale.Host.Run(t, "sh", stale.Dir+"/start", "--wsrep-new-cluster")
+		p.waitSynced(t, 1, stale)
+		for row := range int64(20) {
+			must.NoError(t, p.Write(t.Context(), stale, -1000*(attempt+1)-row))
+		}
+	}
+	for _, m := range p.Members {
+		p.Lab.Heal(t, m.Host)
+		m.StartAgent(t)
+	}
+	p.waitShown(t, "writes that the other node lacks")
+	lab.Sleep(t, 2*p.TTL)
+	p.waitSynced(t, 1, stale)
+}

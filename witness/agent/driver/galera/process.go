@@ -106,6 +106,15 @@ func (c Config) readSavedPosition() (saved []string, err error) {
 	return saved, nil
 }
 
+var errPeerIsBehind = errors.New("the server was not started, because it has writes that the other node lacks. " +
+	"That node may have been bootstrapped manually. Back up both data directories before you start or stop a server")
+
+// lacksOwnWrites reports whether the other node formed its component before the last commit of this
+// stopped node. Joining that component would discard acknowledged writes.
+func lacksOwnWrites(peer api.Component, own observation) bool {
+	return peer.State == api.ComponentAlone && peer.History == own.history && peer.Seqno < own.committed
+}
+
 // repairServer takes the next step to bring an inactive server into a primary component.
 func (l *loop) repairServer(ctx context.Context, seen observation, tiebreak api.Tiebreak) error {
 	peer := tiebreak.Peer
@@ -114,15 +123,17 @@ func (l *loop) repairServer(ctx context.Context, seen observation, tiebreak api.
 	case l.hasVote(tiebreak):
 		return l.bootstrapServer(ctx, seen, tiebreak.Forced)
 	case !seen.isStopped: // A running node rejoins automatically.
+	case seen.instance != l.recovered.instance:
+		if l.recovered, l.commandErr = l.config.recoverPosition(ctx); l.commandErr != nil {
+			l.nextCommandAt = time.Now().Add(commandPause)
+		}
+	case peer.Answers == l.claim && lacksOwnWrites(peer, seen):
+		l.commandErr = errPeerIsBehind
 	case peer.State == api.ComponentAlone && peer.Claim != "" && !tiebreak.PeerHasVote:
 		// Without the vote, the other node would not survive a failure of this one while it joins.
 	case peer.State == api.ComponentAlone && l.claim != "" && peer.Answers == l.claim:
 		l.log.Info("starting the server, so that it joins the other node")
 		return l.startCommand(ctx, l.config.StartCommand)
-	case !peer.State.IsPrimary() && seen.instance != l.recovered.instance:
-		if l.recovered, l.commandErr = l.config.recoverPosition(ctx); l.commandErr != nil {
-			l.nextCommandAt = time.Now().Add(commandPause)
-		}
 	}
 	return l.commandErr
 }
