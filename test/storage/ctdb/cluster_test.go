@@ -204,7 +204,7 @@ func (c *cluster) waitUntilWhole(t *testing.T) (leader *node) {
 			_ = syscall.Kill(pid, syscall.SIGCONT)
 		}
 	}
-	c.waitFor(t, "the cluster to be whole", func(ctx context.Context) error {
+	checkWhole := func(ctx context.Context) error {
 		var body struct{ Cluster clusterView }
 		err := c.witnesses.Get(ctx, "/v1/clusters/files?consistent=true", &body)
 		view := body.Cluster
@@ -222,8 +222,11 @@ func (c *cluster) waitUntilWhole(t *testing.T) (leader *node) {
 		// This confirms that the observer interprets CTDB's log correctly.
 		out, err := leader.TryRun(ctx, "sh", "-c", "ctdb nodestatus all >&2 && ctdb leader")
 		return errors.Join(err, lab.ErrorUnless(out == fmt.Sprintln(leader.number), out))
-	})
+	}
+	c.waitFor(t, "the cluster to be whole", checkWhole)
 	c.waitForWrites(t)
+	// On an overloaded machine, the lease can move while the clients reconnect.
+	c.waitFor(t, "the cluster to be whole", checkWhole)
 	return leader
 }
 
