@@ -5,9 +5,21 @@
 # date, but the entry still ends after one hour, and the host can then write again. To extend an entry, remove it
 # first, and read the result back.
 #
-# This script requires ceph-mon, ceph-common and a network namespace. It uses a temporary directory.
+# This script requires Debian 12 and a network namespace. It unpacks Ceph in a temporary directory.
 set -euo pipefail
-[ "${1:-}" = inside ] || exec unshare --map-root-user --net bash "$0" inside
+if [ "${1:-}" != inside ]; then
+	root=$(mktemp -d)
+	trap 'rm -rf "$root"' EXIT
+	mkdir "$root/partial"
+	apt-get install -qq --download-only --reinstall --no-install-recommends -o Debug::NoLocking=1 \
+		-o Dir::Cache::archives="$root" -o APT::Sandbox::User="$(id -un)" \
+		{ceph-mon,ceph-base,ceph-common,librados2,python3-rados}=16.2.15+ds-0+deb12u1
+	for package in "$root"/*.deb; do dpkg -x "$package" "$root"; done
+	lib=$root/usr/lib/$(uname -m)-linux-gnu
+	PATH=$root/usr/bin:$PATH LD_LIBRARY_PATH=$lib:$lib/ceph PYTHONPATH=$root/usr/lib/python3/dist-packages \
+		CEPH_LIB=$lib/ceph/erasure-code unshare --map-root-user --net bash "$0" inside
+	exit
+fi
 ip link set lo up
 t=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; wait; rm -rf "$t"' EXIT
