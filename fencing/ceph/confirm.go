@@ -19,8 +19,9 @@ import (
 // noOSD marks an empty position in the acting set of an erasure-coded pool.
 const noOSD = math.MaxInt32
 
-// mapRequestDelay is how long an OSD may lag before it is told to fetch the map. Heartbeats normally
-// spread a map sooner, and the request cannot finish while the OSD is cut off from the monitors.
+// mapRequestDelay is how long an OSD may lag before the driver makes it fetch the map.
+// Heartbeats normally spread a map sooner, and the request cannot finish while the OSD is cut off
+// from the monitors.
 const mapRequestDelay = 10 * time.Second
 
 // progress records what has been confirmed for one set of entries. A daemon never returns to an

@@ -120,7 +120,7 @@ var faults = []fault{
 		r.injectShared("kill-agent")
 		r.expectBothWritable()
 	}},
-	{"switchover", func(r round) { r.runAsOperator(r.t, "switchover", pairs.LeaseName) }},
+	{"switchover", func(r round) { r.injectShared("switchover") }},
 	{"total-outage", func(r round) {
 		r.CutPower(r.t, r.m)
 		r.sleepUpTo(2 * r.TTL)

@@ -159,7 +159,7 @@ func TestManualBootstrapWithOtherDataIsNotJoined(t *testing.T) {
 			env.releaseMultiPrimary()
 			env.expectVote("a", own, "a")
 			if got := env.responseTo(env.newUpdate("db/b", ready)).Tiebreak.Peer; got.State == api.ComponentAlone {
-				t.Errorf("b is told to join %+v", got)
+				t.Errorf("b would join %+v", got)
 			}
 			env.expectPrimary("db", "", "bootstrapped without the witnesses")
 
