@@ -17,7 +17,7 @@ const (
 	powerOffTime = 2 * time.Second
 	promoteTime  = time.Second
 
-	// storageFenceTime allows for the runs of the ceph program that add and confirm the entries.
+	// storageFenceTime is the assumed time to add and confirm the blocklist entries.
 	storageFenceTime = 10 * time.Second
 
 	// raceTime is how long a Patroni candidate waits for the REST API of the failed primary.

@@ -12,7 +12,7 @@ import (
 )
 
 // storageCheckTime is the additional time for the check of a host with a storage fence device, which
-// runs a program many times. The device has its own limit, which is 30 s by default.
+// queries every Ceph daemon. The device has its own limit, which is 30 s by default.
 const storageCheckTime = 90 * time.Second
 
 // withAllowedDevices returns a copy of the host with only the devices that an action may use.
