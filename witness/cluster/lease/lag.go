@@ -132,6 +132,14 @@ func trackReplica(c *cluster.Cluster, replica *Replica, follows bool, now entry.
 	if lag.Target != nil && coversTarget(replica.Report.Position, lag.Target, primaryMark) {
 		lag.clearTarget()
 	}
+	// The unchanged reports of an idle primary are not logged. Without a new target from here, a
+	// replica that stops behind such a primary would stay eligible for promotion indefinitely.
+	primary := &r.Replica(c.Primary).Report
+	hasHealthyPrimary := !c.LacksLivePrimary() && isHealthyPrimary(primary)
+	if lag.Target == nil && hasHealthyPrimary && !replica.Report.hasAllDataOf(primary) {
+		lag.Target = primary.MinimalPosition()
+		lag.TargetAt = now
+	}
 	switch {
 	case follows:
 		lag.LinkDownAt = 0

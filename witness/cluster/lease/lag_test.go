@@ -257,3 +257,27 @@ func TestAnUnreachableReplicaIsOnlyPromotedInAFailover(t *testing.T) {
 	env.expireAndFence("db/a")
 	env.expectAcquire("db/b", replicaReport(10, 0, 1), "holds")
 }
+
+// The unchanged reports of an idle primary are not logged, so they cannot set a new target.
+func TestAReplicaThatStaysBehindAnIdlePrimaryBecomesStale(t *testing.T) {
+	env := newDatabase(t, "ab", "")
+	renewAsWitness := func(who string, report lease.MemberReport, action api.LeaseAction) {
+		if env.urgencyOf(who, report) != lease.UrgencyNone {
+			env.expectRenewal(who, report, action)
+		}
+	}
+	env.expectRenewal("db/a", primaryReport(100, "", 1), api.LeaseActionServe)
+	env.expectRenewal("db/a", primaryReport(200, "", 1), api.LeaseActionServe)
+	renewAsWitness("db/b", replicaReport(100, 1, 0), api.LeaseActionFollow)
+	env.expectForecast(forecast.Failover)
+
+	for range 3 {
+		env.advanceTime(ttl / 2)
+		renewAsWitness("db/a", primaryReport(200, "", 1), api.LeaseActionServe)
+		renewAsWitness("db/b", replicaReport(100, 1, 0), api.LeaseActionFollow)
+	}
+	env.expectPrimary("db", "a", "more than 10s behind the primary")
+
+	renewAsWitness("db/b", replicaReport(200, 1, 0), api.LeaseActionFollow)
+	env.expectForecast(forecast.Failover)
+}
