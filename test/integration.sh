@@ -98,6 +98,9 @@ enable_full_run() { export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:
 # default_to_serial runs one part at a time, unless AT_A_TIME is set.
 default_to_serial() { export AT_A_TIME="${AT_A_TIME:-1}"; }
 
+# The parts that match this pattern start only after the other parts have ended.
+later_packages='^$'
+
 case $suite in
 all | sample) found=$everything ;;
 etcd) found=$(find_packages test/etcd witness/kv witness/etcdapi) ;;
@@ -151,6 +154,9 @@ storage)
 	found=$(find_packages test/storage)
 	enable_full_run
 	export PART_TIMEOUT="${PART_TIMEOUT:-2h}"
+	# Ceph uses all CPU cores. Alongside it, the witnesses of the CTDB and Galera campaigns miss lease
+	# renewals, which moves a lease that those campaigns expect to stay.
+	later_packages='/storage/(cephfence|cephfailover|stretch) '
 	;;
 patronistack)
 	found=./test/patronistack
@@ -272,8 +278,11 @@ fi
 printf '%5d s  to install and compile\n' $(($(date +%s) - start_time)) >"$QUORATE_PROGRAMS/times"
 
 failed=0
-echo "$list" | grep -vE " ($exclusive_tests)\$" |
-	xargs -r -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part || failed=1
+run_in_parallel() {
+	grep -vE " ($exclusive_tests)\$" | xargs -r -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part
+}
+echo "$list" | grep -vE "$later_packages" | run_in_parallel || failed=1
+echo "$list" | grep -E "$later_packages" | run_in_parallel || failed=1
 echo "$list" | grep -E " ($exclusive_tests)\$" | xargs -r -L1 test/integration.sh --part || failed=1
 wait
 if [ -s "$QUORATE_PROGRAMS/skipped" ]; then
