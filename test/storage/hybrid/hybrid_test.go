@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // readMetadata returns the Windows ACL that a client sees for report.txt, and all its attributes.
@@ -129,6 +131,12 @@ func TestStoppedSwitchover(t *testing.T) {
 	lab.WaitFor(t, timeout, "a new epoch", func() bool { return d.queryOverview(t).Cluster.Epoch > epoch })
 	d.waitServing(t, d.premises)
 	d.waitReplicating(t, d.cloud)
+	// The lag is known only after the standby has followed the restarted primary. The hang below
+	// would prevent that, and the lag check would then stay unknown.
+	lab.WaitFor(t, timeout, "the lag of the standby", func() bool {
+		hasLag := func(m api.MemberView) bool { return m.Name == d.cloud.member && m.Lag != nil }
+		return slices.ContainsFunc(d.queryOverview(t).Cluster.Members, hasLag)
+	})
 
 	// The primary answers over SSH, but never finishes a snapshot, as if its disk were hung.
 	d.premises.runShell(t, `systemd-run -p Type=forking flock /run/files/data.lock setsid -f sleep infinity`)
