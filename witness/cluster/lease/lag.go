@@ -134,11 +134,16 @@ func trackReplica(c *cluster.Cluster, replica *Replica, follows bool, now entry.
 	}
 	// The unchanged reports of an idle primary are not logged. Without a new target from here, a
 	// replica that stops behind such a primary would stay eligible for promotion indefinitely.
-	primary := &r.Replica(c.Primary).Report
-	hasHealthyPrimary := !c.LacksLivePrimary() && isHealthyPrimary(primary)
-	if lag.Target == nil && hasHealthyPrimary && !replica.Report.hasAllDataOf(primary) {
-		lag.Target = primary.MinimalPosition()
-		lag.TargetAt = now
+	primary := r.Replica(c.Primary)
+	hasHealthyPrimary := !c.LacksLivePrimary() && isHealthyPrimary(&primary.Report)
+	if lag.Target == nil && hasHealthyPrimary && !replica.Report.hasAllDataOf(&primary.Report) {
+		lag.Target = primary.Report.MinimalPosition()
+		// The time limit runs from when the primary had that position, so that a slow replica gains
+		// no time. A replica that has no position yet, as after a restart, gets the full limit.
+		lag.TargetAt = primary.ReportedAt
+		if len(replica.Report.Position) == 0 {
+			lag.TargetAt = now
+		}
 	}
 	switch {
 	case follows:

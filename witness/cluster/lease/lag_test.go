@@ -281,3 +281,14 @@ func TestAReplicaThatStaysBehindAnIdlePrimaryBecomesStale(t *testing.T) {
 	renewAsWitness("db/b", replicaReport(200, 1, 0), api.LeaseActionFollow)
 	env.expectForecast(forecast.Failover)
 }
+
+func TestASlowReplicaGainsNoTimeByReachingAnOldTarget(t *testing.T) {
+	env := newDatabase(t, "ab", "")
+	env.expectRenewal("db/a", primaryReport(100, "", 1), api.LeaseActionServe)
+	env.expectRenewal("db/a", primaryReport(200, "", 1), api.LeaseActionServe)
+	env.advanceTime(ttl * 9 / 10)
+	env.expectRenewal("db/b", replicaReport(100, 1, 0), api.LeaseActionFollow)
+	env.advanceTime(ttl * 2 / 10)
+	env.expectRenewal("db/a", primaryReport(300, "", 1), api.LeaseActionServe)
+	env.expectPrimary("db", "a", "more than 10s behind the primary")
+}
