@@ -111,8 +111,11 @@ var errPeerIsBehind = errors.New("the server was not started, because it has wri
 
 // lacksOwnWrites reports whether the other node formed its component before the last commit of this
 // stopped node. Joining that component would discard acknowledged writes.
+//
+// In Galera 4, the formation of a component uses a sequence number of its own. If that number equals
+// the last commit, the other node has therefore not received that commit.
 func lacksOwnWrites(peer api.Component, own observation) bool {
-	return peer.State == api.ComponentAlone && peer.History == own.history && peer.Seqno < own.committed
+	return peer.State == api.ComponentAlone && peer.History == own.history && peer.Seqno <= own.committed
 }
 
 // repairServer takes the next step to bring an inactive server into a primary component.
