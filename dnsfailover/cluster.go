@@ -201,7 +201,7 @@ func (b *clusterBuilder) roleSets(role string, current, last []Target, policy Ro
 	srv := b.newSet(fqdn(cmp.Or(b.view.Service, defaultService))+owner, dns.TypeSRV, role, policy)
 	if err := checkName(srv.Name, false); err != nil {
 		b.errs = append(b.errs,
-			fmt.Errorf("cluster %q: no SRV record is published for the %s, because the record's name is invalid. "+
+			fmt.Errorf("cluster %q: no SRV record is published for the %s. The record's name is invalid. "+
 				"Cause: %w", b.view.Name, role, err))
 		return b.addressSets(owner, role, current, policy)
 	}

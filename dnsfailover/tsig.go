@@ -41,7 +41,7 @@ func newKeyring(keys []TSIGKey) (keyring, error) {
 			errs = append(errs, fmt.Errorf("TSIG key %q has an invalid name: %w", k.Name, checkName(k.Name, false)))
 		case !slices.Contains(tsigAlgorithms, k.Algorithm):
 			errs = append(errs, fmt.Errorf(
-				"TSIG key %s: algorithm %q is not one of hmac-sha224, hmac-sha256, hmac-sha384, hmac-sha512",
+				"TSIG key %s: algorithm %q is not supported. Use hmac-sha224, hmac-sha256, hmac-sha384 or hmac-sha512",
 				k.Name, k.Algorithm,
 			))
 		case err != nil || len(secret) < 16:

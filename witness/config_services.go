@@ -71,7 +71,7 @@ func validateServices(v *host.Validator, cfg *Config) {
 			v.AddMissing("check", t.Check, path, "third party %q refers to check %q, which is not configured",
 				t.Name, t.Check)
 		case cfg.Checks[at].Driver == alert.CheckLag || cfg.Checks[at].Driver == alert.CheckBackup:
-			v.Add(path, "third party %q cannot use check %q, because `%s` checks monitor only database clusters. "+
+			v.Add(path, "third party %q cannot use check %q. The `%s` checks monitor only database clusters. "+
 				"Choose a check that tests the third party's service",
 				t.Name, t.Check, cfg.Checks[at].Driver)
 		}

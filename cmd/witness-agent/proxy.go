@@ -112,7 +112,8 @@ func (o *proxyOptions) configureTLS(p *proxy.Proxy) error {
 	}
 	name := pair.Leaf.Subject.CommonName
 	if o.cluster != "" && o.cluster != name {
-		return fmt.Errorf("the certificate in %s belongs to cluster %q, but --cluster is %q", o.cert, name, o.cluster)
+		return fmt.Errorf("the certificate in %s belongs to cluster %q. However, --cluster is "+
+			"%q", o.cert, name, o.cluster)
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(ca)

@@ -126,7 +126,7 @@ func (t agentProfile) checkOptions(problems *options.Errors, options map[string]
 			problems.Add("option.%s must be a single line. "+
 				"The fence agent would read further lines as additional options", name)
 		case slices.Contains(t.restrictedOptions, normalized) && value != "onoff":
-			problems.Add("option.%s=%s is not allowed because it would prevent Quorate from confirming a power-off. "+
+			problems.Add("option.%s=%s is not allowed. It would prevent Quorate from confirming a power-off. "+
 				"Remove the option", name, value)
 		case !slices.Contains(freeTextOptions, normalized) && !isPlainWord(value):
 			problems.Add("option.%s must be one word, because the fence agent may put it on a command line. "+

@@ -69,7 +69,7 @@ func (d *Device) validateResetAction(
 			fencing.ErrAlreadyInState, strings.Join(allowed, ", "))
 	default:
 		return "", fmt.Errorf("%w: the BMC does not support %s, "+
-			"the immediate power-off that fencing needs (supported: %s). Use another fence device for this host",
+			"the immediate power-off that fencing needs. It supports %s. Use another fence device for this host",
 			fencing.ErrPermanent, resetType, strings.Join(allowed, ", "))
 	}
 }

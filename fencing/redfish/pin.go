@@ -86,7 +86,7 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 // system to fence, because the value is a placeholder or also belongs to another system.
 func (d *Device) checkIdentifierUnique(setting, value string, systems []listedSystem) error {
 	if !isDistinctive(value) {
-		return fmt.Errorf("%s %q cannot identify the host, because it is a placeholder that many machines "+
+		return fmt.Errorf("%s %q cannot identify the host. It is a placeholder that many machines "+
 			"share", setting, value)
 	}
 	for _, other := range systems {

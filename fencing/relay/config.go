@@ -89,7 +89,7 @@ func New(c Config) (*Device, error) {
 		}
 	}
 	if c.Identity != "" && modelKnown && proto.identityPath == nil {
-		errs.Add("identity: model %s does not report a MAC address or serial number, so its identity cannot be "+
+		errs.Add("identity: model %s does not report a MAC address or serial number. Its identity cannot be "+
 			"verified. Remove this setting", c.Model)
 	}
 	if c.Username != "" && c.Password == "" {

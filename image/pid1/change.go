@@ -245,7 +245,7 @@ func (c *settingsManager) finishTrial(trial *settingsTrial, state string) {
 	queueErr := c.queueEvent(trial.toEvent())
 	removeErr := os.Remove(filepath.Join(c.dir, changeFile))
 	syncErr := syncAndClose(os.Open(c.dir))
-	logIfError("the outcome of the settings change may be missing from the event log, because writing to the disk "+
+	logIfError("the outcome of the settings change may be missing from the event log. Writing to the disk "+
 		"or to the event queue failed",
 		errors.Join(queueErr, removeErr, syncErr))
 }

@@ -54,7 +54,7 @@ func (c *addressConflict) Error() string {
 	if c.isProbe {
 		verb = "is requesting"
 	}
-	return fmt.Sprintf("address conflict: machine %s %s the address %s, so this machine (%s) will not use that address",
+	return fmt.Sprintf("address conflict: machine %s %s the address %s. This machine (%s) will not use that address",
 		c.claimant, verb, c.address, c.ownMAC)
 }
 
@@ -221,7 +221,8 @@ func (s *machineSettings) defendAddress(ctx context.Context, conn *neighborConn,
 		default:
 			reportProblem(subject[false], hw.HardwareProblem{
 				Severe: true,
-				Text: fmt.Sprintf("two machines have the address %s: %s (%s) and the machine with the MAC address %s",
+				Text: fmt.Sprintf("two machines have the address %s: %s (%s) and another machine. The other machine "+
+					"has the MAC address %s",
 					addr, s.hostname(), conn.mac, found.claimant),
 				NextStep: "power off the other machine or give it a different address. " +
 					"To find that machine, look up its MAC address on the switch",

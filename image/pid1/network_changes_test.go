@@ -55,8 +55,8 @@ func TestAddressConflict(t *testing.T) {
 			l.waitFor("machine "+otherMAC+" tried to use the address "+own+", which belongs to w2 ("+ownMAC+")",
 				reportedProblems)
 			l.runOnSwitch("ip addr flush dev sw0 to " + own + ";" + c.takes)
-			l.waitFor("two machines have the address "+own+": w2 ("+ownMAC+") and the machine with the MAC address "+
-				"02:00:00:00:00:0", reportedProblems)
+			l.waitFor("two machines have the address "+own+": w2 ("+ownMAC+") and another machine. "+
+				"The other machine has the MAC address 02:00:00:00:00:0", reportedProblems)
 			l.waitFor(has, kernelNetwork)
 		})
 	}

@@ -105,7 +105,7 @@ func (s *machineSettings) watchNetwork(ctx context.Context, isIsolated func() bo
 			})
 		}
 		if !hasCarrier(link) && len(spare) > 0 {
-			return fmt.Errorf("the network interface in use, %s, has no link, but the unused interface %s has a "+
+			return fmt.Errorf("the interface in use, %s, has no link, but the unused interface %s has a "+
 				"link", link.Attrs().Name, spare[0].Attrs().Name)
 		}
 		isolatedFor += linkPollInterval
@@ -165,7 +165,7 @@ func (s *machineSettings) diagnoseIsolation(ctx context.Context, link netlink.Li
 		for _, other := range spare {
 			if s.respondsOnInterface(ctx, other, ownAddr, neighbors) {
 				s.preferredInterface = other.Attrs().Name
-				return fmt.Errorf("the local network is unreachable through the interface %s, but is reachable "+
+				return fmt.Errorf("the local network is unreachable through the interface %s. It is reachable "+
 					"through %s",
 					name, s.preferredInterface)
 			}

@@ -25,7 +25,7 @@ func cleanBootPartition() error {
 	defer bootWriteMu.Unlock()
 	device := findPartition(bootPartitionName)
 	if err := unix.Unmount(bootDir, 0); err != nil {
-		logf("continuing without a file system check of the boot partition, because the check cannot get exclusive "+
+		logf("continuing without a file system check of the boot partition. The check cannot get exclusive "+
 			"access to the partition: %v", err)
 		return nil
 	}
@@ -38,7 +38,7 @@ func cleanBootPartition() error {
 func repairBootFilesystem(device string) {
 	f, err := os.OpenFile(device, os.O_RDWR, 0)
 	if err != nil {
-		logf("continuing without a file system check of the boot partition, because the check cannot get exclusive "+
+		logf("continuing without a file system check of the boot partition. The check cannot get exclusive "+
 			"access to the partition: %v", err)
 		return
 	}

@@ -206,7 +206,7 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	readBack := make([]byte, len(firstSector))
 	err = to.Sync()
 	if _, rerr := to.ReadAt(readBack, 0); err == nil && !bytes.Equal(readBack, firstSector) {
-		err = errors.Join(errors.New("the SD card may be faulty, because reading back the first sector returned "+
+		err = errors.Join(errors.New("the SD card may be faulty. Reading back the first sector returned "+
 			"different data than was written"), rerr)
 	}
 	return err

@@ -66,7 +66,7 @@ func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	key, err := os.ReadFile(updateKeyFile)
 	if err != nil {
 		return errors.New(
-			"this appliance cannot be updated over the network because its image was built without a key for " +
+			"this appliance cannot be updated over the network. Its image was built without a key for " +
 				"verifying updates",
 		)
 	}

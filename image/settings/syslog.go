@@ -47,8 +47,9 @@ func ParseSyslogServer(text string) (*SyslogServer, error) {
 	}
 	sum, err := hex.DecodeString(strings.ReplaceAll(strings.Join(fields[2:], ""), ":", ""))
 	if err != nil || len(sum) != sha256.Size {
-		return nil, errors.New("the protocol `tls` requires the SHA-256 fingerprint of the syslog server's " +
-			"certificate after the address. Print it with `openssl x509 -noout -fingerprint -sha256 -in FILE`")
+		return nil, errors.New("the protocol `tls` requires a fingerprint after the address. Use the SHA-256 " +
+			"fingerprint of the syslog server's certificate. Print it with `openssl x509 -noout -fingerprint -sha256 " +
+			"-in FILE`")
 	}
 	copy(server.CertificateSHA256[:], sum)
 	return server, nil

@@ -29,7 +29,7 @@ func (p Proxy) Validate() error {
 	// certificate of the destination.
 	u, err := url.Parse(p.URL)
 	if err != nil || u.Hostname() == "" || !slices.Contains([]string{"http", "socks5"}, u.Scheme) {
-		return errors.New("proxy.url: the URL must be http://HOST:PORT or socks5://HOST:PORT, optionally with " +
+		return errors.New("proxy.url: the URL must be http://HOST:PORT or socks5://HOST:PORT. You can add " +
 			"USER:PASSWORD@ before HOST")
 	}
 	return nil

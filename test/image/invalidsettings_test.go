@@ -47,7 +47,7 @@ func (r *dhcpRack) checkInvalidSettings() {
 	expectOnScreenAndPage("unknown setting", `"vlan":"seven"`)
 	r.flashAndStart(4, "name: w4\naddress: 10.0.2.11/24\njoin: "+validToken)
 	page := expectOnScreenAndPage(fmt.Sprintf(
-		"machine %s has the address 10.0.2.11, so this machine (%s) will not use that address",
+		"machine %s has the address 10.0.2.11. This machine (%s) will not use that address",
 		machineMAC(1), machineMAC(4),
 	))
 	r.pollCtlOutput("doctor", fmt.Sprintf(

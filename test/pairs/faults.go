@@ -134,7 +134,7 @@ func pauseCluster(t testing.TB, p *Pair, _ *Member) {
 		out, err := p.Witnesses.TryCtl(t.Context(), "cluster", "resume", LeaseName, "--timeout", "0s", "--by", "anna",
 			"--reason", "down")
 		if err != nil { // The primary's agent is down, and cannot confirm the change.
-			must.NoError(t, lab.CheckContains(out+err.Error(), "was changed, but some agents"))
+			must.NoError(t, lab.CheckContains(out+err.Error(), "some agents have not confirmed"))
 		}
 	})
 }

@@ -120,7 +120,7 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 	isCovered := s.indexOfCoveringGrant(grants, permission, target) >= 0
 	otherMemberIndex := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(target) })
 	if !isCovered && otherMemberIndex >= 0 {
-		return newDenial("access.scope", "%s cannot act as member %s of %s, because its credential is for member %s. "+
+		return newDenial("access.scope", "%s cannot act as member %s of %s. Its credential is for member %s. "+
 			"Correct the member name in the client's configuration, or use the credential of member %[2]s",
 			caller.Name, target.Member, target.Cluster, grants[otherMemberIndex].Member)
 	}
@@ -290,7 +290,7 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	case principalAllows && (len(tokenGrants) == 0 || slices.ContainsFunc(tokenGrants, allowsRequest)):
 		return Decision{}
 	case requesterHost == "":
-		return newDenial("access.vote", "%s is not allowed to power the host %s off or on, because the request has "+
+		return newDenial("access.vote", "%s is not allowed to power the host %s off or on. The request has "+
 			"no valid requester. The field `requester` must name the primary, or a corosync node that has the quorum "+
 			"device's vote",
 			caller.Name, target.Host)

@@ -27,12 +27,12 @@ var jobMessages = map[core.JobKind]struct{ done, failed string }{
 	core.JobDemote: {"demoted the service", "cannot demote or stop the service"},
 	core.JobDisarm: {failed: "cannot disarm self-fencing"},
 	core.JobSetAlone: {
-		"turned off synchronous replication, so the primary no longer waits for a replica before it acknowledges " +
+		"turned off synchronous replication. The primary no longer waits for a replica before it acknowledges " +
 			"writes",
 		"cannot turn off synchronous replication",
 	},
 	core.JobClearAlone: {
-		"turned on synchronous replication, so the primary now waits for a replica before it acknowledges writes",
+		"turned on synchronous replication. The primary now waits for a replica before it acknowledges writes",
 		"cannot turn on synchronous replication",
 	},
 }

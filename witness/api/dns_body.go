@@ -26,7 +26,7 @@ type PoolOverrideRequest struct {
 	// primary selects it. prepare lowers the TTL before a change. hold freezes the DNS responses
 	// until release. clear removes an override.
 	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear"`
-	Target   string `json:"target,omitempty" maxLength:"63" doc:"the pool target (server) to override. Omit this field if state is 'prepare', 'hold' or 'release'. To remove the overrides of all targets, omit this field and set state to 'clear'"`
+	Target   string `json:"target,omitempty" maxLength:"63" doc:"the pool target (server) to override. Omit this field if state is 'prepare', 'hold' or 'release'. If state is 'clear', omit this field to remove the overrides of all targets"`
 	Duration string `json:"for,omitempty" doc:"how long the override lasts, such as 30m; by default, until it is cleared"`
 	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 	Reason   string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`

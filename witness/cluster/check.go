@@ -22,7 +22,7 @@ func (s *Registry) CheckDecision(decision *Decision) *entry.Error {
 		// decision rules changes.
 		if decision.ClusterVersion != c.Version || decision.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict,
-				"a planned action for %s was discarded, because the state of the cluster changed in the meantime. No "+
+				"a planned action for %s was discarded. The state of the cluster changed in the meantime. No "+
 					"action is needed. The state went from version %d (epoch %d) to version %d (epoch %d)",
 				c.Name, decision.ClusterVersion, decision.Epoch, c.Version, c.Epoch)
 		}
@@ -62,7 +62,7 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"the request cannot be merged with the identical power action %s, because that action has "+
+				"the request cannot be merged with the identical power action %s. That action has "+
 					"already ended",
 				decision.JoinAction)
 		}

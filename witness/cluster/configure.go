@@ -66,7 +66,7 @@ func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 				name, c.Spec.Kind, spec.Kind)
 		case spec != nil && spec.QnetdName() != c.Spec.QnetdName():
 			return entry.Refusedf("config.rebind",
-				"cannot change the corosync cluster name of the existing cluster %s from %q to %q. "+
+				"cannot change the corosync cluster name of %s from %q to %q. "+
 					"Configure a new cluster with another name instead",
 				name, c.Spec.QnetdName(), spec.QnetdName())
 		case spec != nil && spec.Prefix() != c.Spec.Prefix():

@@ -99,7 +99,7 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 			"The primary's host %s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:
 		return health.New(c.Name, health.CauseDeviceUnchecked, "witnessctl fence test "+name,
-			"no witness has yet checked the fence devices of the primary's host %s", name)
+			"no witness has checked the fence devices of the primary's host %s", name)
 	case len(v.Hosts().AvailableFencers(name)) == 0 && len(s.WrongDevices(name)) > 0:
 		h := unavailable(health.CauseWrongDevice, "", "The primary's host %s cannot be fenced, because %s",
 			name, v.Hosts().DescribeBrokenPaths(name))

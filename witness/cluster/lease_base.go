@@ -88,8 +88,8 @@ func (LeaseBase) CheckFence(s *Registry, c *Cluster, decision *Decision, planned
 	case !planned.RevokeLease || !s.UsesFastFailover(c.Spec) || c.Settings.Pause:
 		return entry.Unsafef("primary %s is not fenced, because its lease is still valid", c.Primary)
 	case !hasTwoFailureSignals(s, c):
-		return entry.Unsafef("fast failover requires two independent signals that %s is down, "+
-			"such as an unreachable host and an overdue lease renewal", planned.Host)
+		return entry.Unsafef("fast failover requires two independent signals that %s is down. "+
+			"Examples are an unreachable host and an overdue lease renewal", planned.Host)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func (tx Tx) checkAnnounced(cmd Txn, leases []int64) *entry.Error {
 			return &entry.Error{
 				Code: entry.CodeLeaderKeyProtected,
 				Rule: "release.late",
-				Msg: "the leader key was not deleted, because the primary reacquired the key before the " +
+				Msg: "the leader key was not deleted. The primary reacquired the key before the " +
 					"deletion took effect",
 			}
 		}

@@ -119,7 +119,7 @@ func (c *Cluster) ResidencyViolations() (out []ResidencyViolation) {
 		out = append(out, ResidencyViolation{
 			Member:    c.Primary,
 			IsPrimary: true,
-			Text: fmt.Sprintf("primary %s of %s runs in %s, but data residency allows the primary only in %s",
+			Text: fmt.Sprintf("primary %s of %s runs in %s. However, data residency allows the primary only in %s",
 				c.Primary, c.Name,
 				c.residency.Jurisdictions[c.Primary], strings.Join(c.residency.Allowed, " or ")),
 			Remedy: api.Remedy{

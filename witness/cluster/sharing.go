@@ -106,7 +106,7 @@ func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 					"would affect both clusters",
 					m.Host, other.Name)
 			case !haveSameFencingPolicy(other, c):
-				v.Add(at, "clusters %q and %q share host %q, so they need the same fencing policy. "+
+				v.Add(at, "clusters %q and %q share host %q. They therefore need the same fencing policy. "+
 					"Give them the same `tier`, `approval`, `approval_timeout`, `fence_limit`, "+
 					"`fence_window` and `accepted_evidence`",
 					other.Name, c.Name, m.Host)

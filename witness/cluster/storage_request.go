@@ -47,7 +47,7 @@ func (q *RequestEvaluator) evaluateUnblock() {
 		return
 	}
 	if c := s.clusterAwaitingFence(name); c != nil {
-		q.Decide("unfence.failover-in-progress", fmt.Sprintf("%s cannot be unblocked yet, because the failover of %s "+
+		q.Decide("unfence.failover-in-progress", fmt.Sprintf("%s cannot be unblocked yet. The failover of %s "+
 			"is waiting for it to be fenced", name, c.Name)).Refuse = true
 		return
 	}

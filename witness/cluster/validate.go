@@ -181,7 +181,8 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 		at := fmt.Sprintf("%s.accepted_evidence[%d]", path, i)
 		switch {
 		case !slices.Contains(configurableEvidence, evidence) && evidence != host.EvidenceStorage:
-			v.Add(at, "in `accepted_evidence`, %q is not one of %s, %s, %s, %s, %s", evidence, host.EvidenceObservedOff,
+			v.Add(at, "in `accepted_evidence`, %q is unknown. Use one of %s, %s, %s, %s, "+
+				"%s", evidence, host.EvidenceObservedOff,
 				host.EvidenceFeedsOff, host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceOperator)
 		case seen[evidence]:
 			v.Add(at, "%q is listed twice in `accepted_evidence`", evidence)

@@ -114,7 +114,7 @@ func (own handshake) checkCompatible(remote handshake) error {
 		return fmt.Errorf("witness %q uses peer protocol version %d, but witness %q uses version %d. "+
 			"Run the same Quorate version on both witnesses", remote.From, remote.Version, own.From, protocolVersion)
 	case remote.Cluster != own.Cluster:
-		return fmt.Errorf("witness %q belongs to witness cluster %q, but witness %q belongs to %q. "+
+		return fmt.Errorf("witness %q belongs to witness cluster %q. However, witness %q belongs to %q. "+
 			"Correct the peer addresses", remote.From, remote.Cluster, own.From, own.Cluster)
 		// A joining witness has no cluster ID yet, and learns it from the log.
 	case remote.ClusterID != 0 && own.ClusterID != 0 && remote.ClusterID != own.ClusterID:

@@ -167,7 +167,7 @@ func diagnoseOneWayConnection(impairment *health.Impairment, peer *peerInfo, add
 	if at != "" && at != addr {
 		impairment.Cause, impairment.Peer = health.ImpairedAddressMismatch, at
 		impairment.Reason = fmt.Sprintf(
-			"is not receiving the Raft log, because its address has changed to %s and the other witnesses still use %s",
+			"is not receiving the Raft log. Its address has changed to %s, and the other witnesses still use %s",
 			at, addr,
 		)
 		return
@@ -209,7 +209,7 @@ func diagnoseConnectionError(impairment *health.Impairment, peer *peerInfo, addr
 			"has the wrong CA, name or type"
 	case reason == "rejected by peer":
 		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "rejects the certificates of the other "+
-			"witnesses (the certificates may have expired, or its clock may be wrong)"
+			"witnesses. The certificates may have expired, or its clock may be wrong"
 	case errors.Is(peer.err, syscall.ECONNREFUSED):
 		impairment.Cause, impairment.Reason = health.ImpairedStopped, "is not running (nothing is listening on "+addr+
 			")"

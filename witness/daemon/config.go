@@ -256,7 +256,7 @@ func (c *Config) Validate() error {
 		}
 	}
 	if !c.isPlaintext(portEtcd) && strings.HasPrefix(c.Etcd.Advertise, "http://") {
-		add("etcd.advertise: %q must use https://, because the etcd port uses TLS and Patroni connects to this URL",
+		add("etcd.advertise: %q must use https://. The etcd port uses TLS, and Patroni connects to this URL",
 			c.Etcd.Advertise)
 	}
 	errs = append(errs, c.checkPortEncryption()...)

@@ -119,7 +119,7 @@ func checkIdentityMatchesCA(cfg *Config, ca *membership.CA) error {
 	if same {
 		return nil
 	}
-	return fmt.Errorf("nothing was restored, because the certificates in %s are from a different CA than the backup. "+
+	return fmt.Errorf("nothing was restored. The certificates in %s are from a different CA than the backup. "+
 		"Restoring with them would invalidate the existing client certificates. "+
 		"Move that directory aside and repeat the restore. The witness then gets a new certificate from the "+
 		"backup's CA",

@@ -282,7 +282,7 @@ func checkPeers(ctx context.Context, m *Machine) (out []api.Condition) {
 		if roundTrip > m.Heartbeat/5 {
 			out = append(out, newFinding(false, "raise `timing.heartbeat` on all witnesses to ten times the "+
 				"round-trip time. This avoids frequent Raft elections",
-				"the round trip to witness %s takes %s, which is more than a fifth of the Raft heartbeat timeout "+
+				"the round trip to witness %s takes %s. That is more than a fifth of the Raft heartbeat timeout "+
 					"(%s)", name,
 				roundTrip.Round(time.Millisecond), m.Heartbeat)...)
 		}

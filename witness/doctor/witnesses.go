@@ -120,7 +120,8 @@ func checkStateConsistency(_ context.Context, responses *WitnessResponses) []api
 				return newFinding(true,
 					"save the logs of both witnesses. Then stop the witness that differs from the majority, "+
 						"and join it again with an empty data directory and a new name",
-					"the states of %s and %s differ, although both have applied the Raft log up to entry %d",
+					"the states of %s and %s differ. They should be equal, because both have applied the Raft log up "+
+						"to entry %d",
 					other.Node, status.Node, status.Index)
 			}
 		}

@@ -136,9 +136,9 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 		}
 		switch {
 		case d.Hypervisor != hypervisor:
-			v.Add(at, "fencing level %d of host %q powers off hypervisor %s, but also contains device %q. "+
-				"All devices of that level must power off the same hypervisor. "+
-				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
+			v.Add(at, "fencing level %d of host %q powers off hypervisor %s. However, the level also contains device "+
+				"%q. All devices of that level must power off the same hypervisor. Give each hypervisor its own "+
+				"level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
 			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. Quorate needs a `libvirt` or "+
 				"`proxmox` device to check where the VM runs. Add such a device as fencing level 1, or use "+
@@ -148,8 +148,9 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 				"include a URI with %[1]s as its host name",
 				hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
-			v.Add(at+".level", "device %q would power off hypervisor %s before the other devices of host %q "+
-				"are tried. Give this device a higher `level` than those devices", d.Name, hypervisor, h.Name)
+			v.Add(at+".level", "device %q would power off hypervisor %s too early. The other devices of host %q "+
+				"would not have been tried yet. Give this device a higher `level` than those "+
+				"devices", d.Name, hypervisor, h.Name)
 		}
 	}
 }

@@ -137,13 +137,13 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 	}
 	if allSitesKnown && len(sites) == 1 {
 		out = append(out, Risk{"site", sites[0], "", fmt.Sprintf(
-			"%s cannot be fenced if site %s fails, because all its fence devices are at that site. "+
+			"%s cannot be fenced if site %s fails. All its fence devices are at that site. "+
 				"Automatic failover then relies on synchronous replication or a watchdog", h.Name, sites[0])})
 	}
 	switch {
 	case len(switching) == 1 && devices[switching[0]].IsVMDriver():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
-			"%s may be impossible to fence if its hypervisor fails, because %s is its only fence device. "+
+			"%s may be impossible to fence if its hypervisor fails. %s is its only fence device. "+
 				"Automatic failover then relies on other evidence, such as synchronous replication",
 			h.Name, switching[0])})
 	case len(switching) == 1 && devices[switching[0]].FencesStorage():

@@ -117,7 +117,7 @@ func (v *Validator) checkStorageLevel(path string, h *Host) {
 			return other != step && (other.Level == step.Level || isLater)
 		}
 		if slices.ContainsFunc(h.Fence, isMisplaced) {
-			v.Add(at+".level", "the Ceph device %q needs a fencing level of its own, after the other devices of %q. "+
+			v.Add(at+".level", "Ceph device %q needs a fencing level of its own, after the other devices of %q. "+
 				"It leaves the host running, so a power-off is tried first. A host can have only one Ceph device",
 				d.Name, h.Name)
 		}

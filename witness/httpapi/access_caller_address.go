@@ -60,7 +60,7 @@ func checkRequester(ctx context.Context, s *witness.State, r *cluster.Request) e
 // comes from an address of the host called other.
 func refuseOtherHost(name, other, address string) error {
 	return &entry.Error{Code: entry.CodeForbidden, Rule: api.RuleMemberAddress, Msg: fmt.Sprintf(
-		"the request was rejected, because it claims to be from host %[1]s but came from %[2]s (%[3]s). Correct the "+
+		"the request was rejected. It claims to be from host %[1]s, but came from %[2]s (%[3]s). Correct the "+
 			"host name in the client configuration on %[2]s. If %[2]s is a proxy for %[1]s, add %[3]s to "+
 			"`nat_addresses` of host %[1]s",
 		name, other, address)}

@@ -148,7 +148,7 @@ func (a *API) reportSBD(ctx context.Context, in *sbdInput) (api.SBDBody, error) 
 	c, n := corosync.NodeOn(&v.State.Registry, in.Host)
 	if n == nil {
 		return api.SBDBody{}, errorf(entry.CodeNotFound,
-			"cannot record the SBD status, because %q is not a corosync node that uses the quorum device", in.Host)
+			"cannot record the SBD status. %q is not a corosync node that uses the quorum device", in.Host)
 	}
 	return api.SBDBody{SelfFencing: corosync.NodeSelfFencing(&v.State.Registry, c, n.ID, v.Now)}, nil
 }

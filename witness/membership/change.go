@@ -205,7 +205,7 @@ func (j *changeEvaluator) evaluateAdd(name, peer string) error {
 	}
 	if at := j.state.WitnessRemovalIndex(name); at != 0 {
 		j.recordViolation("witness.name", false,
-			"the name %q cannot be reused, because a witness with that name was removed (Raft log entry %d). Choose "+
+			"the name %q cannot be reused. A witness with that name was removed (Raft log entry %d). Choose "+
 				"a name that was never used", name, at)
 	}
 	if old == nil {

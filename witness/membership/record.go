@@ -71,7 +71,7 @@ func (tx Tx) applyRecordChange(c RecordChange) {
 	case OpAdd:
 		if at := tx.State.WitnessRemovalIndex(c.Name); at != 0 {
 			tx.Err = entry.Refusedf("witness.name",
-				"the name %q cannot be reused, because a witness with that name was removed (Raft log entry %d). "+
+				"the name %q cannot be reused. A witness with that name was removed (Raft log entry %d). "+
 					"Choose a name that was never used", c.Name, at)
 			return
 		}

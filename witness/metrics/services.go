@@ -25,7 +25,7 @@ var serviceMetrics = map[string]metric{
 	"service_runbook_sign_off_timestamp_seconds": newGauge("Time of the last sign-off of the service's runbook, "+
 		"as a Unix timestamp. Absent if the runbook was never signed off.", "service"),
 	"third_party_status": newGauge("Current status of the third party (an external dependency). "+
-		"The series with the value 1 has the status in its label: up, unknown, suspect or down.",
+		"The value is 1 if the label status (up, unknown, suspect or down) is the current status.",
 		"third_party", "status"),
 }
 

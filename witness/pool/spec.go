@@ -176,7 +176,7 @@ func validateCheck(v *host.Validator, at string, p *PoolSpec) {
 			"Set `check: {port: …}`, or disable the check with `check: {kind: none}`", p.Name)
 	case !isHTTP && (hasHTTPRequest || hasHTTPExpectation):
 		v.Add(at,
-			"`path`, `host`, `status` and `body_contains` are allowed only for health checks of kind http or https")
+			"`path`, `host`, `status` and `body_contains` are allowed only for http or https health checks")
 	}
 	if c.Path != "" && c.Path[0] != '/' {
 		v.Add(at+".path", "path %q must start with a slash", c.Path)

@@ -142,8 +142,8 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 		c.Add(path, "rule %q must list at least one cluster", rule.Name)
 	}
 	if (rule.Invariant == "") == (rule.Precondition == "") {
-		c.Add(path, "rule %q must set exactly one of `invariant` (must stay true) and `precondition` (must be true "+
-			"before a step)", rule.Name)
+		c.Add(path, "rule %q must set exactly one of `invariant` and `precondition`. An invariant must stay true, "+
+			"and a precondition must be true before a step", rule.Name)
 		return
 	}
 	condition := rule.condition()

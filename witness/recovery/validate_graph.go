@@ -194,11 +194,12 @@ func (w *stepGraph) checkPrimaryChangeOrder(step *StepSpec) {
 		case !other.ChangesPrimary() || other == step || w.runsAfter(step, other):
 		case other.Cluster == step.Cluster && !w.runsAfter(other, step):
 			w.addError(step,
-				"steps %q and %q would change the primary of cluster %q at the same time. Use `needs` to order them",
+				"steps %q and %q conflict. They would change the primary of cluster %q at the same time. Use `needs` "+
+					"to order them",
 				step.ID, other.ID, step.Cluster)
 			return
 		case dependencies[other.Cluster] && !changedBefore[other.Cluster]:
-			w.addError(step, "cluster %q depends on %q, so step %q must list step %q in "+
+			w.addError(step, "cluster %q depends on %q. Step %q must therefore list step %q in "+
 				"`needs`", step.Cluster, other.Cluster, step.ID, other.ID)
 			changedBefore[other.Cluster] = true
 		}

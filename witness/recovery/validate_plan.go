@@ -135,7 +135,7 @@ func (c checker) checkReferences(path string, step *StepSpec, kind stepKind, spe
 		c.AddMissing("endpoint", step.Endpoint, path+".endpoint", "endpoint %q is not configured", step.Endpoint)
 	case !slices.Contains(kind.drivers, endpoint.Driver):
 		c.Add(path+".endpoint",
-			"endpoint %q uses the driver %s, but a step of kind %s requires one of these drivers: %s",
+			"endpoint %q uses the driver %s. A step of kind %s requires one of these drivers: %s",
 			endpoint.Name, endpoint.Driver, step.Kind, textutil.JoinFirst(kind.drivers, 5))
 	case endpoint.Driver != DriverWebhook && step.Cluster != "" && endpoint.Cluster != step.Cluster:
 		c.Add(path+".endpoint", "endpoint %q belongs to cluster %q, not to %q",
@@ -147,7 +147,7 @@ func (c checker) checkReferences(path string, step *StepSpec, kind stepKind, spe
 	namesMemberOrSite := step.To != "" && step.To != ToOrigin
 	if spec != nil && namesMemberOrSite && len(MembersAt(c.config, spec, step.To)) == 0 {
 		c.Add(path+".to",
-			"target %q must be a member of cluster %q, a site where that cluster has a member, "+
+			"target %q is not valid. It must be a member of cluster %q, a site where that cluster has a member, "+
 				"or %q (the original primary)",
 			step.To, spec.Name, ToOrigin)
 	}
@@ -282,7 +282,7 @@ func (c checker) checkApprovalStep(path string, step *StepSpec) {
 			step.ID)
 	case step.EscalateAfter > 0 && last >= step.EffectiveTimeout():
 		c.Add(path+".escalate_after",
-			"the last approver would be notified after %s, but approval step %q times out after %s. "+
+			"the last approver would be notified after %s. However, approval step %q times out after %s. "+
 				"Shorten `escalate_after`, or raise `timeout`", last, step.ID, step.EffectiveTimeout())
 	}
 }

@@ -165,7 +165,7 @@ func (c *residencyValidator) checkPrimaryIsAllowedAsReplica(index int) {
 	for i, name := range s.Residency.Primary {
 		if !slices.Contains(s.Residency.Replicas, name) {
 			c.Add(fmt.Sprintf("services[%d].residency.primary[%d]", index, i),
-				"service %q allows primaries in the jurisdiction %s, but does not allow replicas there. "+
+				"service %q allows primaries in the jurisdiction %s. However, it does not allow replicas there. "+
 					"A primary becomes a replica after a switchover, so add %[2]s to `replicas`", s.Name, name)
 		}
 	}
@@ -238,11 +238,11 @@ func (c *residencyValidator) checkMember(
 			"The `residency` rules of service %q cannot be enforced for this member. "+
 			"Assign host %q to a site that has a `jurisdiction`", m.Name, spec.Name, forbidsPrimary, m.Host)
 	case forbidsReplica != "":
-		c.Add(path, "member %q of cluster %q is in %s, where service %q does not allow replicas. "+
+		c.Add(path, "member %q of cluster %q is in %s. Service %q does not allow replicas there. "+
 			"Remove the member and its data, or add %[3]s to `residency.replicas`",
 			m.Name, spec.Name, jurisdiction, forbidsReplica)
 	case forbidsPrimary != "" && !traits.SinglePrimary:
-		c.Add(path, "node %q of cluster %q is in %s, where service %q does not allow a primary. "+
+		c.Add(path, "node %q of cluster %q is in %s. Service %q does not allow a primary there. "+
 			"The witnesses cannot prevent Pacemaker from running the service on that node. "+
 			"Remove the node, or add %[3]s to `residency.primary`", m.Name, spec.Name, jurisdiction, forbidsPrimary)
 	}

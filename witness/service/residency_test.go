@@ -52,7 +52,7 @@ func TestResidencyErrors(t *testing.T) {
 		`"b" of cluster "orders" has no jurisdiction`: inIreland + "hosts: [{name: o2, addresses: [10.0.0.2]}]",
 		`"b" of cluster "billing" has no jurisdiction`: inIreland + `
 hosts: [{name: b2, site: cloud, addresses: [10.0.0.4]}]`,
-		`is in DE, where service "s" does not allow replicas`: `
+		`is in DE. Service "s" does not allow replicas`: `
 services: [{name: s, depends_on: [cluster:billing], residency: {replicas: [IE]}}]`,
 		`no member of cluster "billing" could become its primary`: `
 services: [{name: s, depends_on: [cluster:billing], residency: {primary: [FR]}}]`,
@@ -60,7 +60,7 @@ services: [{name: s, depends_on: [cluster:billing], residency: {primary: [FR]}}]
 services:
   - {name: s, depends_on: [cluster:orders], residency: {primary: [IE]}}
   - {name: t, depends_on: [cluster:billing], residency: {primary: [DE]}}`,
-		"allows primaries in the jurisdiction FR, but does not allow replicas": `
+		"allows primaries in the jurisdiction FR. However, it does not allow replicas": `
 services: [{name: s, depends_on: [cluster:billing], residency: {primary: [IE, FR], replicas: [IE, DE]}}]`,
 		"cannot prevent Pacemaker": ownCluster + `
 clusters: [{name: x, kind: corosync, members: [{name: a, host: x1, node_id: 1}, {name: b, host: x2, node_id: 2}]}]`,

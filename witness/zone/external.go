@@ -96,8 +96,8 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		}
 		fullName := textutil.FQDN(spec.Record) + textutil.FQDN(spec.Zone)
 		if other := recordOwners[fullName]; other != "" {
-			v.Add(path+".record", "external records %q and %q have the same DNS name, "+
-				"so they would overwrite each other",
+			v.Add(path+".record", "external records %q and %q have the same DNS name. "+
+				"They would overwrite each other",
 				spec.Name, other)
 		}
 		recordOwners[fullName] = spec.Name

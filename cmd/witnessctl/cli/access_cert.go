@@ -133,7 +133,7 @@ func parseCertAndCA(certPEM, caPEM string) (cert, ca *x509.Certificate, err erro
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf(
-			"the certificate request failed, because the witness's response contains no valid certificate: %w", err,
+			"the certificate request failed. The witness's response contains no valid certificate: %w", err,
 		)
 	}
 	return certs[0], certs[1], nil

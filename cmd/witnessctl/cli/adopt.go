@@ -214,8 +214,8 @@ func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 		case i < 0:
 			additions.Clusters = append(additions.Clusters, c)
 		case current.Config.Clusters[i].Kind != c.Kind:
-			errs = append(errs, fmt.Errorf("a cluster named %s is already configured, but it is a different kind of "+
-				"cluster (%s). Cluster names must be unique", c.Name, current.Config.Clusters[i].Kind))
+			errs = append(errs, fmt.Errorf("a cluster named %s is already configured. However, it is a different "+
+				"kind of cluster (%s). Cluster names must be unique", c.Name, current.Config.Clusters[i].Kind))
 		case !haveSameHosts(&current.Config.Clusters[i], &c):
 			errs = append(errs, fmt.Errorf("a cluster named %s is already configured with other members. "+
 				"Cluster names must be unique", c.Name))

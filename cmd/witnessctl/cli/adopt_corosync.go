@@ -33,8 +33,8 @@ type corosyncAdoptionReport struct {
 // checkCorosyncFlags rejects invalid flags before any file is read or any prompt is shown.
 func (o *adoptOptions) checkCorosyncFlags() error {
 	if o.fencing != "" {
-		return errors.New("--fencing cannot be combined with --corosync, " +
-			"because fencing is configured in Pacemaker. Remove --fencing")
+		return errors.New("--fencing cannot be combined with --corosync. " +
+			"Fencing is configured in Pacemaker. Remove --fencing")
 	}
 	if o.siteFailover != "" {
 		return errors.New("--site-failover cannot be combined with --corosync. " +

@@ -50,8 +50,8 @@ func (p *pairAdoption) incompleteRollbackError(cause error) error {
 	if errors.Is(cause, errFailedOver) {
 		nextStep = "To see which server is now the primary, run `witnessctl cluster show " + p.report.Cluster + "`"
 	}
-	return fmt.Errorf("cannot undo the adoption of %s, so the pair may be left without automatic failover.\n"+
-		"Reason: %s.\n%s", p.report.Cluster, strings.TrimSuffix(cause.Error(), "."), nextStep)
+	return fmt.Errorf("cannot undo the adoption of %s. The pair may be left without automatic failover.\nReason: "+
+		"%s.\n%s", p.report.Cluster, strings.TrimSuffix(cause.Error(), "."), nextStep)
 }
 
 // rollBackInterrupted runs `cluster adopt --rollback`. It undoes an interrupted adoption from the
@@ -103,7 +103,7 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 		if p.primary.isPrepared || p.replica.isPrepared {
 			return nil
 		}
-		return fmt.Errorf("there is no interrupted adoption of %s on these hosts, so there is nothing to roll back",
+		return fmt.Errorf("there is no interrupted adoption of %s on these hosts. There is nothing to roll back",
 			name)
 	}
 	view, err := p.queryCluster(ctx)

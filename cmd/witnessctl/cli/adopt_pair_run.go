@@ -192,8 +192,8 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	case !isSteady(view.Health):
 		return fmt.Errorf("%s (health status %q)", view.Health.Reason, view.Health.Status)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
-		return fmt.Errorf("synchronous replication was requested, but %s does not replicate synchronously "+
-			"yet", primary)
+		return fmt.Errorf("%s does not replicate synchronously "+
+			"yet. Synchronous replication was requested", primary)
 	}
 	p.report.Health = &view.Health
 	return nil

@@ -241,7 +241,7 @@ func (a *app) ensureMemberPrincipal(ctx context.Context, principal, cluster, mem
 					"this account, run `witnessctl access enable %[1]s --reason TEXT`",
 					principal, member)
 			}
-			return fmt.Errorf("the account %s already exists, but lacks the role to act as member %s of %s. "+
+			return fmt.Errorf("the account %s already exists. However, it lacks the role to act as member %s of %s. "+
 				"If that member should use this account, "+
 				"run `witnessctl access grant %[1]s cluster:%[3]s --member %[2]s --reason TEXT`",
 				principal, member, cluster)

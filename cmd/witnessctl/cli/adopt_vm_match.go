@@ -110,8 +110,8 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	vm := candidates[0]
 	switch {
 	case method == matchedByName && hasIPAddressLike(vm, h.addresses):
-		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s, but does not have the host's IP address "+
-			"(%s). That VM might be a different machine. "+
+		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s. However, it does not have the host's IP "+
+			"address (%s). That VM might be a different machine. "+
 			"%s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
 	case method != matchedBySelector && vm.State != string(fencing.PowerOn):
 		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. "+

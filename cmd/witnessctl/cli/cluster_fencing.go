@@ -172,7 +172,7 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 		return nil, err
 	}
 	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
-		return nil, fmt.Errorf("cannot test %s automatically, because only Pacemaker can move resources off a node. "+
+		return nil, fmt.Errorf("cannot test %s automatically. Only Pacemaker can move resources off a node. "+
 			"Test one node at a time. Put the node in standby, and then run `witnessctl fence reboot HOST`", t.cluster)
 	}
 	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Primary}
@@ -290,7 +290,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 		h.Result = fencingFailed
 		return &exitError{
 			ExitUnconfirmed,
-			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw the host go down. "+
+			fmt.Errorf("the test could not confirm that %[2]s lost power. No witness saw the host go down. "+
 				"The fence device %[1]s may have powered off a different machine instead. Check that the witnesses "+
 				"can reach %[2]s, and that the fence device is set up for the right machine. Then repeat this command",
 				strings.Join(h.Devices, ", "), h.Host),

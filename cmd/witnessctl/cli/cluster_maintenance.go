@@ -104,7 +104,7 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 			a.printProgress("waiting for the agents of %s to confirm the change of maintenance mode", names)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePollInterval) {
-			return fmt.Errorf("the maintenance mode of %s was changed, but some agents have not confirmed the "+
+			return fmt.Errorf("the maintenance mode of %s was changed. However, some agents have not confirmed the "+
 				"change. Check that witness-agent is running on %s, and repeat the command", change.Cluster, names)
 		}
 	}

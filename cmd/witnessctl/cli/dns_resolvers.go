@@ -83,8 +83,8 @@ func (a *app) testResolvers(c *cobra.Command) action {
 			return err
 		}
 		if slices.ContainsFunc(reports, func(r resolverReport) bool { return !r.HonorsTTL }) {
-			return errors.New("at least one test did not pass, " +
-				"so clients may keep using an old address after a failover. " +
+			return errors.New("at least one test did not pass. " +
+				"Clients may keep using an old address after a failover. " +
 				"See docs/guides/client-routing.md")
 		}
 		return nil
@@ -128,7 +128,7 @@ func (a *app) fetchAuthoritativeAnswer(ctx context.Context, name string) (author
 	}
 	slices.Sort(answer.addrs)
 	if len(answer.addrs) == 0 {
-		return answer, fmt.Errorf("cannot run the test, because the witnesses return no address for %s (%s). "+
+		return answer, fmt.Errorf("cannot run the test. The witnesses return no address for %s (%s). "+
 			"Check the name with `witnessctl dns trace`", name, trace.Rcode)
 	}
 	return answer, nil

@@ -147,7 +147,7 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 					result.Head.Seq, formatTime(time.UnixMilli(result.Head.Wall)))
 			}
 			for _, id := range result.UnknownKeys {
-				fmt.Fprintf(w, "A signature on the report was ignored, because its key %s is not trusted or had been "+
+				fmt.Fprintf(w, "A signature on the report was ignored. Its key %s is not trusted or had been "+
 					"retired.\n", id)
 			}
 			if result.IsValid() {

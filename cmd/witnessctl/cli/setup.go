@@ -289,7 +289,7 @@ func (a *app) newVoterCheck(name string, body *adminapi.WitnessesBody) func(cont
 				return fmt.Errorf("this witness cannot become a voting member while witness %s is down. Bring %[1]s "+
 					"back, or run `witnessctl witness remove %[1]s`", body.Witnesses[down].Name)
 			}
-			return errors.New("this witness is not a voter yet, because it is still copying data from the other " +
+			return errors.New("this witness is not a voter yet. It is still copying data from the other " +
 				"witnesses")
 		}
 		return nil

@@ -253,7 +253,7 @@ func extractFiles(dir string, files map[string][]byte) error {
 	}
 	for name, raw := range files {
 		if !filepath.IsLocal(name) {
-			return fmt.Errorf("cannot extract %q from the backup, because its path is outside the target directory",
+			return fmt.Errorf("cannot extract %q from the backup. Its path is outside the target directory",
 				name)
 		}
 		path := filepath.Join(dir, name)

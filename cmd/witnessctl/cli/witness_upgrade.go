@@ -291,8 +291,8 @@ func (u *rollingUpgrade) installOnNextWitness(
 	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
 	} else if current.Name != target.Name {
-		return nil, fmt.Errorf("the state of the witnesses changed during the upload, so %s must now be upgraded "+
-			"before %s",
+		return nil, fmt.Errorf("the state of the witnesses changed during the upload. As a result, %s must now be "+
+			"upgraded before %s",
 			current.Name, target.Name)
 	}
 	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},

@@ -2325,7 +2325,7 @@
   typical: true
   example: shop
 - key: drills[].plan
-  text: For `dry-run` and `switchover`, a plan to run instead of the generated plan of `cluster`.
+  text: The plan that a `dry-run` or `switchover` drill runs. By default, Quorate generates a plan for the cluster.
   example: site-switchover
 - key: drills[].to
   text: For `dry-run` and `switchover`, the target site or member.

@@ -101,7 +101,7 @@ func (r *testEnv) testRemovedPartition(t *testing.T) {
 	id := r.startDrill(t, "cut-site2")
 	r.waitForStep(t, id, "observe:demo")
 	r.db2.Host.Run(t, "nft", "flush", "ruleset")
-	r.expectResult(t, id, drill.Failed, "another program deleted the drill's nftables table")
+	r.expectResult(t, id, drill.Failed, "program deleted the drill's nftables table")
 }
 
 // testFailover isolates the primary. The witnesses must fence it, promote the replica and power the

@@ -118,5 +118,5 @@ func TestLibvirtHypervisorStaysOnIfOnlyOneWitnessIsCutOff(t *testing.T) {
 	_, err := e.bmc.OffSince(cutAt)
 	must.Equal(t, err != nil, true, "for: the hypervisor still has power")
 	must.Equal(t, e.daemons.CanWrite(), false, "for: the VM can write")
-	e.waitForOutput(t, "events", "hypervisor kvm1.example.org was not powered off, because witness")
+	e.waitForOutput(t, "events", "hypervisor kvm1.example.org was not powered off")
 }

@@ -161,8 +161,8 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 	}
 	for _, option := range []string{"two_node", "last_man_standing", "auto_tie_breaker"} {
 		if number("quorum."+option) != 0 {
-			return fmt.Errorf("the corosync option %s is set, so an isolated node could keep quorum without the "+
-				"witnesses, and SBD would not reset it", option)
+			return fmt.Errorf("the corosync option %s is set, so SBD would not reset an isolated node. The node "+
+				"could keep quorum without the witnesses", option)
 		}
 	}
 	if values["quorum.device.model"] != "net" {

@@ -192,7 +192,7 @@ func (h *host) verifyAgentConfig(ctx context.Context, e engine) error {
 	}
 	addStatus(findings, status)
 	if err := e.checkPeer(ctx); err != nil {
-		findings.Problemf("This host cannot log in to the server on %s, so it would be unable to replicate from that "+
+		findings.Problemf("This host cannot log in to the server on %s. It would be unable to replicate from that "+
 			"server. Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
 	}
 	return nil

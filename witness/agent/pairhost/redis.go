@@ -329,8 +329,8 @@ func (c *redisConfig) localAddress() (network, address string, err error) {
 	port := cmp.Or(c.value("port"), "6379")
 	if port == "0" || c.value("tls-replication") == "yes" {
 		return "", "", unsupportedf(
-			"`witnessctl cluster adopt` does not support servers that replicate over TLS or have no unencrypted " +
-				"port. Configure the agent manually (docs/guides/redis.md).",
+			"`witnessctl cluster adopt` does not support this setup. It cannot adopt servers that replicate over TLS " +
+				"or have no unencrypted port. Configure the agent manually (docs/guides/redis.md).",
 		)
 	}
 	if socket := c.value("unixsocket"); socket != "" && firstExisting([]string{socket}) != "" {

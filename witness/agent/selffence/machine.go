@@ -87,10 +87,10 @@ func InContainer() bool {
 func checkResetAllowed(c Config) error {
 	switch {
 	case os.Getenv("QUORATE_NEVER_RESET") != "" && (c.Reset != "none" || c.Watchdog != ""):
-		return errors.New("the environment variable QUORATE_NEVER_RESET forbids resetting this host, but the " +
+		return errors.New("the environment variable QUORATE_NEVER_RESET forbids resetting this host. However, the " +
 			"settings in agent.yaml allow a reset. Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
 	case c.Reset != "none" && InContainer():
-		return errors.New("the default `reset: sysrq` cannot be used in a container, because it would reboot the " +
+		return errors.New("the default `reset: sysrq` cannot be used in a container. It would reboot the " +
 			"machine that runs the container. Add `reset: none` at the top level of the agent's configuration file " +
 			"(by default /etc/quorate/agent.yaml)")
 	}

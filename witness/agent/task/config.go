@@ -123,8 +123,8 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 			"backups of only one tool")
 	}
 	if len(c.buildJobs()) == 0 && c.Barman == nil && c.Drift == nil {
-		errs = append(errs, "each entry in `tasks` must have at least one of the keys `commands`, `pacemaker`, "+
-			"`pgbackrest`, `barman`, `network_drills` and `drift`")
+		errs = append(errs, "an entry in `tasks` is incomplete. Each entry must have at least one of the keys "+
+			"`commands`, `pacemaker`, `pgbackrest`, `barman`, `network_drills` and `drift`")
 	}
 	return errs
 }

@@ -64,7 +64,7 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 	case step.Remove:
 		if err := removeAddress(a.ipWithPrefix(), found.link); err != nil {
 			return now + retryDelay,
-				newProblem("the virtual IP cannot be removed, so it stays on this host for a few seconds until the "+
+				newProblem("the virtual IP cannot be removed. It stays on this host for a few seconds until the "+
 					"address expires", err)
 		}
 		a.logChange(false)

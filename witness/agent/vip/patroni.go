@@ -174,8 +174,8 @@ func (s *patroniSource) queryPatroni(ctx context.Context) (_ core.Answer, seesLe
 		return core.NotLeader, false, fmt.Errorf("%s returned status %d without a Patroni member state", url, status)
 	}
 	if name := body.Patroni.Name; name != "" && name != s.config.Member {
-		return core.NotLeader, false, fmt.Errorf("the Patroni at %s reports the member name %q, but agent.yaml names "+
-			"the member %s", url, name, s.config.Member)
+		return core.NotLeader, false, fmt.Errorf("the Patroni at %s reports the member name %q. However, agent.yaml "+
+			"names the member %s", url, name, s.config.Member)
 	}
 	answer := core.NotLeader
 	switch {

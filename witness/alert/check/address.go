@@ -138,7 +138,7 @@ func (p *addressProbe) describeConnectFailure(err error) api.AddressCheck {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		failure, problem = api.FailureRefused, "refuses connections"
 	}
-	result := newAddressResult(api.AddressFailed, err, "port %s at this address %s, although a direct connection to "+
+	result := newAddressResult(api.AddressFailed, err, "port %s at this address %s. However, a direct connection to "+
 		"the primary %s works",
 		p.port, problem, p.primary.Name)
 	result.Failure = failure

@@ -173,7 +173,7 @@ func (c *Checker) retentionConditions(s *witness.State) (out []alert.Condition) 
 		if r := evaluate(name); r.status == api.RetentionExpiresEarly {
 			// The text has no age, because each change of the text is written to the Raft log.
 			condition := alert.NewCondition(alert.BackupRetentionShort, name,
-				"the backups of %s do not cover the retention period that the cluster's tier requires (%s). Older "+
+				"the backups of %s do not cover the retention period. The cluster's tier requires %s. Older "+
 					"backups have expired too early",
 				name, textutil.FormatDays(r.required))
 			condition.NextSteps = []api.Remedy{{Command: "witnessctl cluster backups " + name}}

@@ -206,7 +206,7 @@ func (c *Notifier) HandleRPC(ctx context.Context, _ string, request []byte) ([]b
 	var o deliveryRequest
 	if err := json.Unmarshal(request, &o); err != nil {
 		return nil, entry.Errorf(entry.CodeInvalid,
-			"witness %s cannot send the notification, because it cannot parse the request from another witness. "+
+			"witness %s cannot send the notification. It cannot parse the request from another witness. "+
 				"Check that all witnesses run the same Quorate version", c.Node.Name())
 	}
 	if !c.confirmQuorum(ctx) && !o.Test {

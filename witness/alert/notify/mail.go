@@ -47,17 +47,18 @@ func openMail(o *receiverBuilder) []target {
 	})
 	var err error
 	if s.server, err = url.Parse(address); err != nil || !isMailServer(s.server) {
-		o.Add("url: the URL must be smtp://HOST:PORT for STARTTLS or smtps://HOST:PORT for implicit TLS, without " +
-			"credentials")
+		o.Add("url: the URL must be smtp://HOST:PORT (STARTTLS) or smtps://HOST:PORT (implicit TLS). It must not " +
+			"contain credentials")
 	}
 	if s.from, err = mail.ParseAddress(from); err != nil {
-		o.Add("from: the sender must be an email address, such as quorate@example.org or Quorate <quorate@example.org>")
+		o.Add("from: the sender must be an email address. Examples are quorate@example.org and Quorate " +
+			"<quorate@example.org>")
 	}
 	if s.to, err = mail.ParseAddressList(to); err != nil || len(s.to) == 0 {
 		o.Add("to: the recipients must be a comma-separated list of email addresses")
 	}
 	if s.ehlo != "" && !ehloName().MatchString(s.ehlo) {
-		o.Add("ehlo: the EHLO name must be a host name such as witness.example.org, or an address such as [192.0.2.1]")
+		o.Add("ehlo: the EHLO name must be a host name or an address. Examples are witness.example.org and [192.0.2.1]")
 	}
 	if (o.client.User == "") != (o.client.Password == "") {
 		o.Add("set both `user` and `password`, or neither")

@@ -81,7 +81,7 @@ func (r *segmentReader) forEachLine(visit func(raw []byte, l *Line, ev *entry.Ev
 			if l.Header != nil && !sawHeader && c.header != nil {
 				sawHeader = true
 				if l.Header.FirstSeq != c.seq+1 || l.Header.PrevHash != c.head {
-					return fmt.Errorf("the audit archive is damaged: the file %s does not continue where the "+
+					return fmt.Errorf("the audit archive is damaged. The file %s does not continue where the "+
 						"previous file ends (event %d)",
 						r.files[i].Name(), c.seq)
 				}

@@ -51,7 +51,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
-			"no node of %[2]s would be able to take over, because the qdevice heuristics fail on %[3]s. "+
+			"no node of %[2]s would be able to take over. The qdevice heuristics fail on %[3]s. "+
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name, nodeNames(c.Spec, failing))
 		h.NextSteps = []api.Remedy{{
@@ -76,7 +76,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.New(c.Name, health.CauseUnfenced, "",
-			"the witnesses will not fence a failed node, because %[2]s has `fencing: off`. "+
+			"the witnesses will not fence a failed node. %[2]s has `fencing: off`. "+
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 	}

@@ -142,7 +142,7 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 	c, node := NodeOn(tx.State, cmd.Host)
 	if node == nil {
 		tx.Err = entry.Errorf(entry.CodeNotFound,
-			"cannot record the SBD status, because %q is not a corosync node that uses the quorum device", cmd.Host)
+			"cannot record the SBD status. %q is not a corosync node that uses the quorum device", cmd.Host)
 		return
 	}
 	c = copyCluster(tx, c.Name)

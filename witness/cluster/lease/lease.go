@@ -92,7 +92,8 @@ func (k Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec
 		lacksPort := slices.ContainsFunc(spec.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 })
 		if spec.Zone == "" || lacksPort {
 			v.Add(path+".srv_service",
-				"`srv_service` of cluster %q requires a `zone` for the SRV record, and a `port` for each member",
+				"`srv_service` of cluster %q requires a `zone` for the SRV record. It also requires a `port` for "+
+					"each member",
 				spec.Name)
 		}
 	}

@@ -87,8 +87,8 @@ func (c *comparison) listReadable(name string, snapshots []*snapshot) (readable 
 		member := c.spec.Members[i]
 		switch found, isConfigured := s.sources[name]; {
 		case !isConfigured:
-			c.addUnknown("%s of %s was not compared with the other members, "+
-				"because agent.yaml on %s does not list it under `drift`",
+			c.addUnknown("%s of %s was not compared with the other members. "+
+				"The agent.yaml on %s does not list it under `drift`",
 				name, member.Name, member.Host)
 		case found.err != "":
 			c.addUnknown("%s of %s was not compared, because %s", name, member.Name, found.err)

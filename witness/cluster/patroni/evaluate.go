@@ -261,7 +261,7 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	case options.synchronous:
 		eval.Conclude("fast.agree",
-			"the primary's lease on %s is being revoked early, so that a synchronous standby can take over. A "+
+			"the primary's lease on %s is being revoked early, so a synchronous standby can take over. A "+
 				"majority of the witnesses cannot reach the host, and %s",
 			hostName, secondSignal)
 		eval.Propose("fast.agree", eval.Verdict.Summary, cluster.PlannedAction{

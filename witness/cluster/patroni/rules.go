@@ -146,7 +146,7 @@ func checkCandidatePromotable(view cluster.View, c *cluster.Cluster) (bool, heal
 	}
 	return false, health.Finding{
 		Rule: rulePromotable, Verdict: health.No,
-		Text: fmt.Sprintf("no replica would be able to acquire the leader key of %s, so fencing %s would not help. %s",
+		Text: fmt.Sprintf("no replica would be able to acquire the leader key of %s. Fencing %s would not help. %s",
 			c.Name,
 			c.PrimaryHost, cluster.FormatIneligibleList(ineligible)),
 	}

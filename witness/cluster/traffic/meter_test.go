@@ -88,7 +88,7 @@ func TestCostAndUnknownVolumes(t *testing.T) {
 		must.Equal(t, *early.Links[0].Cost, 0.5)
 		must.Equal(t, early.Links[0].MonthlyCost, nil)
 		must.Contain(t, fmt.Sprint(early.Unmeasured), "demo pg3 has not yet reported",
-			"web the traffic cannot be measured, because corosync clusters")
+			"web the traffic cannot be measured. Clusters of kind corosync")
 		must.Equal(t, *m.Report(node.State(), start.Add(24*time.Hour), includeAll).Links[0].MonthlyCost, 15.0)
 		onlyWeb := m.Report(node.State(), start, func(name string) bool { return name == "web" })
 		must.Equal(t, len(onlyWeb.Links) > 0 || strings.Contains(fmt.Sprint(onlyWeb), "demo"), false)

@@ -71,7 +71,7 @@ func checkMeasured(s *witness.State, c *cluster.Cluster, meter *clusterMeter) er
 	case !spansSites:
 		return nil
 	case !c.Traits().WALPositions:
-		return fmt.Errorf("the traffic cannot be measured, because %s clusters do not report "+
+		return fmt.Errorf("the traffic cannot be measured. Clusters of kind %s do not report "+
 			"how many bytes they replicate", c.Spec.Kind)
 	case meter == nil:
 		return errors.New("the measurement has not started yet")

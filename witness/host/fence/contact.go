@@ -84,12 +84,12 @@ func (g *hypervisorGuard) awaitLostContacts(ctx context.Context, hypervisor stri
 func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 	v := g.fencer.View()
 	if len(v.Alive) <= len(v.Voters)/2 {
-		return fmt.Errorf("witness %s is cut off from the other witnesses, so it cannot verify that hypervisor %s is "+
+		return fmt.Errorf("witness %s is cut off from the other witnesses. It cannot verify that hypervisor %s is "+
 			"down",
 			v.Self(), hypervisor)
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
-		return fmt.Errorf("hypervisor %s was not powered off, because witness %s may still be able to stop only the "+
+		return fmt.Errorf("hypervisor %s was not powered off. Witness %s may still be able to stop only the "+
 			"VM %s",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}

@@ -43,7 +43,7 @@ func (f *Fencer) openDevice(cfg *witness.Config, name string) fencing.Device {
 		var err error
 		if settings, err = f.DecryptSettings(name, settings); err != nil {
 			return fencing.NewUnusableDevice(name, fmt.Errorf("this witness cannot decrypt the stored secrets of "+
-				"device %s, so it did not contact the device. Cause: %w", name, err))
+				"device %s. It did not contact the device. Cause: %w", name, err))
 		}
 	}
 	// Every driver has the setting `name`, by which results refer to the device.

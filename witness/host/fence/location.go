@@ -95,7 +95,7 @@ func (c *Checker) findOwnLocation(ctx context.Context, cfg *witness.Config) (hos
 		case len(running) == 1:
 			return host.NewLocation(running[0].Placement.Hypervisor, running[0].Placement.Zone), nil
 		case len(running) > 1:
-			errs = append(errs, fmt.Errorf("device %s cannot identify this witness's VM, because several "+
+			errs = append(errs, fmt.Errorf("device %s cannot identify this witness's VM. Several "+
 				"running VMs match the witness's MAC addresses", device))
 		}
 	}

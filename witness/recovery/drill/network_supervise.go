@@ -53,7 +53,7 @@ func (v View) checkPrimariesKept(e *recovery.Execution) error {
 			continue
 		}
 		if c.Epoch != target.Epoch || c.LacksLivePrimary() {
-			return fmt.Errorf("%s lost its primary %s, although the drill was not "+
+			return fmt.Errorf("%s lost its primary %s. The drill was not "+
 				"expected to cause a failover of this cluster. "+
 				"Run `witnessctl cluster history %[1]s` to see the cause", c.Name, target.From)
 		}
@@ -113,8 +113,8 @@ func (v View) pollReplicaLossStep(e *recovery.Execution, step *recovery.Step, c 
 func (v View) pollReturnStep(e *recovery.Execution, step *recovery.Step, c *cluster.Cluster) entry.Command {
 	replicas := affectedReplicas(e, c)
 	if len(replicas) == 0 {
-		return newEndStep(e, step, true, "no replica has to catch up, "+
-			"because the network fault affected only the host of the primary %s", c.Primary)
+		return newEndStep(e, step, true, "no replica has to catch up. "+
+			"The network fault affected only the host of the primary %s", c.Primary)
 	}
 	if haveRejoined, text := v.DescribeRejoin(c, replicas); haveRejoined {
 		return newEndStep(e, step, true, "%s", text)

@@ -191,8 +191,8 @@ func (v View) endServeStep(e *recovery.Execution, step *recovery.Step) entry.Com
 	for range v.DrillState.clusters.Clusters() {
 		count++
 	}
-	return newEndStep(e, step, true, "the other witnesses kept their quorum for %s (Raft log entries %d to %d), "+
-		"and no primary changed (%s checked)",
+	return newEndStep(e, step, true, "the other witnesses kept their quorum for %s (Raft log entries %d to %d). "+
+		"No primary changed (%s checked)",
 		v.DrillState.Running.Duration, e.ID, v.DrillState.clusters.Index, textutil.FormatCount(count, "cluster"))
 }
 

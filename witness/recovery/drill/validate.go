@@ -138,7 +138,7 @@ func (s *Spec) validateSettings(v *host.Validator, path string, drillKind Kind, 
 	}
 	for _, name := range s.Clusters(specs) {
 		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
-			v.Add(path+".to", "target %q must be a member of cluster %q, "+
+			v.Add(path+".to", "target %q is not valid. It must be a member of cluster %q, "+
 				"or a site where that cluster has a member", s.To, name)
 		}
 	}

@@ -191,8 +191,9 @@ func (j *job) checkReachable(ctx context.Context, servers []server, member strin
 			return err
 		}
 		if status = strings.TrimPrefix(status, "* "); slices.Contains(connectionErrors, status) {
-			return fmt.Errorf("server %s cannot serve clients, because its health check fails to connect (%s). "+
-				"Check the port, the TLS settings and any firewall between HAProxy and %s", s, status, member)
+			return fmt.Errorf("HAProxy cannot send clients to %[1]s, because its health check cannot connect (%[2]s). "+
+				"Check the port and the TLS settings of the HAProxy server %[3]s, "+
+				"and any firewall between HAProxy and %[1]s", member, status, s)
 		}
 	}
 	return nil
@@ -205,8 +206,8 @@ func (j *job) checkServer(s server) error {
 	switch {
 	case member == "" || s.hasAgentCheck || s.followsResolver:
 	case !s.hasHealthCheck && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
-		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s after a change of primary, "+
-			"because HAProxy resolves %s only at startup. Add `resolvers` to that server line in haproxy.cfg. "+
+		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s after a change of primary. "+
+			"HAProxy resolves %s only at startup. Add `resolvers` to that server line in haproxy.cfg. "+
 			"See docs/guides/client-routing.md", s, member, s.fqdn))
 	case !s.hasHealthCheck:
 		return drain.PermanentError(fmt.Sprintf("HAProxy cannot tell whether server %s is the primary. "+

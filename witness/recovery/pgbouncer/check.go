@@ -156,8 +156,8 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 				"In pgbouncer.ini, set the database's host to the primary's DNS name or to a load balancer",
 				name, member))
 		case member != "" && !j.reload:
-			return drain.PermanentError(fmt.Sprintf("database %s connects directly to %s, "+
-				"and would not follow a switchover to another member. "+
+			return drain.PermanentError(fmt.Sprintf("database %s connects directly to %s. "+
+				"It would not follow a switchover to another member. "+
 				"In pgbouncer.ini, set its host to the primary's DNS name or to a load balancer. "+
 				"Alternatively, rewrite pgbouncer.ini in a hook step, "+
 				"and enable the endpoint's `reload` setting", name, member))

@@ -67,8 +67,8 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 func parseTLS(settings map[string]string) (*tls.Config, error) {
 	mode := settings["tls"]
 	if mode == "prefer" {
-		return nil, errors.New("tls: the value `prefer` is not supported, " +
-			"because a Redis client cannot ask the server whether it offers TLS. Use `require` or `off`")
+		return nil, errors.New("tls: the value `prefer` is not supported. " +
+			"A Redis client cannot ask the server whether it offers TLS. Use `require` or `off`")
 	}
 	if mode+settings["ca"]+settings["client_cert"] == "" {
 		if settings["password"] != "" {

@@ -144,8 +144,8 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.No,
-				Text: fmt.Sprintf("RTO and RPO cannot be measured, "+
-					"because Quorate's synthetic client on %s cannot use %s. Cause: %v",
+				Text: fmt.Sprintf("RTO and RPO cannot be measured. "+
+					"Quorate's synthetic client on %s cannot use %s. Cause: %v",
 					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, errNotReady)),
 			}
 		}

@@ -53,7 +53,7 @@ func (c *UpdateConfig) ServerConfig(
 		zones := allowedZones[absoluteName(c.KeyName)]
 		if len(zones) > 0 && !slices.Contains(zones, absoluteName(c.Zone)) {
 			return 0, fmt.Errorf(
-				"%w: TSIG key %s is not allowed to update zone %s (see the key's `zones` in witnessd.yaml)",
+				"%w: TSIG key %s is not allowed to update zone %s. See the key's `zones` in witnessd.yaml",
 				dnsfailover.ErrRefused, c.KeyName, c.Zone,
 			)
 		}

@@ -105,7 +105,7 @@ func findClusterConflicts(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfa
 					"Use a different name for the record", rs.Name, origin, c.Name))
 			case rs.Delegates(origin):
 				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would redirect queries "+
-					"for the DNS names of cluster %s, so the witnesses would no longer answer them. "+
+					"for the DNS names of cluster %s. The witnesses would no longer answer them. "+
 					"Use a different name for the record", rs.Name, c.Name))
 			}
 		}

@@ -208,8 +208,8 @@ func (s *server) surveyReplicas(
 			survey.caughtUp = survey.caughtUp || states[member].receivedPosition().Covers(want)
 		case member >= 0: // This member replicates asynchronously, so it does not count.
 		case host >= 0 && errs[host] != nil:
-			survey.unknown = append(survey.unknown, fmt.Sprintf("Synchronous replication cannot be verified because "+
-				"the agent cannot query the member %s with the account %s: %s",
+			survey.unknown = append(survey.unknown, fmt.Sprintf("Synchronous replication cannot be verified. The "+
+				"agent cannot query the member %s with the account %s: %s",
 				peers[host].Member, s.Replication.User, stableErrorText(errs[host])))
 		default:
 			survey.nonMembers = append(survey.nonMembers,

@@ -204,7 +204,7 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 		case timedOut && check.timeouts < maxAddressTimeouts:
 		case hasCode(err, "DENIED"):
 			closed = append(closed,
-				fmt.Sprintf("clients cannot use the server at %s, because it is in protected mode and replies with "+
+				fmt.Sprintf("clients cannot use the server at %s. It is in protected mode and replies with "+
 					"DENIED. Set a password (requirepass), or set protected-mode no", to))
 		case errors.Is(err, driver.ErrRefused), errors.Is(err, errTLS):
 			check.warnings = append(check.warnings,

@@ -190,7 +190,7 @@ func (c *Core) handleWitnessMessage(l *link, m wire.Message) {
 		c.handleSessionMessage(l, m)
 	default:
 		c.handleLinkFailure(l, "protocol error: the witness sent an unexpected "+m.Type().String()+
-			" before the proxy requested a session (INIT)")
+			". The proxy had not requested a session (INIT) yet")
 	}
 }
 
@@ -308,8 +308,8 @@ func (c *Core) handleReply(
 	switch {
 	case !known || request != nil && request.kind != kind:
 		c.handleLinkFailure(l, fmt.Sprintf(
-			"protocol error: the witness replied to a request (%v, sequence number %d) which the proxy did not "+
-				"send", kind, seq,
+			"protocol error: the witness replied to a request that the proxy did not "+
+				"send. The request is %v, sequence number %d", kind, seq,
 		))
 	case request != nil && c.removePendingRequest(*request):
 		c.sendLocal(buildReply(*request))

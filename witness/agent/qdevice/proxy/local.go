@@ -121,7 +121,7 @@ func (c *Core) handlePreinit(m wire.Preinit) {
 		// The witnesses would count this node as a member of the cluster in the proxy's
 		// certificate.
 		c.endSession("corosync-qdevice belongs to cluster \"" + m.Cluster +
-			"\", but this proxy is configured for cluster \"" + c.config.Cluster + "\"")
+			"\". However, this proxy is configured for cluster \"" + c.config.Cluster + "\"")
 	default:
 		// From now on the witnesses are dialed, so that the TLS handshake is complete when INIT
 		// arrives.

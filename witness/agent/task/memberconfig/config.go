@@ -66,7 +66,7 @@ func (c *Config) ValidationErrors() (errs []string) {
 	}
 	errs = append(errs, c.validateFiles()...)
 	if len(c.listSources()) == 0 {
-		errs = append(errs, "drift: this section must have at least one of the keys "+
+		errs = append(errs, "drift: this section has nothing to compare. Add at least one of the keys "+
 			"`postgresql`, `mariadb`, `redis`, `corosync`, `nftables` and `files`")
 	}
 	return errs

@@ -166,7 +166,7 @@ func checkRulesPresent() error {
 			"could not list the nftables tables to check that the rules were still in place. Cause: %w", err)
 	}
 	if !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == tableName }) {
-		return errors.New("the simulated fault may have ended early, because another program deleted the drill's " +
+		return errors.New("the simulated fault may have ended early. Another program deleted the drill's " +
 			"nftables table. Do not reload the firewall during a drill")
 	}
 	return nil

@@ -57,8 +57,8 @@ func (c *Config) ValidationErrors() (errs []string) {
 	}
 	for _, p := range [][2]string{{"config", c.ConfigFile}, {"scratch_dir", c.ScratchDir}, {"bin_dir", c.BinDir}} {
 		if p[1] != "" && !plainPath.MatchString(p[1]) {
-			errs = append(errs, "pgbackrest."+p[0]+": the value must be an absolute path that contains only letters, "+
-				"digits and the characters / . _ + -")
+			errs = append(errs, "pgbackrest."+p[0]+": the value must be an absolute path. It may contain only "+
+				"letters, digits and the characters / . _ + -")
 		}
 	}
 	for _, name := range textutil.SortedKeys(c.Settings) {
@@ -94,7 +94,7 @@ func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, e
 			chain = api.TaskFinding{
 				Rule:    ruleChain,
 				Verdict: api.VerdictNo,
-				Text:    "the WAL archive could not be checked for gaps: " + err.Error(),
+				Text:    "the check for gaps in the WAL archive failed to run: " + err.Error(),
 			}
 		}
 		out.Findings = append(out.Findings, chain)
