@@ -32,6 +32,8 @@ type ClusterOverview struct {
 	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the cluster's hosts, ordered by fencing level; includes only hosts that the caller may view"`
 	DNSNames   []api.DNSNameView   `json:"names" doc:"the cluster's DNS names, such as the name of the primary, with the answer that this witness currently gives for each"`
 
+	CanConfirmOff []string `json:"can_confirm_off,omitempty" doc:"the cluster's hosts for which the caller has the permission to confirm a power-off"`
+
 	ServiceAddresses []api.ServiceAddressSummary `json:"service_addresses,omitempty" doc:"the service IP addresses, which follow the primary, with the results of their checks"`
 }
 

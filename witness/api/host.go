@@ -38,3 +38,12 @@ type DeviceTrust struct {
 	// Index is the Raft log index of the last change.
 	Index uint64 `json:"index"`
 }
+
+// These are the statuses of a host.
+const (
+	HostUp          = "up"          // HostUp means that a member on the host is in contact with the witnesses.
+	HostUnreachable = "unreachable" // HostUnreachable means that most witnesses cannot connect to the host.
+	HostFenced      = "fenced"      // HostFenced means that the host is confirmed off, or is fenced from Ceph.
+	HostFenceLost   = "fence-lost"  // HostFenceLost means that a fenced host may be able to write again.
+	HostUnknown     = "unknown"     // HostUnknown means that nothing shows whether the host is running.
+)

@@ -59,6 +59,7 @@ func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 		MemberReports:    p.memberReports,
 		Traffic:          p.traffic,
 		Baselines:        p.learner.Report,
+		RoundTripHistory: p.learner.RoundTripHistory,
 		ClusterBackups:   p.serviceChecker.Backups,
 		HostHardware:     p.hardwareMonitor.Host,
 		Risks:            p.risks,

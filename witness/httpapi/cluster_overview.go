@@ -37,6 +37,7 @@ func (a *API) clusterOverview(
 		FencePaths: viewFencePaths(v, c, a.newReadFilter(ctx, s)),
 		DNSNames:   a.viewDNSNames(c),
 
+		CanConfirmOff:    listConfirmableHosts(ctx, s, c),
 		ServiceAddresses: a.viewServiceAddresses(v, c.Name),
 	}
 	a.forecastMu.Lock()
@@ -194,9 +195,13 @@ func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) 
 	if c == nil {
 		return api.LagBody{}, clusterNotFoundError(s, in.Cluster)
 	}
-	unit := "positions"
+	return api.LagBody{Unit: lagUnit(c), LagHistory: apiconv.LagHistory(a.opts.Checker.LagHistory(c.Name))}, nil
+}
+
+// lagUnit returns the unit of the replication lag in a cluster.
+func lagUnit(c *cluster.Cluster) string {
 	if c.Traits().WALPositions {
-		unit = "bytes"
+		return "bytes"
 	}
-	return api.LagBody{Unit: unit, LagHistory: apiconv.LagHistory(a.opts.Checker.LagHistory(c.Name))}, nil
+	return "positions"
 }

@@ -29,7 +29,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 		PrimaryHost:  c.PrimaryHost,
 		LastPrimary:  c.LastPrimary,
 		Zone:         c.Spec.Zone,
-		Members:      viewMembers(s, c),
+		Members:      viewReportedMembers(s, c),
 		PendingFence: apiconv.PendingFence(c.PendingFence),
 		LastRelease:  apiconv.Release(c.LastRelease),
 		Transition:   apiconv.Transition(c.CurrentTransition()),
@@ -46,19 +46,30 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 		out.Mode = record.Latest.Mode
 		out.Maintenance = apiconv.Maintenance(record.Maintenance)
 		out.Failsafe = new(lease.FailsafeStatusOf(c))
-		for i := range out.Members {
-			m := &out.Members[i]
-			report := record.Replica(m.Name).Report
-			m.Position = report.MinimalPosition()
-			if !lease.IsLagKnown(c, m.Name) {
-				m.Lag = nil
-			}
-			m.Maintenance = report.Maintenance
-			m.Warnings = lease.Warnings(c, m.Name)
-		}
 	}
 	out.PreparedChange = viewDNSPreparation(v, c)
 	return out
+}
+
+// viewReportedMembers is like viewMembers, and adds the latest report of each member of a lease
+// cluster.
+func viewReportedMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
+	members := viewMembers(s, c)
+	record, isLease := c.KindState.(*lease.State)
+	if !isLease {
+		return members
+	}
+	for i := range members {
+		m := &members[i]
+		report := record.Replica(m.Name).Report
+		m.Position = report.MinimalPosition()
+		if !lease.IsLagKnown(c, m.Name) {
+			m.Lag = nil
+		}
+		m.Maintenance = report.Maintenance
+		m.Warnings = lease.Warnings(c, m.Name)
+	}
+	return members
 }
 
 // viewMembers returns the members of a cluster, sorted by name. It includes both the configured

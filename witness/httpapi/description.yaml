@@ -326,6 +326,7 @@ units:
     LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, TransitionSummary.seconds,
     TaskFault.delay_seconds, SelfFencing.seconds, WhatIfImpact.seconds, WhatIfObjective.seconds, FailureDataLoss.seconds, FailureDataLoss.isolated_seconds, FailureDataLoss.max_seconds,
     ServiceSummary.rto, ServiceSummary.rpo, ServiceView.rpo, LastDrill.rto, LastDrill.rpo, RoundTrip.rtt,
+    RoundTripPoint.rtt, RoundTripHistoryBody.step,
     no_quorum_for, StorageReport.duration, StorageReportResponse.interval,
     next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineTTLCandidate.pause, BaselineTTLAnalysis.observed, BaselineTTLAnalysis.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverRequest.timeout, PoolOverrideRequest.for, DNSPrepareRequest.for, TokenRequest.ttl, ds_ttl]
@@ -438,8 +439,8 @@ descriptions:
     watchdog, so the witnesses cannot operate it. The value `wrong` means that the device reported the host as off while
     the host was running. The value `none` means that the host has no fence device
   api.FenceRequest.By: >-
-    the name of the person who makes the request. If the caller is authenticated, the caller's own name is recorded. A
-    service account can use this field to name the user on whose behalf it acts
+    the name of the person who makes the request. A service account can set this field to the user on whose behalf it
+    acts. For an authenticated user, the field is ignored, and the user's own name is recorded
   api.FenceRequest.Failover: >-
     the primary to replace. Set this field if the power-off is meant to trigger a failover. The request is then refused
     if the host does not run this primary, if the host also runs another primary, or if no replica can be promoted

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/alert/condition"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
@@ -116,6 +117,7 @@ func (a *API) viewHosts(s *witness.State, canRead func(cluster, host string) boo
 			Name:          spec.Name,
 			Site:          spec.Site,
 			Addresses:     spec.Addresses,
+			Status:        condition.HostStatus(view, spec.Name),
 			Fenced:        status.IsOff(),
 			Blocklist:     status.Blocklist,
 			Devices:       []api.DeviceView{},

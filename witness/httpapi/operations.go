@@ -113,6 +113,31 @@ func (a *API) operationTable() map[string][]operation {
 				summary:    "Get the overview: required actions, running operations and the health of all services",
 			},
 			{
+				id:         "list-incidents",
+				route:      "GET /v1/incidents",
+				permission: access.PermissionRead,
+				partial:    true,
+				register:   serveState(a.listIncidents),
+				summary:    "List the current problems, grouped by their cause",
+			},
+			{
+				id:         "replication-map",
+				route:      "GET /v1/replication-map",
+				permission: access.PermissionRead,
+				partial:    true,
+				register:   serveState(a.getReplicationMap),
+				summary:    "Get the sites, and the members, replication modes and client routes of the clusters",
+			},
+			{
+				id:         "round-trip-history",
+				route:      "GET /v1/round-trips",
+				permission: access.PermissionRead,
+				register:   serveJSON(a.getRoundTripHistory),
+				unavailable: errorIf(o.RoundTripHistory == nil, entry.CodeNotFound,
+					"round-trip times are not available on this witness"),
+				summary: "Get the recent round-trip times from this witness to the other witnesses",
+			},
+			{
 				id:         "list-witnesses",
 				route:      "GET /v1/witnesses",
 				permission: access.PermissionRead,
@@ -799,6 +824,14 @@ func (a *API) operationTable() map[string][]operation {
 			},
 		},
 		"services": {
+			{
+				id:         "get-availability",
+				route:      "GET /v1/availability",
+				permission: access.PermissionRead,
+				partial:    true,
+				register:   serveState(a.getAvailability),
+				summary:    "Get the measured availability of the services in a month, compared with their objectives",
+			},
 			{
 				id:         "list-service-reports",
 				route:      "GET /v1/service-reports",

@@ -142,6 +142,9 @@ type Options struct {
 	// Baselines returns the normal values that were measured for the objects with a name, as far as
 	// the filter allows the caller to read them.
 	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report
+	// RoundTripHistory returns the round-trip times to the other witnesses during the last hour, or
+	// during the last 24 hours if wholeDay is set.
+	RoundTripHistory func(wholeDay bool) api.RoundTripHistoryBody
 	// Risks runs the risk analysis. If it is nil, the analysis uses only the replicated state.
 	Risks *risk.Runner
 	// Authenticator identifies callers. If it is nil, every caller may do everything.

@@ -47,13 +47,9 @@ func (a *API) getOverview(ctx context.Context, s *witness.State, in *overviewInp
 	}
 	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps,
 		membership.ApplianceNames(n.Witnesses))
-	healths, conditions := snapshot.healths, snapshot.conditions
+	healths, conditions := a.filterSnapshot(ctx, snapshot, canRead)
 	if canRead("", "") {
 		out.RoundTrips = viewRoundTrips(n.Witnesses)
-	} else {
-		healths = filterSlice(healths, func(h health.Health) bool { return canRead(h.Cluster, "") })
-		conditions = filterSlice(conditions, func(c *alert.Condition) bool { return isConditionVisible(c, canRead) })
-		conditions = mergeWorstFirst(conditions, condition.QuotaConditions(n.Name, a.visibleQuotaUsage(ctx, canRead)))
 	}
 	out.Health = health.Overall(out.WitnessHealth, healths)
 	out.Conditions, out.ConditionsTotal = []api.Condition{}, len(conditions)
@@ -84,6 +80,21 @@ func (a *API) getOverview(ctx context.Context, s *witness.State, in *overviewInp
 		out.Services = append(out.Services, summarizeService(v.State, h, snapshot.drills[h.Cluster], canRead))
 	}
 	return out, nil
+}
+
+// filterSnapshot returns the health statuses and the conditions of a snapshot that the caller may
+// read. The caller must not modify them.
+func (a *API) filterSnapshot(
+	ctx context.Context, snapshot *healthSnapshot, canRead func(cluster, host string) bool,
+) ([]health.Health, []*alert.Condition) {
+	if canRead("", "") {
+		return snapshot.healths, snapshot.conditions
+	}
+	healths := filterSlice(snapshot.healths, func(h health.Health) bool { return canRead(h.Cluster, "") })
+	conditions := filterSlice(snapshot.conditions,
+		func(c *alert.Condition) bool { return isConditionVisible(c, canRead) })
+	quotas := condition.QuotaConditions(a.backend.NodeInfo().Name, a.visibleQuotaUsage(ctx, canRead))
+	return healths, mergeWorstFirst(conditions, quotas)
 }
 
 // filterSlice returns a new slice with the items for which wanted returns true.

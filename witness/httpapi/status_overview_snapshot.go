@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
@@ -22,6 +23,8 @@ type healthSnapshot struct {
 	changing   []*cluster.Cluster // changing has the clusters with a failover or switchover in progress.
 	// drills has the drill result to show for each cluster.
 	drills map[string]*drill.Result
+	// sites summarizes all sites. It evaluates every host, so it runs only on the first call.
+	sites func() []adminapi.SiteSummary
 }
 
 // healthSnapshotMaxAge is how long a snapshot is reused while there is no new event. It cannot be
@@ -87,6 +90,9 @@ func (a *API) newHealthSnapshot(ctx context.Context, v witness.View) *healthSnap
 	}
 	out.healths = sortHighestFirst(out.healths, func(h *health.Health) int { return h.Status.Rank() })
 	out.conditions = mergeWorstFirst(nil, conditions)
+	out.sites = sync.OnceValue(func() []adminapi.SiteSummary {
+		return a.summarizeSites(v, out.healths, out.conditions, func(string) bool { return true })
+	})
 	for _, r := range v.State.Drills.Results("") {
 		for _, name := range r.Clusters {
 			if !r.HasRun() {

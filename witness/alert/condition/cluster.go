@@ -148,7 +148,7 @@ func serviceConditions(v witness.View, c *cluster.Cluster, h *health.Health) (ou
 		out = append(out, degradedConditions(v, c, h)...)
 	}
 	transition := recentlyCompletedTransition(v, c, failoverDisplayTime)
-	justFailedOver := transition != nil && !isGracefulTransition(c, transition) && transition.From != transition.To
+	justFailedOver := transition != nil && !IsGracefulTransition(c, transition) && transition.From != transition.To
 	// Keep reporting a completed failover for a while, so that even a fast one raises an alert. The
 	// statuses Failover and Down already have a condition.
 	if justFailedOver && h.Status.Rank() < health.Failover.Rank() {
@@ -209,11 +209,11 @@ func recentlyCompletedTransition(v witness.View, c *cluster.Cluster, d time.Dura
 	return transition
 }
 
-// isGracefulTransition reports whether a change of primary happened without the loss of a member. A
+// IsGracefulTransition reports whether a change of primary happened without the loss of a member. A
 // switchover with patronictl is visible only as a handover with clean evidence, which means that
 // the primary released the leader key itself, by a member that stays in the cluster. In a cluster
 // without a single primary, such as a corosync cluster, every handover counts as graceful.
-func isGracefulTransition(c *cluster.Cluster, transition *cluster.Transition) bool {
+func IsGracefulTransition(c *cluster.Cluster, transition *cluster.Transition) bool {
 	switch transition.Kind {
 	case cluster.TransitionSwitchover:
 		return true
@@ -247,7 +247,7 @@ func suppressionReason(v witness.View, c *cluster.Cluster, kind string) string {
 		return ""
 	}
 	transition = recentlyCompletedTransition(v, c, rejoinTime)
-	if transition != nil && c.Traits().SinglePrimary && isGracefulTransition(c, transition) {
+	if transition != nil && c.Traits().SinglePrimary && IsGracefulTransition(c, transition) {
 		return transition.From + " is rejoining after a switchover"
 	}
 	return ""

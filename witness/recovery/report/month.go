@@ -111,6 +111,21 @@ type MonthDrill struct {
 // buildMonth returns the service level report of a month such as 2027-03. The report depends on no
 // clock, so that all witnesses build the same one.
 func buildMonth(state *witness.State, month string) (*Month, error) {
+	m, err := MeasureMonth(state, month)
+	if err != nil {
+		return nil, err
+	}
+	m.Drills = drillsBetween(state, m.From.UnixMilli(), m.Until.UnixMilli())
+	m.Risks = risksBetween(&state.Risks, m.From.UnixMilli(), m.Until.UnixMilli())
+	m.Methods = methods
+	m.Disclaimer = disclaimer
+	m.Controls = m.mapControls()
+	return m, nil
+}
+
+// MeasureMonth returns the period and the service levels of a month such as 2027-03, without the
+// other parts of its report. It fails if the month is malformed or has no record.
+func MeasureMonth(state *witness.State, month string) (*Month, error) {
 	start, end, err := availability.ParseMonth(month)
 	if err != nil {
 		return nil, entry.Errorf(entry.CodeInvalid, "%.20q is not a month. Use the form 2027-03", month)
@@ -124,20 +139,10 @@ func buildMonth(state *witness.State, month string) (*Month, error) {
 		until = max(until, start+record.Available+record.Downtime)
 	}
 	until = min(until, end)
-	m := &Month{
-		Month:      month,
-		From:       toTime(start),
-		Until:      toTime(until),
-		Partial:    until < end,
-		Drills:     drillsBetween(state, start, until),
-		Risks:      risksBetween(&state.Risks, start, until),
-		Methods:    methods,
-		Disclaimer: disclaimer,
-	}
+	m := &Month{Month: month, From: toTime(start), Until: toTime(until), Partial: until < end}
 	for _, record := range records {
 		m.Services = append(m.Services, newServiceLevel(record, until-start))
 	}
-	m.Controls = m.mapControls()
 	return m, nil
 }
 

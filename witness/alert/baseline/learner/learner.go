@@ -42,9 +42,11 @@ type Learner struct {
 	File           string
 	Log            *slog.Logger
 
-	// quickMu guards connectTimes and anomalies. It is separate from mu, so that host probes and
-	// the evaluation of conditions never wait for the sampling that runs every minute.
+	// quickMu guards the fields in this group. It is separate from mu, so that host probes and the
+	// evaluation of conditions never wait for the sampling that runs every minute.
 	quickMu sync.Mutex
+	// lastHour and lastDay hold the round-trip times for the charts of the web UI.
+	lastHour, lastDay roundTripHistory
 	// connectTimes holds the latest connection time of the current minute, by host.
 	connectTimes map[string]time.Duration
 	// anomalies holds the latest anomalies, by the witness that found them.
@@ -80,12 +82,17 @@ func (l *Learner) Run(ctx context.Context) error {
 	defer fetches.Wait()
 	started := time.Now()
 	sampled, saved := started, started
+	var roundTripsSampled time.Time
 	// Publish the stored anomalies at once, so that a restart does not resolve their alerts.
 	l.recordAnomalies(l.Node.Name(), l.findAnomalies(started))
 	return panics.Restart(ctx, func() error {
 		for retry.Sleep(ctx, time.Second) {
 			v, now := l.Node.View(), time.Now()
 			l.pollRenewals(v.State, now)
+			if interval := now.Truncate(roundTripSampleInterval); !interval.Equal(roundTripsSampled) {
+				roundTripsSampled = interval
+				l.sampleRoundTrips(now)
+			}
 			if now.Unix()/60 != sampled.Unix()/60 {
 				sampled = now
 				l.addSamples(v, now)

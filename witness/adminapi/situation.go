@@ -1,0 +1,103 @@
+package adminapi
+
+import (
+	"time"
+
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/health"
+)
+
+// IncidentsBody lists the current problems that the caller may see, grouped by their cause.
+type IncidentsBody struct {
+	api.Meta
+	Incidents []Incident `json:"incidents" doc:"up to 20 incidents, most urgent first"`
+	Total     int        `json:"total" doc:"the number of incidents, including those that are not listed"`
+	// HasReceivers lets a client tell "no alert is open" from "no alert can be raised".
+	HasReceivers bool `json:"has_receivers" doc:"true if an alert receiver is configured. Without a receiver, the witnesses raise no alerts"`
+
+	// A corosync cluster without the vote of the quorum device has the status unprotected, whether or
+	// not its nodes are running. Clients need these fields to avoid showing it as running.
+	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of clusters that have the status 'unprotected' but may not be running, because the quorum device is not voting for them"`
+	UnobservedServices []string `json:"unobserved_services" doc:"the services that depend on those clusters"`
+}
+
+// Incident is a group of current problems that have one cause, such as the failure of a site.
+type Incident struct {
+	ID       string    `json:"id" doc:"the identifier of the cause, such as site-down/north"`
+	Kind     string    `json:"kind" doc:"the kind of the problem that is the cause, or host-down for a host that is unreachable or fenced"`
+	Title    string    `json:"title" doc:"a short headline that names the cause"`
+	Severity string    `json:"severity" enum:"warning,critical" doc:"the highest severity of the incident's problems"`
+	Site     string    `json:"site,omitempty" doc:"the site that is down, if that is the cause"`
+	Host     string    `json:"host,omitempty" doc:"the host that is unreachable or fenced, if that is the cause"`
+	Since    time.Time `json:"since,omitzero" doc:"when the first of the incident's problems was detected"`
+
+	Clusters      []AffectedCluster `json:"clusters" doc:"up to 10 affected clusters, least healthy first"`
+	ClustersTotal int               `json:"clusters_total" doc:"the number of affected clusters"`
+	Services      []string          `json:"services" doc:"the business services that depend on an affected cluster, in alphabetical order"`
+
+	Conditions      []api.Condition `json:"conditions" doc:"up to 10 of the incident's problems, most urgent first"`
+	ConditionsTotal int             `json:"conditions_total" doc:"the number of the incident's problems"`
+	Alerts          []IncidentAlert `json:"alerts" doc:"up to 10 open alerts that report the incident's problems"`
+}
+
+// IncidentAlert is an open alert that reports a problem of an incident.
+type IncidentAlert struct {
+	ID             uint64   `json:"id" doc:"the ID of the alert"`
+	Clusters       []string `json:"clusters" doc:"the clusters for which a user needs the permission to acknowledge the alert. If the list is empty, the user needs that permission for all clusters"`
+	AcknowledgedBy string   `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert is unacknowledged, or has worsened since it was acknowledged"`
+}
+
+// AffectedCluster is the current state of a cluster that an incident affects.
+type AffectedCluster struct {
+	Name          string        `json:"name" doc:"the name of the cluster"`
+	Kind          string        `json:"kind" doc:"the kind of the cluster, such as patroni"`
+	CanConfirmOff []string      `json:"can_confirm_off" doc:"the cluster's hosts for which the caller has the permission to confirm a power-off"`
+	Health        health.Health `json:"health" doc:"the health status of the cluster"`
+	Primary       string        `json:"primary,omitempty" doc:"the member that is the primary; absent if there is none"`
+	// Transition is shown as the progress of the incident, or as what the witnesses have done.
+	Transition *api.Transition `json:"run,omitempty" doc:"the failover or switchover that is in progress, or the failover that the incident has caused"`
+}
+
+// ReplicationMapBody shows where the members of the clusters run, and how they replicate.
+type ReplicationMapBody struct {
+	api.Meta
+	Sites    []SiteSummary    `json:"sites" doc:"the sites that have a witness, or a host that the caller may view"`
+	Total    int              `json:"total" doc:"the number of clusters that match the query parameters"`
+	Clusters []ClusterDiagram `json:"clusters" doc:"one page of the matching clusters, ordered by health status (worst first) and then by name"`
+}
+
+// SiteSummary is the state of the machines at one site.
+type SiteSummary struct {
+	Name      string   `json:"name" doc:"the name of the site; empty for the machines that have no site"`
+	Down      bool     `json:"down" doc:"true if no witness and no host at the site responds"`
+	Witnesses []string `json:"witnesses" doc:"the names of the witnesses at the site"`
+	// Hosts counts only the hosts of cluster members, because the witnesses monitor no others.
+	Hosts map[string]int `json:"hosts" doc:"the number of cluster hosts in each status: up, unreachable, fenced, fence-lost or unknown"`
+}
+
+// ClusterDiagram contains what is needed to draw the members of a cluster and its client routes.
+type ClusterDiagram struct {
+	Name    string         `json:"name" doc:"the name of the cluster"`
+	Kind    string         `json:"kind" doc:"the kind of the cluster, such as patroni"`
+	Status  health.Status  `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
+	LagUnit string         `json:"lag_unit" doc:"the unit of the members' replication lag: bytes or positions"`
+	Members []PlacedMember `json:"members" doc:"the members, ordered by name"`
+	Routes  []ClientRoute  `json:"routes" doc:"the names and addresses through which clients find the primary"`
+}
+
+// PlacedMember is a member of a cluster, with its site and the status of its host.
+type PlacedMember struct {
+	api.MemberView
+	Site       string `json:"site,omitempty" doc:"the site of the member's host"`
+	HostStatus string `json:"host_status" enum:"up,unreachable,fenced,fence-lost,unknown" doc:"the status of the member's host; unknown if the caller may not view the host"`
+	// Mode is empty for the primary, and in clusters whose replication the witnesses do not see.
+	Mode string `json:"mode,omitempty" enum:"sync,async" doc:"whether the primary waits for this replica before it acknowledges a commit (sync) or not (async); absent if that is unknown"`
+}
+
+// ClientRoute is one way in which clients find the primary of a cluster.
+type ClientRoute struct {
+	Method string `json:"method" enum:"dns,bgp,vip,sentinel" doc:"how clients are routed"`
+	Name   string `json:"name" doc:"the DNS name, the service address or the Sentinel name"`
+	Member string `json:"member,omitempty" doc:"the member to which the witnesses direct the clients; absent if there is none"`
+	Failed bool   `json:"failed,omitempty" doc:"true if a witness has checked the service address, and the primary did not answer"`
+}
