@@ -20,9 +20,8 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// These are the settings of the simulated cluster, with Patroni's names.
+// These are the settings of the simulated clusters, with Patroni's names.
 const (
-	scopePrefix   = "/service/demo/"
 	ttl           = 20 // ttl is in seconds.
 	loopWait      = 2 * time.Second
 	retryTimeout  = 3 * time.Second
@@ -35,10 +34,17 @@ const (
 // witnesses. That is the worst case, in which only synchronous replication prevents split-brain.
 type member struct {
 	name      string
+	scope     string   // scope is the prefix of the cluster's etcd keys.
 	addr      string   // addr is the loopback address of the member's host.
-	peer      *member  // peer is the other member of the pair. Only its name and address are used.
 	endpoints []string // endpoints are the etcd URLs of the witnesses, in the order in which they are tried.
 	storage   storage
+
+	// peers are the other members that can be the primary. Only their names and addresses are used.
+	// A primary has exactly one peer, which is its synchronous standby.
+	peers []*member
+	// isReadReplica is true for a member with Patroni's tags nofailover and nosync. Such a member
+	// replicates asynchronously, and never becomes the primary.
+	isReadReplica bool
 
 	isCutOff   atomic.Bool   // isCutOff is true while the member's site has no network.
 	isSlow     atomic.Bool   // isSlow delays the next promotion, so that the user can watch the failover.
@@ -100,7 +106,7 @@ func (m *member) useWitness(ctx context.Context, endpoint string) error {
 	defer cancel()
 	for _, key := range []string{"leader", "failover"} {
 		watch.Go(func() {
-			for range cli.Watch(ctx, scopePrefix+key) {
+			for range cli.Watch(ctx, m.scope+key) {
 				m.wakeLoop()
 			}
 		})
@@ -125,6 +131,7 @@ func (m *member) wakeLoop() {
 
 // clusterKeys is what a member reads from the witnesses at the start of a loop.
 type clusterKeys struct {
+	scope            string
 	byName           map[string]*mvccpb.KeyValue
 	sync             syncKey
 	switchoverTarget string // switchoverTarget is the member that a pending switchover should promote.
@@ -137,14 +144,14 @@ type syncKey struct {
 }
 
 // loadKeys reads all etcd keys of the cluster, and decodes the /failover and /sync keys.
-func loadKeys(ctx context.Context, cli *clientv3.Client) (*clusterKeys, error) {
-	res, err := cli.Get(ctx, scopePrefix, clientv3.WithPrefix())
+func (m *member) loadKeys(ctx context.Context, cli *clientv3.Client) (*clusterKeys, error) {
+	res, err := cli.Get(ctx, m.scope, clientv3.WithPrefix())
 	if err != nil {
 		return nil, err
 	}
-	keys := &clusterKeys{byName: map[string]*mvccpb.KeyValue{}}
+	keys := &clusterKeys{scope: m.scope, byName: map[string]*mvccpb.KeyValue{}}
 	for _, kv := range res.Kvs {
-		keys.byName[strings.TrimPrefix(string(kv.Key), scopePrefix)] = kv
+		keys.byName[strings.TrimPrefix(string(kv.Key), m.scope)] = kv
 	}
 	var failover struct {
 		Member string `json:"member"`
@@ -171,7 +178,7 @@ func (k *clusterKeys) compareAndSwap(ctx context.Context, cli *clientv3.Client, 
 	if kv := k.byName[name]; kv != nil {
 		revision = kv.ModRevision
 	}
-	unchanged := clientv3.Compare(clientv3.ModRevision(scopePrefix+name), "=", revision)
+	unchanged := clientv3.Compare(clientv3.ModRevision(k.scope+name), "=", revision)
 	res, err := cli.Txn(ctx).If(unchanged).Then(op).Commit()
 	return err == nil && res.Succeeded
 }
@@ -186,13 +193,16 @@ func (m *member) runLoop(ctx context.Context, cli *clientv3.Client) error {
 	if err := m.renewLease(ctx, cli); err != nil {
 		return err
 	}
-	keys, err := loadKeys(ctx, cli)
+	keys, err := m.loadKeys(ctx, cli)
 	if err != nil {
 		return err
 	}
 	isWanted := keys.switchoverTarget == "" || keys.switchoverTarget == m.name
 	leader := keys.value("leader")
-	if leader == m.name && isWanted {
+	// The target can leave /sync just as the switchover is requested. It could not take over then, so
+	// the primary keeps its role until the target is the synchronous standby again.
+	canHandOver := !isWanted && keys.sync.Standby == keys.switchoverTarget
+	if leader == m.name && !canHandOver {
 		m.actAsLeader(ctx, cli, keys)
 		return m.reportStatus(ctx, cli)
 	}
@@ -202,17 +212,18 @@ func (m *member) runLoop(ctx context.Context, cli *clientv3.Client) error {
 	}
 	hasAllCommits := keys.sync.Leader == "" || keys.sync.Leader == m.name || keys.sync.Standby == m.name
 	switch {
+	case m.isReadReplica:
 	case leader == m.name:
-		keys.compareAndSwap(ctx, cli, "leader", clientv3.OpDelete(scopePrefix+"leader"))
+		keys.compareAndSwap(ctx, cli, "leader", clientv3.OpDelete(m.scope+"leader"))
 	case keys.byName["initialize"] == nil: // An empty key announces a new database.
-		keys.compareAndSwap(ctx, cli, "initialize", clientv3.OpPut(scopePrefix+"initialize", ""))
+		keys.compareAndSwap(ctx, cli, "initialize", clientv3.OpPut(m.scope+"initialize", ""))
 		m.wakeLoop()
 	case leader == "" && isWanted && hasAllCommits:
 		if m.isSlow.Swap(false) {
 			retry.Sleep(ctx, slowPromotion)
 		}
 		if keys.compareAndSwap(ctx, cli, "leader",
-			clientv3.OpPut(scopePrefix+"leader", m.name, clientv3.WithLease(m.lease))) {
+			clientv3.OpPut(m.scope+"leader", m.name, clientv3.WithLease(m.lease))) {
 			m.wakeLoop()
 		}
 	}
@@ -232,16 +243,16 @@ func (m *member) actAsLeader(ctx context.Context, cli *clientv3.Client, keys *cl
 			value["sync_standby"] = standby
 		}
 		raw, err := json.Marshal(value)
-		return err == nil && keys.compareAndSwap(ctx, cli, "sync", clientv3.OpPut(scopePrefix+"sync", string(raw)))
+		return err == nil && keys.compareAndSwap(ctx, cli, "sync", clientv3.OpPut(m.scope+"sync", string(raw)))
 	}
 	if keys.value("config") == "" {
 		const settings = `{"ttl":%d,"loop_wait":%.0f,"retry_timeout":%.0f,"synchronous_mode":true}`
-		_, _ = cli.Put(ctx, scopePrefix+"initialize", "1") // This is the system identifier of the database.
+		_, _ = cli.Put(ctx, m.scope+"initialize", "1") // This is the system identifier of the database.
 		config := fmt.Sprintf(settings, ttl, loopWait.Seconds(), retryTimeout.Seconds())
-		_, _ = cli.Put(ctx, scopePrefix+"config", config)
+		_, _ = cli.Put(ctx, m.scope+"config", config)
 	}
 	if keys.switchoverTarget == m.name {
-		_, _ = cli.Delete(ctx, scopePrefix+"failover") // The switchover is complete.
+		keys.compareAndSwap(ctx, cli, "failover", clientv3.OpDelete(m.scope+"failover")) // The switchover is complete.
 	}
 	_, isPrimary, _ := m.storage.state()
 	isStreaming := time.Since(time.Unix(0, m.lastPulled.Load())) < loopWait
@@ -254,9 +265,9 @@ func (m *member) actAsLeader(ctx context.Context, cli *clientv3.Client, keys *cl
 	case !isPrimary:
 		m.storage.promote(keys.sync.Standby)
 	case isStreaming && keys.sync.Standby == "":
-		m.storage.setSyncStandby(m.peer.name)
+		m.storage.setSyncStandby(m.peers[0].name)
 		if m.storage.awaitStandby(ctx) == nil {
-			writeSync(m.peer.name)
+			writeSync(m.peers[0].name)
 		}
 	case !isStreaming && (keys.sync.Standby == "" || writeSync("")):
 		m.storage.setSyncStandby("")
@@ -293,7 +304,7 @@ func roleName(isPrimary bool) string {
 func (m *member) reportStatus(ctx context.Context, cli *clientv3.Client) error {
 	end, isPrimary, _ := m.storage.state()
 	if isPrimary {
-		_, _ = cli.Put(ctx, scopePrefix+"status", fmt.Sprintf(`{"optime":%d}`, end.Length))
+		_, _ = cli.Put(ctx, m.scope+"status", fmt.Sprintf(`{"optime":%d}`, end.Length))
 	}
 	doc, err := json.Marshal(map[string]any{
 		"role":          roleName(isPrimary),
@@ -301,12 +312,13 @@ func (m *member) reportStatus(ctx context.Context, cli *clientv3.Client) error {
 		"version":       "3.0.2",
 		"timeline":      1,
 		"xlog_location": end.Length,
+		"tags":          map[string]bool{"nofailover": m.isReadReplica, "nosync": m.isReadReplica},
 		"api_url":       "http://" + net.JoinHostPort(m.addr, apiPort) + "/patroni",
 		"conn_url":      "postgres://" + net.JoinHostPort(m.addr, dbPort) + "/postgres",
 	})
 	if err != nil {
 		return err
 	}
-	_, err = cli.Put(ctx, scopePrefix+"members/"+m.name, string(doc), clientv3.WithLease(m.lease))
+	_, err = cli.Put(ctx, m.scope+"members/"+m.name, string(doc), clientv3.WithLease(m.lease))
 	return err
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate/quorate/witness/adminapi"
-	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 )
 
@@ -35,7 +33,7 @@ type Options struct {
 type demo struct {
 	opts    Options
 	nodes   []WitnessConfig
-	hosts   []*simulatedHost
+	hosts   []*simulatedHost // hosts has the hosts of all clusters, and starts with db1 and db2.
 	api     *witnessAPI
 	clients *clients
 
@@ -86,7 +84,7 @@ func usePlainTCP() error { return os.Setenv("GODEBUG", os.Getenv("GODEBUG")+",mu
 
 func (d *demo) printLine(format string, args ...any) { fmt.Fprintf(d.opts.Out, format+"\n", args...) }
 
-// runScenario starts the witnesses and the cluster, tests fencing, and then runs the site failure.
+// runScenario starts the witnesses and the clusters, tests fencing, and then runs the site failure.
 func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 	d.api = &witnessAPI{}
 	d.clients = &clients{name: "primary.demo." + demoZone}
@@ -105,21 +103,18 @@ func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 		return err
 	}
 	d.printLine("Three witnesses are running at site1, site2 and site3. Web UI: %s/", d.url)
-	if err := d.bootCluster(ctx, g); err != nil {
-		return err
-	}
-	if err := d.testFencing(ctx); err != nil {
+	if err := d.startClusters(ctx, g); err != nil {
 		return err
 	}
 	d.printLine("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs have been tested.")
+	d.printLine("The clusters orders and accounts have their primaries at site2 and site3.")
 	if d.opts.SkipFailure {
+		d.printLine("A switchover drill of accounts is running.")
+		d.runDrill(ctx)
 		return d.keepRunning(ctx)
 	}
 	if d.opts.BrowserWait > 0 {
-		d.printLine("Open the web UI to watch the failover. The failover starts when you open the UI, "+
-			"or at the latest in "+
-			"%s.", d.opts.BrowserWait)
-		_ = d.waitUntil(ctx, d.opts.BrowserWait, "the web UI is opened", d.checkUIOpened) // Opening it is optional.
+		d.awaitBrowserAndDrill(ctx)
 	}
 	if err := d.failSite(ctx); err != nil {
 		return err
@@ -131,99 +126,23 @@ func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 	return nil
 }
 
+// awaitBrowserAndDrill runs the drill while it waits for the user to open the web UI. The drill
+// must end before the site fails, because the witnesses abort a drill when a real failure occurs.
+func (d *demo) awaitBrowserAndDrill(ctx context.Context) {
+	d.printLine("Open the web UI to watch a switchover drill of accounts, and then the failover. "+
+		"The demo waits up to %s for you to open the UI.", d.opts.BrowserWait)
+	var browser sync.WaitGroup
+	defer browser.Wait()
+	browser.Go(func() {
+		_ = d.waitUntil(ctx, d.opts.BrowserWait, "the web UI is opened", d.checkUIOpened) // Opening it is optional.
+	})
+	d.runDrill(ctx)
+}
+
 // checkUIOpened returns an error until the user has opened the web UI.
 func (d *demo) checkUIOpened(context.Context) error {
 	if !d.isUIOpened.Load() {
 		return errors.New("the web UI has not been opened")
-	}
-	return nil
-}
-
-// bootCluster configures the cluster, powers its hosts on and starts the client. pg1 becomes
-// primary.
-func (d *demo) bootCluster(ctx context.Context, g *errgroup.Group) error {
-	for i := range 2 {
-		m := &member{
-			name:   fmt.Sprintf("pg%d", i+1),
-			addr:   fmt.Sprintf("127.77.0.2%d", i+1),
-			wakeUp: make(chan struct{}, 1),
-		}
-		for j := range d.nodes { // The witness at its own site comes first.
-			m.endpoints = append(m.endpoints, "http://"+d.nodes[(i+j)%len(d.nodes)].EtcdAddr)
-		}
-		h, err := newHost(ctx, fmt.Sprintf("db%d", i+1), fmt.Sprintf("127.77.0.3%d", i+1), m)
-		if err != nil {
-			return err
-		}
-		d.hosts = append(d.hosts, h)
-		g.Go(func() error { return h.bmc.Run(ctx) })
-	}
-	first, second := d.hosts[0], d.hosts[1]
-	first.member.peer = second.member
-	second.member.peer = first.member
-	err := d.waitUntil(ctx, 15*time.Second, "the configuration is applied", func(ctx context.Context) error {
-		return d.api.do(ctx, "PUT", "/v1/config?by=demo", clusterConfig(d.hosts, d.nodes), nil)
-	})
-	if err != nil {
-		return err
-	}
-	g.Go(func() error {
-		d.clients.runRemote(ctx)
-		return nil
-	})
-	first.powerOn()
-	err = d.waitUntil(ctx, 30*time.Second, "a client writes to pg1", func(context.Context) error {
-		return errors.Join(first.lastError(), d.clients.checkWritesTo(first.member.name))
-	})
-	if err != nil {
-		return err
-	}
-	second.powerOn()
-	return d.awaitPair(ctx, first)
-}
-
-// awaitPair waits until the client writes to the member on a host, and the witnesses know that the
-// other member is its synchronous standby.
-func (d *demo) awaitPair(ctx context.Context, primary *simulatedHost) error {
-	name := primary.member.name
-	return d.waitUntil(ctx, 30*time.Second, name+" has a synchronous standby", func(ctx context.Context) error {
-		c, err := d.getCluster(ctx)
-		if err != nil {
-			return err
-		}
-		isNotReady := func(m api.MemberView) bool { return !m.Ready || m.Fenced }
-		if c.Primary != name {
-			err = fmt.Errorf("%s is not the primary", name)
-		} else if i := slices.IndexFunc(c.Members, isNotReady); i >= 0 {
-			err = fmt.Errorf("%s is not ready, or its host is still fenced", c.Members[i].Name)
-		}
-		return errors.Join(err, d.hosts[0].lastError(), d.hosts[1].lastError(), d.clients.checkWritesTo(name))
-	})
-}
-
-// testFencing takes the steps of `witnessctl cluster test-fencing`. Each host is power-cycled while
-// it is the standby, and then takes over. At the end pg1 is the primary again.
-func (d *demo) testFencing(ctx context.Context) error {
-	for _, pair := range [][2]*simulatedHost{{d.hosts[0], d.hosts[1]}, {d.hosts[1], d.hosts[0]}} {
-		primary, standby := pair[0], pair[1]
-		reboot := api.FenceRequest{Op: "reboot", Host: standby.name, By: "demo", Reason: "fencing test"}
-		if err := d.submitRequest(ctx, "/v1/fences", reboot); err != nil {
-			return err
-		}
-		if err := d.awaitPair(ctx, primary); err != nil {
-			return err
-		}
-		move := api.SwitchoverRequest{To: standby.member.name, By: "demo", Reason: "fencing test"}
-		// The standby may be out of /sync for a moment after its reboot.
-		err := d.waitUntil(ctx, 30*time.Second, "the switchover is done", func(ctx context.Context) error {
-			return d.submitRequest(ctx, "/v1/clusters/demo/switchover", move)
-		})
-		if err != nil {
-			return err
-		}
-		if err := d.awaitPair(ctx, standby); err != nil {
-			return err
-		}
 	}
 	return nil
 }
@@ -259,11 +178,11 @@ func (d *demo) checkWitnessesReady(ctx context.Context) error {
 	return nil
 }
 
-// getCluster returns the status of the cluster from a consistent read. A Raft follower might
+// getCluster returns the status of a cluster from a consistent read. A Raft follower might
 // otherwise lag behind what the client has already seen.
-func (d *demo) getCluster(ctx context.Context) (*adminapi.ClusterView, error) {
+func (d *demo) getCluster(ctx context.Context, name string) (*adminapi.ClusterView, error) {
 	var doc adminapi.ClusterBody
-	return &doc.Cluster, d.api.do(ctx, "GET", "/v1/clusters/demo?consistent=true", nil, &doc)
+	return &doc.Cluster, d.api.do(ctx, "GET", "/v1/clusters/"+name+"?consistent=true", nil, &doc)
 }
 
 // waitUntil calls check until it returns nil. After the time limit, it returns an error with the
@@ -285,7 +204,7 @@ func (d *demo) waitUntil(
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("timed out after %s while waiting until %s. Last error: %w", limit, what, cause)
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -304,6 +223,8 @@ func (d *demo) keepRunning(ctx context.Context) error {
   bin/witnessctl fence off db2 --reason "trying it"    # db2 is the replica; fencing the primary is refused
   bin/witnessctl fence on db2 --reason "back again"
   bin/witnessctl drill run there-and-back --reason "trying it"
+  bin/witnessctl drill history
+  bin/witnessctl service list
   bin/witnessctl events
   bin/witnessctl dns show %s
   dig @%s -p %s primary.demo.%s

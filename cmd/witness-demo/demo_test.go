@@ -111,6 +111,7 @@ func TestRecoveryFromInjectedFailures(t *testing.T) {
 		}
 	}
 	awaitStatus("protected: ")
+	checkScene(t, servers)
 	postAction("lose")
 	awaitStatus("w3$ systemctl restart witnessd")
 	postAction("return")

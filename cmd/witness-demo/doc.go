@@ -1,5 +1,6 @@
-// Command witness-demo shows a site failure on one machine, without root. Three real witnesses, two
-// database hosts and two Redfish BMCs each have their own loopback address.
+// Command witness-demo shows a site failure on one machine, without root. Three real witnesses, the
+// hosts of three database clusters and their Redfish BMCs each have their own loopback address. The
+// file scene.go defines the clusters and the business services that depend on them.
 //
 // The database is simulated, and follows Patroni with synchronous_mode. Each member keeps its own
 // rows and replicates them over the network. The primary acknowledges a commit only when the

@@ -44,7 +44,7 @@ func (d *demo) failSite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	after, err := d.getCluster(ctx)
+	after, err := d.getCluster(ctx, demoCluster)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (d *demo) checkCommits(old, next *member, silentSince time.Time, tried int)
 			lost, old.name, stale)
 	}
 	d.printLine("\nNo data loss: %s has all %d acknowledged commits.", next.name, len(rows))
-	d.printLine("No split-brain: while it was isolated, %s acknowledged none of the %d commits that a client tried.",
+	d.printLine("No split-brain: while isolated, %s acknowledged none of the %d commits that a client tried.",
 		old.name, tried)
 	return nil
 }

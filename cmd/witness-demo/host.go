@@ -12,6 +12,7 @@ import (
 // and stops the member.
 type simulatedHost struct {
 	name    string
+	site    string
 	member  *member
 	bmc     *simulated.BMC
 	bmcAddr string
@@ -25,8 +26,8 @@ type simulatedHost struct {
 
 // newHost creates a host whose BMC listens on bmcAddr. The member does not run until powerOn is
 // called.
-func newHost(ctx context.Context, name, bmcAddr string, m *member) (*simulatedHost, error) {
-	h := &simulatedHost{name: name, bmcAddr: bmcAddr, member: m, parent: ctx}
+func newHost(ctx context.Context, name, site, bmcAddr string, m *member) (*simulatedHost, error) {
+	h := &simulatedHost{name: name, site: site, bmcAddr: bmcAddr, member: m, parent: ctx}
 	bmc, err := simulated.New(simulated.Config{
 		Listen:     bmcAddr + ":0",
 		Systems:    []simulated.System{{HostName: name}},

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -90,11 +91,11 @@ func (d *demo) startControlServer(ctx context.Context, g *errgroup.Group) error 
 }
 
 // applyFailureAction injects or ends one failure, and returns a description of the effect. The
-// actions kill, freeze and thaw apply to a host or "primary", cut and restore to a site, and lose
-// and return to a witness. A site consists of a witness, a host and its BMC.
+// actions kill, freeze and thaw apply to a host, cut and restore to a site, and lose and return to
+// a witness. The name "primary" stands for the host of demoCluster's primary.
 func (d *demo) applyFailureAction(ctx context.Context, g *errgroup.Group, action, name string) (string, error) {
 	if name == "primary" {
-		c, err := d.getCluster(ctx)
+		c, err := d.getCluster(ctx, demoCluster)
 		if err != nil {
 			return "", err
 		}
@@ -130,20 +131,19 @@ func (d *demo) applyFailureAction(ctx context.Context, g *errgroup.Group, action
 			return w.Name + " is running again.", nil
 		}
 	}
-	return "", fmt.Errorf("cannot %s %s. Use `kill`, `freeze` or `thaw` for a host (db1, db2), "+
+	return "", fmt.Errorf("cannot %s %s. Use `kill`, `freeze` or `thaw` for a host (such as db1), "+
 		"`cut` or `restore` for a site (site1 to site3), and `lose` or `return` for a witness (w1 to w3). "+
 		"If a site is cut off, restore it before you do anything else to that site or its witness",
 		action, name)
 }
 
-// cutSite silently drops all traffic of a site: its witness, and its host and BMC if it has them.
-// The host keeps running. The witness is stopped, because its outgoing connections have no address
-// of their own that could be filtered.
+// cutSite silently drops all traffic of a site: its witness, its hosts and their BMCs. The hosts
+// keep running. The witness is stopped, because its outgoing connections have no address of their
+// own that could be filtered.
 func (d *demo) cutSite(i int) (err error) {
 	w := d.witnesses[i]
 	addresses := []netip.Addr{netip.MustParseAddrPort(w.HTTPAddr).Addr()}
-	if i < len(d.hosts) {
-		h := d.hosts[i]
+	for _, h := range d.hostsAt(w.Site) {
 		h.member.isCutOff.Store(true)
 		addresses = append(addresses, netip.MustParseAddr(h.member.addr), netip.MustParseAddr(h.bmcAddr))
 	}
@@ -161,16 +161,21 @@ func (d *demo) restoreSite(ctx context.Context, g *errgroup.Group, i int) error 
 	w.cutOff = nil
 	w.stopAndWait() // Its ports are free only when it has stopped completely.
 	d.startWitness(ctx, g, w)
-	if i < len(d.hosts) {
-		d.hosts[i].member.isCutOff.Store(false)
+	for _, h := range d.hostsAt(w.Site) {
+		h.member.isCutOff.Store(false)
 	}
 	return err
+}
+
+// hostsAt returns the hosts at a site.
+func (d *demo) hostsAt(site string) []*simulatedHost {
+	return slices.DeleteFunc(slices.Clone(d.hosts), func(h *simulatedHost) bool { return h.site != site })
 }
 
 // failureHelp lists the commands that cause failures, each with the command that ends the failure.
 const failureHelp = `Cause a failure, and follow it with witnessctl status --watch:
 
-  curl -X POST %[1]s/kill/primary    # crash the primary's host
+  curl -X POST %[1]s/kill/primary    # crash the host of demo's primary
   curl -X POST %[1]s/cut/site1       # cut a site off; undo with:
   curl -X POST %[1]s/restore/site1
   curl -X POST %[1]s/freeze/db2      # freeze a BMC; undo with:

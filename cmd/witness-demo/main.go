@@ -33,10 +33,10 @@ func newRootCommand() *cobra.Command {
 		Use:           "witness-demo",
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Short:         "Simulate a site failure on this machine, with three witnesses and a database",
-		Long: `The demo starts three witnesses, a simulated primary with a synchronous standby, and
-their BMCs on loopback addresses. It then cuts off the primary's site and prints the
-timeline of the failover. It exits with 0 only if no acknowledged commit was lost.
+		Short:         "Simulate a site failure on this machine, with three witnesses and their clusters",
+		Long: `The demo starts three witnesses and three simulated database clusters with their BMCs
+on loopback addresses. It then cuts off the site of one primary and prints the timeline
+of the failover. It exits with 0 only if no acknowledged commit was lost.
 
 It also prints the address of the web UI. If you open the web UI, the demo keeps running.`,
 		Example: "  witness-demo\n  witness-demo --stay",

@@ -13,13 +13,17 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// serve opens the member's two ports: Patroni's REST API, and the database, which speaks HTTP.
+// serve opens the member's ports: Patroni's REST API, the database, which speaks HTTP, and
+// counterPort.
 func (m *member) serve(ctx context.Context) (stop func(), err error) {
 	mux := http.NewServeMux()
 	handleJSON(mux, "POST /commit", func(ctx context.Context, row int64) (string, error) {
 		return m.name, m.storage.commit(ctx, row)
 	})
 	handleJSON(mux, "POST /replicate", func(ctx context.Context, standby position) (batch, error) {
+		if standby.IsReadReplica {
+			return m.storage.nextBatch(ctx, standby)
+		}
 		// The primary's loop uses lastPulled to tell whether the standby is streaming. If the
 		// standby is not synchronous yet, the loop is woken to make it so.
 		m.lastPulled.Store(time.Now().UnixNano())
@@ -32,17 +36,23 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 		end, isPrimary, _ := m.storage.state()
 		_, _ = fmt.Fprintf(w, `{"state":"running","role":%q,"xlog":{"location":%d}}`, roleName(isPrimary), end.Length)
 	})
+	counters, err := m.listen(ctx, counterPort)
+	if err != nil {
+		return nil, err
+	}
+	go m.serveCounters(ctx, counters)
 	var servers []*http.Server
 	stop = func() {
+		_ = counters.Close()
 		for _, s := range servers {
 			_ = s.Close()
 		}
 	}
 	for _, port := range []string{apiPort, dbPort} {
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(m.addr, port))
+		l, err := m.listen(ctx, port)
 		if err != nil {
 			stop()
-			return nil, fmt.Errorf("the simulated database %s cannot listen on its port: %w", m.name, err)
+			return nil, err
 		}
 		srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 		servers = append(servers, srv)
@@ -55,15 +65,27 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 	return stop, nil
 }
 
-// replicate fetches rows from the other member while this member is a standby. Each request
-// confirms the rows that were stored before it.
+// listen opens a port on the member's address.
+func (m *member) listen(ctx context.Context, port string) (net.Listener, error) {
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(m.addr, port))
+	if err != nil {
+		return nil, fmt.Errorf("the simulated database %s cannot listen on its port: %w", m.name, err)
+	}
+	return l, nil
+}
+
+// replicate fetches rows from the primary while this member is a standby. Each request confirms the
+// rows that were stored before it. After a failed request, the member tries its next peer.
 func (m *member) replicate(ctx context.Context) {
 	web := &http.Client{Timeout: loopWait / 2, Transport: &http.Transport{DialContext: m.dial}}
 	defer web.CloseIdleConnections()
-	for ctx.Err() == nil {
+	for failures := 0; ctx.Err() == nil; {
 		var next batch
 		end, isPrimary, _ := m.storage.state()
-		if isPrimary || callDatabase(ctx, web, m.peer.addr, "/replicate", end, &next) != nil {
+		end.IsReadReplica = m.isReadReplica
+		peer := m.peers[failures%len(m.peers)]
+		if isPrimary || callDatabase(ctx, web, peer.addr, "/replicate", end, &next) != nil {
+			failures++
 			retry.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}

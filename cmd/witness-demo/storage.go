@@ -78,6 +78,9 @@ func (s *storage) commit(ctx context.Context, row int64) error {
 type position struct {
 	Length int   `json:"length"`
 	Last   int64 `json:"last"`
+	// IsReadReplica marks a position that confirms no commit. A read replica is never promoted, so
+	// a commit that only the read replica had stored would be lost in a failover.
+	IsReadReplica bool `json:"read_replica"`
 }
 
 // batch tells a standby to keep its first Keep rows and to append Rows.
@@ -105,7 +108,9 @@ func (s *storage) nextBatch(ctx context.Context, standby position) (next batch, 
 		if isInRange && s.rows[standby.Length-1] == standby.Last {
 			next.Keep = standby.Length
 		}
-		s.confirmed = next.Keep
+		if !standby.IsReadReplica {
+			s.confirmed = next.Keep
+		}
 	})
 	var isPrimary bool
 	err = s.waitFor(ctx, func() bool {

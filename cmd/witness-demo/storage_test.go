@@ -9,6 +9,14 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
+func TestReadReplicaConfirmsNoCommit(t *testing.T) {
+	primary := storage{rows: []int64{1, 2}}
+	primary.promote("orders2")
+	next := must.Get(primary.nextBatch(t.Context(), position{Length: 1, Last: 1, IsReadReplica: true}))(t)
+	must.Equal(t, len(next.Rows), 1, "rows sent to the read replica")
+	must.Equal(t, primary.confirmed, 0, "confirmed rows")
+}
+
 func TestCommitWaitsForTheSynchronousStandby(t *testing.T) {
 	var primary, standby storage
 	standby.applyBatch(batch{Rows: []int64{99}}) // It has diverged, and must not confirm row 1 by its length.

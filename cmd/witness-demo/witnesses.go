@@ -4,18 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
-	"time"
 
 	"github.com/quorate/quorate/test/ports"
-	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/client"
-	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/patroni"
-	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/recovery/drill"
-	"github.com/quorate/quorate/witness/zone"
 )
 
 // WitnessConfig holds the settings of one witness of the demo.
@@ -77,48 +68,3 @@ func (a *witnessAPI) do(ctx context.Context, method, path string, in, out any) e
 	}
 	return json.Unmarshal(response, out)
 }
-
-// clusterConfig returns the configuration of the demo's hosts, BMCs, cluster and zone, with
-// recovery objectives and a drill.
-func clusterConfig(hosts []*simulatedHost, nodes []WitnessConfig) witness.Config {
-	cfg := witness.Config{
-		Zones: []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
-		Tiers: []witness.Tier{
-			{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: new(entry.Duration(time.Second))},
-		},
-		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.KindSwitchover, Cluster: "demo"}},
-	}
-	for i, n := range nodes {
-		ip, _, _ := net.SplitHostPort(n.DNSAddr)
-		cfg.Sites = append(cfg.Sites, host.Site{Name: n.Site})
-		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{
-			Name:    fmt.Sprintf("ns%d.%s", i+1, demoZone),
-			Address: ip,
-		})
-	}
-	c := cluster.ClusterSpec{
-		Name:         "demo",
-		Kind:         patroni.Name,
-		Tier:         "gold",
-		Zone:         demoZone,
-		Fencing:      cluster.FencingRequired,
-		FastFailover: cluster.FastFailoverOn,
-	}
-	for i, h := range hosts {
-		device := "bmc-" + h.name
-		cfg.Devices = append(cfg.Devices, host.Device{Name: device, Driver: "redfish", Settings: map[string]string{
-			"url": h.bmc.URL(), "user": "admin", "password": "password", "cert_sha256": h.bmc.Fingerprint(),
-		}})
-		cfg.Hosts = append(cfg.Hosts, host.Host{
-			Name:      h.name,
-			Site:      nodes[i].Site,
-			Addresses: []string{h.member.addr},
-			Fence:     []host.FenceStep{{Level: 1, Device: device}},
-		})
-		c.Members = append(c.Members, cluster.MemberSpec{Name: h.member.name, Host: h.name})
-	}
-	cfg.Clusters = []cluster.ClusterSpec{c}
-	return cfg
-}
-
-const demoZone = "db.demo."
