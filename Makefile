@@ -18,7 +18,7 @@ CHILDREN := ./cmd/witness-vmfence ./cmd/witness-bgp
 
 FAST_COMPILE := -gcflags='all=-l -dwarf=false'
 
-.PHONY: help build test race lint fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint lint-ui fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -38,7 +38,7 @@ test: ## run all tests that need neither root nor a network
 race: ## run the tests with the race detector (PKGS=./witness/consensus selects packages)
 	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
 
-check: lint ## run the linters, and check the architecture rules and the links in the documentation
+check: lint lint-ui ## run the linters, and check the architecture rules and the links in the documentation
 	$(GO) test ./test/arch ./test/docs
 
 docs: ## build the documentation site in out/site, and check its spelling and search (installs Debian packages as root)
@@ -58,8 +58,14 @@ out/tools/%/golangci-lint:
 lint: $(GOLANGCI) ## run golangci-lint (GOLANGCI=path uses an installed copy)
 	CGO_ENABLED=0 GOLANGCI_LINT_CACHE=$(CURDIR)/out/lint-cache $(GOLANGCI) run $(PKGS)
 
-fmt: $(GOLANGCI) ## format the Go files
+# Only the checks of the web UI need Node.js. Building it needs only Go.
+BIOME := npx --yes @biomejs/biome@2.6.12
+lint-ui: ## check the format of the web UI's JavaScript and CSS, and lint them (requires Node.js)
+	cd witness/webui && $(BIOME) ci --error-on-warnings
+
+fmt: $(GOLANGCI) ## format the Go files and the web UI
 	$(GOLANGCI) fmt
+	cd witness/webui && $(BIOME) format --write
 
 vulncheck: ## check the dependencies for known vulnerabilities (requires access to the Go vulnerability database)
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -tags vmclients $(PKGS)
@@ -95,7 +101,7 @@ run: ## start the demo environment, keep it running, and print commands to try
 	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
 	$(BIN)/witness-demo --stay
 
-integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|virtual|dns|security|api|tenants|onboarding|patronistack|pairs|recovery|services|alerts|routing|storage|webui|peers|sample|all
+integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|virtual|dns|security|api|tenants|onboarding|patronistack|pairs|recovery|services|alerts|routing|storage|ui|peers|sample|all
 	test/integration.sh $(RUN)
 
 bench: ## run the benchmarks against comparable software, or against the commit AGAINST=rev. SHORT=1 shortens them. Writes out/bench.jsonl (requires root)

@@ -80,6 +80,7 @@ nav:
           - guides/access-control.md
           - guides/certificates.md
           - guides/alerts.md
+          - guides/web-ui.md
           - guides/monitoring.md
           - Drift between members: guides/drift.md
           - guides/hardware.md

@@ -35,7 +35,7 @@ packages="$packages $vip_manager"
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage
 	ansible-core python3-urllib3
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
-	chromium fonts-dejavu-core
+	chromium firefox-esr fonts-dejavu-core
 	ctdb ethtool python3-samba samba samba-vfs-modules smbclient rsync lsof socat galera-4 galera-arbitrator-4
 	ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse ceph-common python3-rbd python3-cephfs
 	glusterfs-server glusterfs-client attr

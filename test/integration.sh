@@ -162,7 +162,7 @@ patronistack)
 	found=./test/patronistack
 	enable_full_run
 	;;
-webui)
+ui)
 	found=./test/webui
 	enable_full_run
 	;;

@@ -4,16 +4,11 @@ package webui
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
-	"testing"
 
-	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -63,34 +58,5 @@ func (b *browser) findInvisibleFocus() []string {
 
 // takeScreenshot returns a PNG image of the window, or of the entire page if whole is set.
 func (b *browser) takeScreenshot(whole bool) ([]byte, error) {
-	var r struct{ Data []byte }
-	err := b.call("Page.captureScreenshot", object{"captureBeyondViewport": whole}, &r)
-	return r.Data, err
-}
-
-// TestChecksCanFail runs the checks on a page that has every defect that they should find.
-func TestChecksCanFail(t *testing.T) {
-	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Security-Policy", "style-src-attr 'none'")
-		fmt.Fprint(w, `<!doctype html><meta name=viewport content="width=device-width"><style>p {color: #bbb; width: 500px} button {outline: none}</style>
-			<p style="top: 0">undefined</p><p>turned &#x202e;</p><img src="http://127.0.0.1:9/far"><input aria-label="Word"><a href="#x" tabindex="-1">skipped</a>
-			<button onclick="console.error('logged'); document.body.append('pressed ' + document.querySelector('input').value); missing()">Press</button>`)
-	}))
-	defer server.Close()
-	b := startBrowser(t, lab.LocalHost(t), profile{})
-	b.open(server.URL)
-	b.fillField("Word", "twice")
-	b.pressKeys("Tab")
-	must.Contain(t, strings.Join(b.findInvisibleFocus(), ""), "cannot be seen at <button")
-	b.pressKeys("Enter")
-	b.click("button", "Press")
-	b.waitForText("pressed twicepressed twice")
-	must.Contain(t, strings.Join(b.runAxe(), "\n"), "color-contrast", "image-alt", "landmark-one-main")
-	must.Contain(t, strings.Join(b.findGarbledText(), "\n"), "undefined", "turned", "has become markup: <img")
-	must.Contain(t, strings.Join(b.findKeyboardProblems(), "\n"), "cannot be seen at <button", "does not lead to <a")
-	b.setViewport(phoneViewport)
-	must.Contain(t, strings.Join(b.findHorizontalOverflow(phoneViewport.width), ""), "sideways, by <p")
-	must.Contain(t, strings.Join(b.takeProblems(), "\n"), "Content Security Policy",
-		"a request to http://127.0.0.1:9/far", "logged", "missing is not defined")
+	return b.driver.takeScreenshot(whole)
 }

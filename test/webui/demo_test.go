@@ -24,13 +24,12 @@ func TestDemo(t *testing.T) {
 	printed := func(context.Context) (string, error) { return demo.Output(), nil }
 	b.tolerateProblem(`^a request to http://127\.77\.0\.12:`) // The printed URL leads to this address.
 	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.DefaultTimeout, printed, "Open the web UI")))
-	b.startRecording()
 	lab.WaitText(t, lab.DefaultTimeout, printed, "No split-brain: ", "Ctrl-C")
 	b.waitForText("site1")
-	must.Contain(t, b.recordedText(), "In progress", "failover of demo")
+	b.waitForText("Site site1 is down", "Failed over from pg1 to pg2", "checkout", "catalog")
 
-	b.activateElement("link", "Timeline")
-	b.waitForText("failover of demo")
+	b.visitScreen("/timeline", "failover of demo")
+	b.visitScreen("/clusters/demo", "failover of demo")
 	b.activateElement("link", "UTC") // The first link with a time leads to the newest entry.
 	b.waitForText("Failover of demo", "sync-replication", "Write downtime")
 	b.saveDocsScreenshot("timeline", tallViewport)
@@ -39,6 +38,29 @@ func TestDemo(t *testing.T) {
 	demo.Stop(t)
 	b.tolerateProblem("net::ERR_")
 	must.NoError(t, demo.Err())
+}
+
+// TestDemoScene checks that the running demo has something to show on each of the main screens.
+func TestDemoScene(t *testing.T) {
+	t.Parallel()
+	laptop := lab.Open(t).AddHost(t, "laptop", 1)
+	demo := laptop.MustStart(t, lab.Command{
+		Env:  []string{"TMPDIR=" + t.TempDir()},
+		Argv: []string{lab.Build(t, "cmd/witness-demo"), "--stay"},
+	})
+	printed := func(context.Context) (string, error) { return demo.Output(), nil }
+	address := regexp.MustCompile(`QUORATE_SERVER=([^,]+)`).
+		FindStringSubmatch(lab.WaitText(t, lab.DefaultTimeout, printed, "Cause a failure"))[1]
+	forEachBrowser(t, laptop, func(_ *testing.T, b *browser) {
+		b.open(address)
+		b.waitForText("No action is required", "5 of 5 up", "3\u00a0protected", "site3", "sync · lag", "bronze")
+		b.reportProblems(b.findRepeatedMessages())
+		b.saveDocsScreenshot("healthy", docsViewport)
+		b.inspectScreen("healthy")
+		b.visitScreen("/timeline", "switchover of orders", "drill accounts-switchover")
+		b.visitScreen("/drills", "Current RTO")
+		b.inspectScreen("drills")
+	})
 }
 
 // startRecording records every line that the page shows from now on, however briefly, until the

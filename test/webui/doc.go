@@ -1,4 +1,4 @@
-// Package webui tests the web UI of the witnesses in Debian's Chromium, as a user would: by its
-// visible text, by the roles and names that a screen reader gets, and by keyboard. Run it with
-// `make integration RUN=webui`. The tests are described in docs/dev/testing.md.
+// Package webui tests the web UI of the witnesses in Debian's Chromium and Firefox, as a user would:
+// by its visible text, by the roles and names that a screen reader gets, and by keyboard. Run it with
+// `make integration RUN=ui`. The tests are described in docs/dev/testing.md.
 package webui

@@ -32,6 +32,7 @@ type viewport struct {
 
 var (
 	desktopViewport = viewport{1280, 800, "screen", "light"}
+	docsViewport    = viewport{1280, 1100, "screen", "light"}
 	tallViewport    = viewport{1200, 1600, "screen", "light"}
 	phoneViewport   = viewport{360, 740, "screen", "dark"}
 	// printViewport is as wide as an A4 page within its margins, and is printed from a browser in
@@ -49,8 +50,7 @@ var (
 func (b *browser) setViewport(v viewport) {
 	b.t.Helper()
 	b.resizeWindow(v.width, v.height)
-	b.mustCall("Emulation.setEmulatedMedia",
-		object{"media": v.media, "features": []object{{"name": "prefers-color-scheme", "value": v.colorScheme}}}, nil)
+	must.NoError(b.t, b.driver.emulateMedia(v.media, v.colorScheme))
 }
 
 // visitScreen navigates to a screen without reloading the page. It waits until the screen has
@@ -66,7 +66,7 @@ func (b *browser) visitScreen(screen string, wantText ...string) string {
 
 // inspectScreen runs all checks on the current screen, with every collapsed section expanded. The
 // short test run covers each width and each color scheme once. A full run covers all viewports, and
-// saves screenshots and a PDF with the given name next to the logs.
+// saves screenshots with the given name next to the logs. Chromium also saves a PDF.
 func (b *browser) inspectScreen(name string) {
 	b.t.Helper()
 	b.waitUntilGone("Loading…")
@@ -92,7 +92,7 @@ func (b *browser) inspectScreen(name string) {
 	}
 	must.NoError(b.t, b.evaluate("folded.forEach(e => e.open = false)", nil))
 	b.setViewport(printViewport)
-	if isFullRun {
+	if isFullRun && b.isChromium() {
 		var pdf struct{ Data []byte }
 		b.mustCall("Page.printToPDF", object{"paperWidth": 8.27, "paperHeight": 11.69}, &pdf)
 		lab.WriteFile(b.t, b.screenshotDir, name+".pdf", string(pdf.Data))
@@ -117,8 +117,51 @@ func (b *browser) findGarbledText() []string {
 	return mustEval[[]string](b, `[
 		...(document.title + document.body.innerText + [...document.querySelectorAll('[aria-label], svg title')].map(e => e.ariaLabel ?? e.textContent))
 			.match(/.{0,40}(\b(undefined|NaN|Infinity|object Object)\b|[a-z]\.\.\s|[\0-\x08\x0b-\x1f\x7f-\x9f\p{Bidi_Control}]).{0,40}/gu)?.map(text => 'garbled: ' + JSON.stringify(text)) ?? [],
+		// Firefox omits bidirectional control characters from innerText.
+		...document.body.textContent.match(/.{0,40}\p{Bidi_Control}.{0,40}/gu)?.map(text => 'reversed: ' + JSON.stringify(text)) ?? [],
 		...[...document.querySelectorAll('body :is(i, img)')].map(e => 'text has become markup: ' + e.outerHTML.slice(0, 200)),
 	]`)
+}
+
+// findRepeatedMessages returns a finding for each sentence of at least eight words that is visible
+// more than once, also as a part of a longer sentence. Commands are ignored. Different rows of
+// tables may repeat a sentence, as long as it does not appear outside of the tables.
+func (b *browser) findRepeatedMessages() []string {
+	b.t.Helper()
+	return mustEval[[]string](b, `(() => {
+		const sentences = []
+		let text = ''
+		const endBlock = block => {
+			for (const part of text.replace(/\s+/g, ' ').split(/[.!?](?: |$)/)) {
+				const sentence = part.trim(), words = sentence.split(' ').filter(word => /[\p{L}\d]/u.test(word))
+				if (words.length >= 8) sentences.push({sentence, key: sentence.toLowerCase(), row: block.closest('tr')})
+			}
+			text = ''
+		}
+		const isCommand = e => e.matches('pre, .command') ||
+			(e.matches('code') && e.textContent.trim() == e.parentElement.textContent.trim())
+		const isVisible = (e, style) => {
+			if (style.display == 'contents') return true
+			const isForScreenReaders = style.position == 'absolute' && e.getBoundingClientRect().width <= 1
+			return !isForScreenReaders && e.checkVisibility({visibilityProperty: true, opacityProperty: true})
+		}
+		const visit = (node, block) => {
+			if (node instanceof Text) text += node.data
+			if (!(node instanceof Element)) return
+			const style = getComputedStyle(node)
+			if (!isVisible(node, style)) return
+			if (node.matches('br')) text += ' '
+			const isBlock = !/^(inline|contents)/.test(style.display)
+			if (isBlock) endBlock(block)
+			const children = node.matches('details:not([open])') ? node.querySelectorAll(':scope > summary') : node.childNodes
+			if (!isCommand(node)) children.forEach(child => visit(child, isBlock ? node : block))
+			if (isBlock) endBlock(node)
+		}
+		visit(document.body, document.body)
+		const areInDifferentRows = (a, b) => a.row && b.row && a.row != b.row
+		const repeated = sentences.filter(a => sentences.some(b => a != b && !areInDifferentRows(a, b) && b.key.includes(a.key)))
+		return [...new Set(repeated.map(a => 'repeated: ' + a.sentence))]
+	})()`)
 }
 
 // findKeyboardProblems presses Tab to move through the page, or through the open dialog. It returns
@@ -142,9 +185,10 @@ func (b *browser) findKeyboardProblems() (found []string) {
 
 // saveDocsScreenshot writes page-NAME.png in docs/images if the flag -update is set. The image
 // shows the page from its top, down to the height of the viewport at most.
+// In Firefox, saveDocsScreenshot does nothing.
 func (b *browser) saveDocsScreenshot(name string, v viewport) {
 	b.t.Helper()
-	if !*updateScreenshots {
+	if !*updateScreenshots || !b.isChromium() {
 		return
 	}
 	b.setViewport(v)

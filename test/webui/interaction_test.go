@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/test/lab"
@@ -19,17 +18,14 @@ func (b *browser) open(address string) {
 	b.t.Helper()
 	u := must.Get(url.Parse(address))(b.t)
 	b.tolerateProblem("^a request to " + regexp.QuoteMeta(u.Scheme+"://"+u.Host+"/"))
-	var r struct{ ErrorText string }
-	b.mustCall("Page.navigate", object{"url": address}, &r)
-	if r.ErrorText != "" {
-		b.t.Fatalf("%s: %s", address, r.ErrorText)
+	if err := b.driver.navigate(address); err != nil {
+		b.t.Fatalf("%s: %v", address, err)
 	}
 }
 
 func (b *browser) resizeWindow(width, height int) {
 	b.t.Helper()
-	b.mustCall("Emulation.setDeviceMetricsOverride",
-		object{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}, nil)
+	must.NoError(b.t, b.driver.resizeWindow(width, height))
 }
 
 // pageText returns all the text that the page currently shows.
@@ -54,42 +50,23 @@ func (b *browser) waitUntilGone(text string) {
 	})
 }
 
-// element is a node of the accessibility tree, which is what a screen reader gets.
+// summaryRole is Chromium's name for the role of a summary element, which has no role in ARIA.
+// Tests use this name in both browsers.
+const summaryRole = "DisclosureTriangle"
+
+// element is an element of the page that a screen reader can find.
 type element struct {
-	Role, Name struct{ Value string }
-	Ignored    bool
-	Node       int `json:"backendDOMNodeId"`
-}
-
-// matches reports whether a screen reader sees the element with the given role, and with a name
-// that contains name.
-func (e element) matches(role, name string) bool {
-	return !e.Ignored && e.Role.Value == role && strings.Contains(e.Name.Value, name)
-}
-
-// queryAccessibility calls a method of the DevTools domain Accessibility for the DOM node that a
-// JavaScript expression returns.
-func (b *browser) queryAccessibility(method, expression string, params object) ([]element, error) {
-	var r struct {
-		Result struct{ ObjectID string }
-		Nodes  []element
-	}
-	err := b.call("Runtime.evaluate", object{"expression": expression}, &r)
-	if err == nil {
-		params["objectId"] = r.Result.ObjectID
-		err = b.call("Accessibility."+method, params, &r)
-	}
-	return r.Nodes, err
+	name      string // name is the accessible name.
+	reference any    // reference identifies the element in commands to the browser.
 }
 
 // findAll returns the elements that currently have the given role, such as "button", and a name
 // that contains name.
 func (b *browser) findAll(role, name string) []element {
 	b.t.Helper()
-	found := lab.WaitValue(b.t, lab.DefaultTimeout, "a page", func(context.Context) ([]element, error) {
-		return b.queryAccessibility("queryAXTree", "document", object{"role": role})
+	return lab.WaitValue(b.t, lab.DefaultTimeout, "a page", func(context.Context) ([]element, error) {
+		return b.driver.findElements(role, name)
 	})
-	return slices.DeleteFunc(found, func(e element) bool { return !e.matches(role, name) })
 }
 
 // waitForElement waits until findAll returns an element, and returns the first one.
@@ -108,28 +85,52 @@ func (b *browser) waitForElement(role, name string) element {
 // click clicks the center of an element with the left mouse button.
 func (b *browser) click(role, name string) {
 	b.t.Helper()
-	var r struct{ Quads [][8]float64 }
-	node := object{"backendNodeId": b.waitForElement(role, name).Node}
-	b.mustCall("DOM.scrollIntoViewIfNeeded", node, nil)
-	b.mustCall("DOM.getContentQuads", node, &r)
-	for _, kind := range []string{"mousePressed", "mouseReleased"} {
-		q := r.Quads[0]
-		b.mustCall("Input.dispatchMouseEvent",
-			object{"type": kind, "x": (q[0] + q[4]) / 2, "y": (q[1] + q[5]) / 2, "button": "left", "clickCount": 1},
-			nil)
-	}
+	must.NoError(b.t, b.driver.click(b.waitForElement(role, name)))
 }
 
-// pressKeys presses and releases each key in turn.
+// keyCodes describes a key to both browsers.
+type keyCodes struct {
+	windowsCode int    // windowsCode is the virtual key code, which Chromium requires.
+	text        string // text is what the key types in Chromium.
+	webDriver   string // webDriver is the character that represents the key in WebDriver.
+}
+
+var namedKeys = map[string]keyCodes{
+	"Backspace":  {8, "", "\ue003"},
+	"Tab":        {9, "", "\ue004"},
+	"Enter":      {13, "\r", "\ue006"},
+	"Escape":     {27, "", "\ue00c"},
+	" ":          {32, " ", " "},
+	"End":        {35, "", "\ue010"},
+	"Home":       {36, "", "\ue011"},
+	"ArrowLeft":  {37, "", "\ue012"},
+	"ArrowUp":    {38, "", "\ue013"},
+	"ArrowRight": {39, "", "\ue014"},
+	"ArrowDown":  {40, "", "\ue015"},
+}
+
+// lookUpKey returns the codes for a name in namedKeys, or for a single character.
+func lookUpKey(name string) keyCodes {
+	if codes, ok := namedKeys[name]; ok {
+		return codes
+	}
+	return keyCodes{text: name, webDriver: name}
+}
+
+// pressKeys presses and releases each key in turn. A key is a name in namedKeys, or a single
+// character.
 func (b *browser) pressKeys(keys ...string) {
 	b.t.Helper()
 	for _, key := range keys {
-		code := map[string]int{"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowDown": 40}[key]
-		text := map[string]string{"Enter": "\r", " ": " "}[key]
-		b.mustCall("Input.dispatchKeyEvent",
-			object{"type": "keyDown", "key": key, "windowsVirtualKeyCode": code, "text": text}, nil)
-		b.mustCall("Input.dispatchKeyEvent", object{"type": "keyUp", "key": key, "windowsVirtualKeyCode": code}, nil)
+		must.NoError(b.t, b.driver.pressKey(key))
 	}
+}
+
+// typeText inserts text into the focused field. The page receives an input event, but no key
+// events.
+func (b *browser) typeText(text string) {
+	b.t.Helper()
+	must.NoError(b.t, b.driver.typeText(text))
 }
 
 // tabTo presses Tab until the element has the focus, and checks that the focus is visible.
@@ -137,9 +138,8 @@ func (b *browser) tabTo(role, name string) {
 	b.t.Helper()
 	b.waitForElement(role, name)
 	for range 300 {
-		focused, _ := b.queryAccessibility("getPartialAXTree", "document.activeElement",
-			object{"fetchRelatives": false})
-		if len(focused) > 0 && focused[0].matches(role, name) {
+		// The query fails if the page replaces the focused element at the same time.
+		if isFocused, _ := b.driver.hasFocus(role, name); isFocused {
 			b.reportProblems(b.findInvisibleFocus())
 			return
 		}
@@ -159,5 +159,5 @@ func (b *browser) activateElement(role, name string) {
 func (b *browser) fillField(name, text string) {
 	b.t.Helper()
 	b.tabTo("textbox", name)
-	b.mustCall("Input.insertText", object{"text": text}, nil)
+	b.typeText(text)
 }

@@ -69,10 +69,8 @@ func TestPatroni(t *testing.T) {
 	r.startRecording()
 
 	r.testDrill()
-	r.testPlanActions(r.submitAction, func() {
-		r.saveDocsScreenshot("now", tallViewport)
-		r.saveDocsScreenshot("phone", phoneViewport)
-	})
+	r.testDrillChart()
+	r.testPlanActions(r.submitAction, func() {})
 	r.testPlanActions(r.runActionInShell, func() { r.inspectScreen("gate") })
 	r.testOtherActions()
 	r.testHealthyScreens()
@@ -97,7 +95,7 @@ func (b *browser) submitDialog() {
 	b.pressKeys("Enter")
 	lab.WaitFor(b.t, lab.DefaultTimeout, "the dialog to close", func() bool {
 		if problem := mustEval[string](b,
-			"document.querySelector('dialog .fault[role=alert]')?.textContent ?? ''"); problem != "" {
+			"document.querySelector('dialog .error[role=alert]')?.textContent ?? ''"); problem != "" {
 			b.t.Fatal(problem)
 		}
 		return !mustEval[bool](b, "!!document.querySelector('dialog')")
@@ -159,7 +157,7 @@ func (r *patroniFixture) switchUser(token string) {
 // testDrill runs a switchover drill, and downloads and verifies its signed report.
 func (r *patroniFixture) testDrill() {
 	r.witnesses.WaitCtlOutput(r.t, lab.DefaultTimeout, "partial: demo: ", "status")
-	r.waitForText("never tested")
+	r.visitScreen("/clusters", "never tested")
 	r.activateElement("link", "Drills")
 	r.submitAction("Run drill there-and-back", "The monthly practice")
 	r.waitForText("of drill there-and-back", "running")
@@ -182,6 +180,12 @@ func (r *patroniFixture) testDrill() {
 	r.witnesses.ExpectCtl(r.t, 0, "Verified: the report is signed by w", "", "audit", "verify", report, "--keys", keys)
 }
 
+// testDrillChart checks that the measurements of the drill appear next to the objectives.
+func (r *patroniFixture) testDrillChart() {
+	r.visitScreen("/drills", "Current RTO 60 s", "Current RPO 1 s")
+	r.expectTooltip("Recovery time of demo", `Recovery time: [\d.]+ m?s`)
+}
+
 // testPlanActions starts, pauses, resumes, approves and aborts a plan, performing each action with
 // act. It calls atFirstApproval while the first approval step waits for bob.
 func (r *patroniFixture) testPlanActions(act func(button, reason string), atFirstApproval func()) {
@@ -199,7 +203,7 @@ func (r *patroniFixture) testPlanActions(act func(button, reason string), atFirs
 
 	r.switchUser(r.approverToken)
 	r.activateElement("link", "Overview")
-	r.waitForText("The shop has agreed", "passed")
+	r.waitForText("Approval required", "The shop has agreed")
 	atFirstApproval()
 	act("Approve", "They have")
 	r.activateElement("link", "is waiting for approval at step patched")
@@ -260,10 +264,10 @@ func (r *patroniFixture) testHealthyScreens() {
 	r.inspectScreen("dialog")
 	r.pressKeys("Escape")
 	r.visitScreen("/clusters/demo", "would take over", "primary.demo.db.test")
-	r.saveDocsScreenshot("cluster", tallViewport)
 	for _, screen := range []string{
-		"/clusters/demo", "/", "/timeline", "/dns", "/drills", "/audit", "/access", "/topology?cluster=demo",
-		"/topology?site=site1", "/topology",
+		"/clusters/demo", "/", "/timeline", "/dns", "/drills", "/audit", "/access", "/clusters", "/hosts", "/devices",
+		"/alerts", "/witnesses", "/topology", "/infrastructure?cluster=demo", "/infrastructure?site=site1",
+		"/infrastructure",
 	} {
 		r.visitScreen(screen)
 		r.reportProblems(r.findGarbledText())
@@ -288,7 +292,7 @@ func (r *patroniFixture) testBlockedFailover() {
 		{"/dns", "db.test"},
 		{"/drills", "passed", "patch-day"},
 		{"/access", "anna", "bob"}, // The lease of the primary expires meanwhile.
-		{"/", "In progress", "failover of demo"},
+		{"/", "Writes have stopped"},
 		{"/timeline", "failover of demo"},
 		{"/topology", oldPrimary.Host.Name()},
 		{"/audit", "The patch is late"},
@@ -297,10 +301,9 @@ func (r *patroniFixture) testBlockedFailover() {
 		r.visitScreen(s[0], s[1:]...)
 		r.inspectScreen("failover" + strings.ReplaceAll(s[0], "/", "-"))
 	}
-	r.visitScreen("/", "confirm-off")
 	remedy := mustEval[string](r.browser,
 		`[...document.querySelectorAll('.command')].map(e => e.textContent).find(c => c.includes('confirm-off'))`)
-	r.activateElement("link", "failover of demo")
+	r.activateElement("link", "Timeline of this failover")
 	r.waitForElement("DisclosureTriangle", "lease-lost")
 	must.Equal(t, strings.Contains(r.waitForText(), "cause=lease-expired"), false)
 	r.click("DisclosureTriangle", "lease-lost")

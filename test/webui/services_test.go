@@ -132,7 +132,7 @@ func (f *servicesFixture) checkCluster() {
 }
 
 func (f *servicesFixture) checkHardware() {
-	f.activateElement("link", "Topology")
+	f.visitScreen("/infrastructure")
 	f.waitForText("dublin → paris")
 	f.activateElement("link", "Hardware")
 	f.waitForText("degraded", "the host has no fence device", hostilePrefix("vendor"), "expired",

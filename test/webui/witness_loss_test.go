@@ -46,7 +46,7 @@ func TestWitnessFailureMarksDataStale(t *testing.T) {
 	expectStale("w1 cannot reach a quorum")
 	for _, screen := range []string{
 		"/services", "/risks", "/whatif", "/timeline", "/topology", "/hardware", "/dns", "/audit", "/changes",
-		"/routing", "/access", "/",
+		"/routing", "/access", "/infrastructure", "/clusters", "/hosts", "/devices", "/alerts", "/witnesses", "/",
 	} {
 		b.visitScreen(screen, "No quorum")
 		b.reportProblems(b.findGarbledText())

@@ -1,0 +1,200 @@
+// This module renders the incidents from GET /v1/incidents. A card answers three questions in this
+// order: what is broken, what the witnesses are doing, and what the operator has to do.
+
+import { acknowledgeButton, confirmOffButton, hostToConfirm } from '../actions/cluster.js'
+import { approvalButtons } from '../actions/plan.js'
+import { url } from '../core/api.js'
+import { capitalize, commandLine, formatAge, formatDuration, splitSummary, toSentenceCase } from '../core/format.js'
+import { html, joinFirst, joinWithCommas, link } from '../core/html.js'
+import { store } from '../core/store.js'
+import { Command, clusterLink, renderNextSteps, serviceLink } from './layout.js'
+import { describeCompletedRun, FailoverProgress } from './progress.js'
+import { Icon, renderStatus, Status, toneOf } from './status.js'
+
+const maxServicesPerGroup = 6
+
+// servesClients reports whether a cluster or a service with this status is known to be running.
+export const servesClients = status => ['up', 'protected', 'partial', 'unfenced', 'unprotected'].includes(status)
+
+// isRunning reports whether a cluster with this health is known to be running. A corosync cluster
+// without the vote has the status "unprotected" even if none of its nodes has ever connected.
+export const isRunning = health => servesClients(health.status) && health.cause !== 'no-vote'
+
+// describeState returns one sentence about a cluster. It shortens the witness's explanation only
+// where that is safe for every cause, so that clusters in the same situation can share one line.
+function describeState({ health, kind, primary }) {
+  if (health.status === 'protected' || health.status === 'partial') return 'Running.'
+  // The field "primary" of a corosync cluster names the nodes that have the vote.
+  const hasOnePrimary = kind !== 'corosync' && primary
+  if (hasOnePrimary && health.cause === 'no-candidate') return 'Running, but no replica is left for a failover.'
+  if (hasOnePrimary && health.cause === 'fencing-unconfirmed') {
+    return `Failover is blocked, because ${primary} cannot be fenced and may still accept writes.`
+  }
+  return splitSummary(health.reason).summary
+}
+
+const describeCluster = cluster => [describeCompletedRun(cluster.run), describeState(cluster)].filter(Boolean).join(' ')
+
+function renderClusters({ clusters, clusters_total: total }) {
+  const groups = Map.groupBy(clusters, c => `${c.health.status} ${describeCluster(c)}`)
+  const renderGroup = group => {
+    const [first] = group
+    const timeline =
+      first.run && group.length === 1 && link(url`#/clusters/${first.name}/runs/${first.run.id}`, 'Timeline')
+    return html`<li key=${first.name}>
+      <span><b>${joinWithCommas(group.map(c => clusterLink(c.name)))}</b> ${renderStatus(first.health.status)}</span>
+      <div>${describeCluster(first)} ${timeline}<${FailoverProgress} cluster=${first} /></div>
+    </li>`
+  }
+  return html`<ul class="affected">${[...groups.values()].map(renderGroup)}</ul>
+    ${total > clusters.length && html`<p>${link('#/clusters', `${total - clusters.length} more clusters are affected`)}</p>`}`
+}
+
+// renderServices lists the affected services, with those that are interrupted first.
+function renderServices(names, statuses) {
+  const labelOf = name => {
+    const status = statuses.get(name)
+    if (status === 'down') return 'Down'
+    if (status === 'failover') return 'Failing over'
+    return servesClients(status) ? 'Still running' : 'May be affected'
+  }
+  const groups = Object.groupBy(names, labelOf)
+  return Object.entries({ Down: 'bad', 'Failing over': 'bad', 'May be affected': 'warn', 'Still running': 'good' }).map(
+    ([label, tone]) =>
+      groups[label] &&
+      html`<p><${Status} tone=${tone}>${label}<//> ${joinFirst(groups[label], serviceLink, maxServicesPerGroup)}</p>`,
+  )
+}
+
+const availabilityKinds = [
+  'site-down',
+  'host-down',
+  'cluster-down',
+  'failover',
+  'suspect',
+  'unprotected',
+  'no-primary-yet',
+]
+
+// isAboutAvailability reports whether an incident explains the status of its clusters. Any other
+// incident must not repeat that status or its next steps.
+const isAboutAvailability = incident => availabilityKinds.includes(incident.kind)
+
+// chooseAdvice returns what the operator should do: an optional text, the steps that the witness
+// recommends for the least healthy cluster, and an optional button. It never reorders those steps,
+// because an earlier step can be the one that saves the data.
+function chooseAdvice(incident) {
+  const [worst] = isAboutAvailability(incident) ? incident.clusters : []
+  const isHostOrSite = incident.site || incident.host
+  if (worst?.health.status === 'down') return adviseOnOutage(worst, incident.clusters)
+  if (worst?.health.status === 'failover') {
+    return { text: 'Wait for the failover, which continues automatically.', steps: [] }
+  }
+  const clusterSteps = isHostOrSite && incident.clusters.find(c => c.health.next_steps)?.health.next_steps
+  const steps = (clusterSteps || incident.conditions.find(c => c.next_steps)?.next_steps) ?? []
+  if (worst?.health.status === 'suspect' && !worst.health.next_steps) {
+    return { text: `The witnesses have not decided on a failover yet. Check the primary of ${worst.name}.`, steps: [] }
+  }
+  const areAllRunning = worst && incident.clusters.every(c => isRunning(c.health))
+  if (!isHostOrSite || !areAllRunning) return { steps }
+  const repair = incident.site ? ` Restore the power or the network of ${incident.site}.` : ''
+  return { text: `Every affected cluster has a primary, so no manual failover is needed.${repair}`, steps }
+}
+
+// adviseOnOutage returns the steps for a cluster that is down. A button replaces the command that
+// confirms a power-off.
+function adviseOnOutage(cluster, affected) {
+  const steps = cluster.health.next_steps ?? []
+  const others = affected.filter(c => c !== cluster && c.health.status === 'down')
+  const text = others.length > 0 && `These steps are for ${cluster.name}. The other clusters have their own steps.`
+  const confirmation = steps.find(hostToConfirm)
+  const button = confirmation && confirmOffButton(confirmation, cluster.can_confirm_off, 'danger')
+  if (!button) return { text, steps }
+  return { text, steps: [...steps.slice(0, steps.indexOf(confirmation)), { text: confirmation.text }], button }
+}
+
+// renderDetails has the complete messages, including raw errors, and all next steps.
+const renderDetails = ({ conditions, conditions_total: total }) => html`
+  <details><summary>Technical details</summary>
+    <ul class="list">${conditions.map(renderCondition)}</ul>
+    ${total > conditions.length && html`<p>To list the other ${total - conditions.length} problems, run <code>witnessctl doctor</code>.</p>`}
+  </details>`
+
+// renderCondition renders one problem with its complete message and its next steps.
+export const renderCondition = c => html`<li key=${c.kind + c.subject}>
+  ${renderStatus(c.severity)} ${c.cluster && html`<b>${clusterLink(c.cluster)}</b>`} ${c.text}
+  ${c.if_ignored && html`<div class="muted">If no action is taken: ${c.if_ignored}.</div>`}
+  ${renderNextSteps(c.next_steps)}
+</li>`
+
+function renderActions(incident, advice) {
+  const unacknowledged = incident.alerts.filter(alert => !alert.acknowledged_by)
+  const acknowledgedBy = [...new Set(incident.alerts.map(alert => alert.acknowledged_by))].filter(Boolean)
+  const mainAction =
+    advice.button ||
+    (incident.kind.startsWith('change-') && html`<a class="button primary" href="#/changes">Show the changes</a>`)
+  return html`<div class="row">
+    ${mainAction}${acknowledgeButton(unacknowledged, mainAction ? null : 'primary')}
+    ${!unacknowledged.length && acknowledgedBy.length > 0 && html`<small>Acknowledged by ${acknowledgedBy.join(', ')}</small>`}
+  </div>`
+}
+
+// IncidentFrame is the card of an incident or of a pending approval.
+export const IncidentFrame = ({ title, tone, note, children }) => html`
+  <article class="incident ${tone}">
+    <header><h2><${Icon} name=${tone} />${title}</h2><small>${note}</small></header>
+    ${children}
+  </article>`
+
+// Incident renders one incident. serviceStatuses maps the name of each service to its status.
+export function Incident({ incident, serviceStatuses }) {
+  const advice = incident.kind === 'no-quorum' ? quorumAdvice() : chooseAdvice(incident)
+  const isInterrupted = isAboutAvailability(incident) && incident.clusters.some(c => toneOf(c.health.status) === 'bad')
+  const tone = incident.severity === 'critical' || isInterrupted ? 'bad' : 'warn'
+  const note = [incident.severity, incident.since && `started ${formatAge(incident.since)} ago`]
+    .filter(Boolean)
+    .join(' · ')
+  const hasAdvice = advice.text || advice.steps.length > 0
+  return html`<${IncidentFrame} title=${advice.title ?? incident.title} tone=${tone} note=${note}>
+    <div class="incident-body">
+      <div>
+        <h3>Impact</h3>
+        ${isAboutAvailability(incident) && incident.clusters.length > 0 ? renderClusters(incident) : html`<p>${advice.impact ?? toSentenceCase(splitSummary(incident.conditions[0].text).summary)}</p>`}
+        ${isAboutAvailability(incident) && incident.services.length > 0 && html`<h3>Services</h3>${renderServices(incident.services, serviceStatuses)}`}
+      </div>
+      <div class="advice">
+        <h3>What to do</h3>
+        ${advice.text && html`<p>${advice.text}</p>`}
+        ${renderNextSteps(advice.steps)}
+        ${!hasAdvice && html`<p>Read the runbook:</p><${Command}>${commandLine('explain', incident.kind)}<//>`}
+        ${renderActions(incident, advice)}
+      </div>
+    </div>
+    ${renderDetails(incident)}
+  <//>`
+}
+
+// quorumAdvice describes a lost quorum. This witness cannot tell whether the others are down, or
+// whether it is the one that is cut off and they still form a quorum.
+function quorumAdvice() {
+  const missing = store.witnesses.filter(w => !w.alive).map(w => w.name)
+  const names = missing.length ? missing.join(' and ') : 'the other witnesses'
+  return {
+    title: `Witness ${store.meta.node} has lost the quorum`,
+    impact: `If ${names} are down, no cluster can fail over. If only this witness is cut off, the others continue without it. The current state of your databases is unknown here.`,
+    steps: [],
+    text: 'Open the web UI of another witness to find out which case applies. If none responds, start the witnesses that are down, or repair the network between them. Do not promote a replica manually.',
+  }
+}
+
+// Approval renders a request or a plan step that waits for an approval.
+export const Approval = ({ approval }) => html`
+  <${IncidentFrame} title="Approval required" tone="warn" note=${[
+    approval.by && `requested by ${approval.by}`,
+    approval.seconds_left > 0 && `${formatDuration(Math.round(approval.seconds_left))} left`,
+  ]
+    .filter(Boolean)
+    .join(' · ')}>
+    <p>${link(approval.execution ? `#/executions/${approval.execution}` : `#/requests/${approval.request}`, capitalize(approval.text))}</p>
+    <div class="row">${approvalButtons(approval)}</div>
+  <//>`
