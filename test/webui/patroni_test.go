@@ -292,7 +292,7 @@ func (r *patroniFixture) testBlockedFailover() {
 		{"/dns", "db.test"},
 		{"/drills", "passed", "patch-day"},
 		{"/access", "anna", "bob"}, // The lease of the primary expires meanwhile.
-		{"/", "Writes have stopped"},
+		{"/", "Failover is blocked"},
 		{"/timeline", "failover of demo"},
 		{"/topology", oldPrimary.Host.Name()},
 		{"/audit", "The patch is late"},

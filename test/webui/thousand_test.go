@@ -48,7 +48,7 @@ func TestThousandClusters(t *testing.T) {
 	b.tabTo("searchbox", "Search")
 	b.typeText("c777")
 	b.activateElement("link", "c777")
-	b.waitForText("c777a", "c777b", "would take over")
+	b.waitForText("c777a", "c777b", "Failover forecast")
 	for _, screen := range []string{
 		"/", "/timeline", "/dns", "/drills", "/audit", "/access", "/infrastructure", "/hosts", "/devices", "/topology",
 	} {

@@ -203,7 +203,8 @@ export function useSimulation(path, params) {
 
 // SimulationSummary explains how to start a simulation, or shows the result of the current one.
 export function SimulationSummary({ simulation: { lost, response } }) {
-  if (!lost.length) return html`<p class="muted">Select a site or a host to see what would happen if it failed.</p>`
+  if (!lost.length)
+    return html`<p class="muted">Click a site or a host in the diagram to see what would happen if it failed.</p>`
   const renderServices = ({ services }) => {
     const affected = services.filter(s => s.outcome !== 'unaffected')
     const renderService = s => html`${serviceLink(splitComponent(s.component)[1])} (${outcomeLabels[s.outcome]})`

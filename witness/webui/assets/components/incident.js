@@ -97,8 +97,13 @@ function chooseAdvice(incident) {
   }
   const areAllRunning = worst && incident.clusters.every(c => isRunning(c.health))
   if (!isHostOrSite || !areAllRunning) return { steps }
-  const repair = incident.site ? ` Restore the power or the network of ${incident.site}.` : ''
-  return { text: `Every affected cluster has a primary, so no manual failover is needed.${repair}`, steps }
+  const text = 'Every affected cluster has a primary, so no manual failover is needed.'
+  if (!incident.site) return { text, steps }
+  const restoreSite = { text: `Restore the power or the network of ${incident.site}.` }
+  const later = steps.map((step, i) =>
+    i === 0 && step.text ? { ...step, text: `When the site is back, check this: ${step.text}` } : step,
+  )
+  return { text, steps: [restoreSite, ...later] }
 }
 
 // adviseOnOutage returns the steps for a cluster that is down. A button replaces the command that
@@ -111,6 +116,25 @@ function adviseOnOutage(cluster, affected) {
   const button = confirmation && confirmOffButton(confirmation, cluster.can_confirm_off, 'danger')
   if (!button) return { text, steps }
   return { text, steps: [...steps.slice(0, steps.indexOf(confirmation)), { text: confirmation.text }], button }
+}
+
+// renderAdviceSteps numbers the steps if there are several. A step without a text continues the previous one.
+function renderAdviceSteps(steps) {
+  const groups = []
+  for (const step of steps) {
+    if (step.text || !groups.length) groups.push([])
+    groups.at(-1).push(step)
+  }
+  if (groups.length < 2) return renderNextSteps(steps)
+  return html`<ol>${groups.map(group => html`<li>${renderNextSteps(group)}</li>`)}</ol>`
+}
+
+// describeTitle adds the clusters that are down to the cause, because they matter most.
+function describeTitle({ title, site, host, clusters, clusters_total: total }) {
+  const down = clusters.filter(c => c.health.status === 'down')
+  if (!(site || host) || !down.length) return title
+  if (down.length === 1) return `${title}, and ${down[0].name} is down`
+  return `${title}, and ${down.length === clusters.length && total > down.length ? 'at least ' : ''}${down.length} clusters are down`
 }
 
 // renderDetails has the complete messages, including raw errors, and all next steps.
@@ -129,13 +153,11 @@ export const renderCondition = c => html`<li key=${c.kind + c.subject}>
 
 function renderActions(incident, advice) {
   const unacknowledged = incident.alerts.filter(alert => !alert.acknowledged_by)
-  const acknowledgedBy = [...new Set(incident.alerts.map(alert => alert.acknowledged_by))].filter(Boolean)
   const mainAction =
     advice.button ||
     (incident.kind.startsWith('change-') && html`<a class="button primary" href="#/changes">Show the changes</a>`)
   return html`<div class="row">
     ${mainAction}${acknowledgeButton(unacknowledged, mainAction ? null : 'primary')}
-    ${!unacknowledged.length && acknowledgedBy.length > 0 && html`<small>Acknowledged by ${acknowledgedBy.join(', ')}</small>`}
   </div>`
 }
 
@@ -151,11 +173,17 @@ export function Incident({ incident, serviceStatuses }) {
   const advice = incident.kind === 'no-quorum' ? quorumAdvice() : chooseAdvice(incident)
   const isInterrupted = isAboutAvailability(incident) && incident.clusters.some(c => toneOf(c.health.status) === 'bad')
   const tone = incident.severity === 'critical' || isInterrupted ? 'bad' : 'warn'
-  const note = [incident.severity, incident.since && `started ${formatAge(incident.since)} ago`]
+  const acknowledgedBy = [...new Set(incident.alerts.map(alert => alert.acknowledged_by))]
+  const isAcknowledged = acknowledgedBy.length > 0 && acknowledgedBy.every(Boolean)
+  const note = [
+    incident.severity,
+    incident.since && `started ${formatAge(incident.since)} ago`,
+    isAcknowledged && `alert acknowledged by ${acknowledgedBy.join(', ')}`,
+  ]
     .filter(Boolean)
     .join(' · ')
   const hasAdvice = advice.text || advice.steps.length > 0
-  return html`<${IncidentFrame} title=${advice.title ?? incident.title} tone=${tone} note=${note}>
+  return html`<${IncidentFrame} title=${advice.title ?? describeTitle(incident)} tone=${tone} note=${note}>
     <div class="incident-body">
       <div>
         <h3>Impact</h3>
@@ -165,7 +193,7 @@ export function Incident({ incident, serviceStatuses }) {
       <div class="advice">
         <h3>What to do</h3>
         ${advice.text && html`<p>${advice.text}</p>`}
-        ${renderNextSteps(advice.steps)}
+        ${renderAdviceSteps(advice.steps)}
         ${!hasAdvice && html`<p>Read the runbook:</p><${Command}>${commandLine('explain', incident.kind)}<//>`}
         ${renderActions(incident, advice)}
       </div>
@@ -181,7 +209,7 @@ function quorumAdvice() {
   const names = missing.length ? missing.join(' and ') : 'the other witnesses'
   return {
     title: `Witness ${store.meta.node} has lost the quorum`,
-    impact: `If ${names} are down, no cluster can fail over. If only this witness is cut off, the others continue without it. The current state of your databases is unknown here.`,
+    impact: `If ${names} are down, no cluster can fail over, and primaries without failsafe mode can stop accepting writes. If only this witness is cut off, the others continue without it.`,
     steps: [],
     text: 'Open the web UI of another witness to find out which case applies. If none responds, start the witnesses that are down, or repair the network between them. Do not promote a replica manually.',
   }

@@ -45,12 +45,19 @@ export const Section = ({ title, response, command, tone, controls, children }) 
     ${command && html`<${Command}>${command}<//>`}
   </section>`
 
-// Reason renders the first sentence of a message. The rest, which can contain raw errors, is behind
-// a disclosure.
+// rawErrorPattern matches the addresses and phrases that are typical of an error from another program.
+const rawErrorPattern = /:\/\/|\d+\.\d+\.\d+\.\d+|\]:\d|dial |timeout|deadline|refused|exit (code|status)/
+const maxInlineDetails = 140
+
+// Reason renders a message from the witness. Everything after the first sentence is behind a
+// disclosure if it is long or contains a raw error.
 export function Reason({ text }) {
-  const { summary, details } = splitSummary(text)
   if (!text) return null
-  return html`${summary}${details && html`<details class="more"><summary>Details</summary><p>${details}</p></details>`}`
+  const { summary, details } = splitSummary(text)
+  if (!details) return toSentenceCase(summary)
+  if (details.length <= maxInlineDetails && !rawErrorPattern.test(details))
+    return `${toSentenceCase(summary)} ${details}`
+  return html`${toSentenceCase(summary)}<details class="more"><summary>Details</summary><p>${details}</p></details>`
 }
 
 // Choice renders a group of buttons of which one is selected. options maps each value to its label.
@@ -76,11 +83,17 @@ export const renderRules = findings =>
   }} />`
 
 // renderNextSteps renders the next steps for an operator. Each step has a text, a command, or both.
-export const renderNextSteps = steps =>
-  steps?.map(
-    ({ text, host: on, command: run }) =>
-      html`${text && html`<p>${toSentenceCase(text)}</p>`}${run && html`<${Command} on=${on}>${run}<//>`}`,
-  )
+export const renderNextSteps = steps => steps?.map(renderStep)
+
+function renderStep({ text, host, command }) {
+  // The text before a power-on can end with a warning about data, which the command must not appear to follow.
+  const isPowerOn = command?.startsWith('witnessctl fence on ')
+  const sentence = text && toSentenceCase(isPowerOn ? text.replace(/:$/, '.') : text)
+  return html`
+    ${sentence && html`<p>${sentence}</p>`}
+    ${isPowerOn && html`<p>This command powers the host on:</p>`}
+    ${command && html`<${Command} on=${host}>${command}<//>`}`
+}
 
 export const clusterLink = name => link(url`#/clusters/${name}`, name)
 export const serviceLink = name => link(url`#/services/${name}`, name)

@@ -46,9 +46,8 @@ function AdoptionHelp() {
   const options = Object.fromEntries(Object.entries(products).map(([id, product]) => [id, product.name]))
   return html`
     <${Choice} label="Type of cluster" options=${options} value=${selected} onChange=${setSelected} />
-    <p>${text} Replace the host names, sites and addresses with your own.</p>
-    <${Command}>${command}<//>
-    <p class="muted">Read the requirements first. They are in docs/guides/${guide}.</p>`
+    <p>First check the requirements in docs/guides/${guide}. ${text} Replace the example values with your own.</p>
+    <${Command}>${command}<//>`
 }
 
 // listSetupSteps returns the steps, each with a title, whether it is done, and its instructions.

@@ -77,7 +77,7 @@ function renderHealth(overview, explanation) {
   const { cluster, lease } = overview.body
   const { name, health, run } = cluster
   const nextSteps = explanation?.next_steps ?? health.next_steps
-  const renderStep = step =>
+  const renderStepWithButton = step =>
     html`${renderNextSteps([step])}${hostToConfirm(step) && confirmOffButton(step, overview.body.can_confirm_off, 'danger')}`
   const leaseLeft = lease?.seconds_left ? `, ${formatDuration(Math.round(lease.seconds_left))} left` : ''
   const primaryFor = cluster.primary_for ? ` (for ${formatDuration(Math.round(cluster.primary_for))})` : ''
@@ -96,7 +96,7 @@ function renderHealth(overview, explanation) {
       'Failsafe mode':
         cluster.failsafe && `${cluster.failsafe.available ? 'available' : 'unavailable'}: ${cluster.failsafe.reason}`,
     })}
-    ${nextSteps?.length > 0 && html`<details open=${health.status === 'down'}><summary>Next steps</summary>${nextSteps.map(renderStep)}</details>`}
+    ${nextSteps?.length > 0 && html`<details open=${health.status === 'down'}><summary>Next steps</summary>${nextSteps.map(renderStepWithButton)}</details>`}
     <details><summary>Safety rules checked</summary><p>${explanation?.summary}</p>${renderRules(explanation?.findings)}</details>`}<//>`
 }
 

@@ -71,7 +71,7 @@ function describeWitnesses({ witnesses, leader, read_only: hasNoQuorum }) {
   if (store.isDisconnected) return unknownTile
   const upCount = witnesses.filter(w => w.alive && !w.impaired).length
   const value = `${upCount} of ${witnesses.length} up`
-  if (hasNoQuorum) return { value, tone: 'bad', detail: 'no quorum' }
+  if (hasNoQuorum) return { value: `${upCount} reachable`, tone: 'bad', detail: 'no quorum' }
   return { value, tone: upCount === witnesses.length ? 'good' : 'warn', detail: `quorum, leader ${leader}` }
 }
 
@@ -94,7 +94,7 @@ function describeObjectives(availability) {
   const { met = 0, missed = 0 } = countBy(results)
   const undetermined = results.length - met - missed
   return {
-    value: `${missed} missed`,
+    value: missed ? `${missed} missed` : undetermined ? 'Unknown' : `${met} met`,
     tone: missed ? 'bad' : undetermined ? 'idle' : 'good',
     detail: `this month; ${met}\xa0met, ${undetermined}\xa0unknown`,
   }
@@ -154,7 +154,7 @@ const renderPausedPlan = ({ execution, text }) => html`
   <//>`
 
 // renderAllClear says that nothing is wrong, and how far the clusters are protected.
-function renderAllClear({ status_counts: counts }) {
+function renderAllClear({ status_counts: counts }, hasReceivers) {
   const total = sum(Object.values(counts))
   const others = total - (counts.protected ?? 0)
   return html`<${IncidentFrame} title="No action is required" tone=${others ? 'idle' : 'good'}>
@@ -163,17 +163,18 @@ function renderAllClear({ status_counts: counts }) {
         ? html`No failure is detected. ${link('#/clusters', `${others} of ${formatCount(total, 'cluster')}`)} ${others === 1 ? 'is' : 'are'} not fully protected. See the ${link('#/setup', 'setup checklist')}.`
         : 'Every cluster is running, and would fail over automatically if its primary failed.'
     }</p>
+    ${!hasReceivers && html`<p>No operator would be notified of a failure, because no alert receiver is configured.</p>`}
   <//>`
 }
 
-function renderAttention(overview, { incidents, total }, services) {
+function renderAttention(overview, { incidents, total, has_receivers: hasReceivers }, services) {
   const serviceStatuses = new Map(services?.map(s => [s.name, s.status]))
   const paused = overview.running.filter(r => r.paused)
   const hasClusters = Object.keys(overview.status_counts).length > 0
   const isHealthy = Object.keys(overview.status_counts).every(s => ['protected', 'partial', 'unfenced'].includes(s))
   const isQuiet = isHealthy && total + paused.length + overview.pending_approvals.length === 0
   return html`
-    ${isQuiet && hasClusters && !isOutdated() && renderAllClear(overview)}
+    ${isQuiet && hasClusters && !isOutdated() && renderAllClear(overview, hasReceivers)}
     ${overview.pending_approvals.map(a => html`<${Approval} key=${`${a.execution} ${a.step} ${a.request}`} approval=${a} />`)}
     <${Shortened} rows=${incidents} limit=${maxIncidentCards}>${rows =>
       rows.map(
