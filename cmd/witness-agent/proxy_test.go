@@ -41,7 +41,7 @@ func TestProxyRejectsInvalidFlags(t *testing.T) {
 		"cannot be verified with the CA": with("two-ca", "one.crt", "one.key"),
 		"does not match":                 with("one-ca", "one.crt", "two.key"),
 		"no such file":                   with("one-ca", "none.crt", "one.key"),
-		"but --cluster is \"other\"":     append(with("one-ca", "one.crt", "one.key"), "--cluster", "other"),
+		"--cluster is \"other\"":         append(with("one-ca", "one.crt", "one.key"), "--cluster", "other"),
 		"loopback": {
 			"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "0.0.0.0:0",
 		},

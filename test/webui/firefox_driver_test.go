@@ -158,7 +158,14 @@ func (f *firefox) locateNodes(role string, startNodes ...nodeReference) ([]nodeR
 	}
 	var r struct{ Nodes []nodeReference }
 	err := f.call("browsingContext.locateNodes", params, &r)
-	return r.Nodes, err
+	if role != "textbox" || err != nil {
+		return r.Nodes, err
+	}
+	// Unlike Chromium, Firefox 140 does not give a password field the role textbox.
+	var passwords struct{ Nodes []nodeReference }
+	params["locator"] = object{"type": "xpath", "value": "descendant-or-self::input[@type='password']"}
+	err = f.call("browsingContext.locateNodes", params, &passwords)
+	return append(r.Nodes, passwords.Nodes...), err
 }
 
 // filterByName returns the nodes that a screen reader can find, and whose name contains name.

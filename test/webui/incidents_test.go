@@ -216,6 +216,10 @@ func (f *incidentFixture) checkBlockedFailover() {
 	f.inspectScreen("request")
 	f.repair(primary)
 	f.waitRedundant(f.t, "sessions")
+	// Each witness remembers that the BMC has failed until it checks the BMC again.
+	for _, n := range f.witnesses.Nodes {
+		f.witnesses.Ctl(f.t, "fence", "test", primary.Name, "--server", n.URL())
+	}
 }
 
 // repair reconnects a host that has lost power and its BMC, and boots the host.

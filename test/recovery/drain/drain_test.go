@@ -92,7 +92,7 @@ func TestDrains(t *testing.T) {
 		expectStep(t, r.openHAProxy(t, 9999, "pooled"), input, true, "is ready to redirect clients")
 		input.Remaining = lab.DefaultTimeout / 60 // This error is retried until the step's time is over.
 		expectStep(t, r.openHAProxy(t, 9999, "port"), input, false, "passes only on the primary, for example")
-		expectStep(t, r.openHAProxy(t, 9999, "unreachable"), input, false, "health check fails to connect")
+		expectStep(t, r.openHAProxy(t, 9999, "unreachable"), input, false, "health check cannot connect")
 	})
 
 	t.Run("commands without effect", func(t *testing.T) { r.checkIgnoredCommandsFail(t, first, second) })

@@ -226,7 +226,7 @@ func (r *testEnv) checkIgnoredCommandsFail(t *testing.T, primary, replica *patro
 	expectStep(t, r.openPgBouncer(t, "nothing"), r.stepInput(actionEnd, primary), false, "no database nothing")
 
 	expectStep(t, r.openHAProxy(t, 9999, "unreachable"), shortStep(actionEnd, replica), false,
-		"health check fails to connect")
+		"health check cannot connect")
 	expectStep(t, balancer("set server slow/one state drain"), shortStep(actionBegin, primary), false,
 		"still receives new sessions")
 	expectStep(t, r.openHAProxy(t, 9999, "slow"), r.stepInput(actionBegin, primary), true, "no new sessions")
