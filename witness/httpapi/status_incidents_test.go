@@ -51,7 +51,8 @@ func TestIncidentsAndMapHideForbiddenClusters(t *testing.T) {
 
 	all := expectJSON[adminapi.IncidentsBody](d, http.StatusOK, "GET", "/v1/incidents", "", "Who", "viewer")
 	first := all.Incidents[0].Clusters[0]
-	must.Equal(t, fmt.Sprint(first.Name, " ", first.Health.Status, " ", first.Transition.Kind), "demo failover failover")
+	summary := fmt.Sprint(first.Name, " ", first.Health.Status, " ", first.Transition.Kind)
+	must.Equal(t, summary, "demo failover failover")
 	must.Equal(t, all.Total < 10, true, "for whether the 200 clusters without a primary are merged")
 
 	for _, path := range []string{"/v1/incidents", "/v1/replication-map", "/v1/availability"} {
