@@ -148,7 +148,7 @@ func TestValidateReturnsAllErrors(t *testing.T) {
       - {id: z, kind: dance}
 rules: [{name: r, clusters: [db], invariant: at-site}, {name: s, clusters: [db], precondition: low-lag}]
 freezes: [{name: f, during: [soon]}]`),
-		`"db" is already used by a cluster`, `cluster "nope" is not configured`, `"west" must be a member`,
+		`"db" is already used by a cluster`, `cluster "nope" is not configured`, `"west" is not valid`,
 		`no earlier step has the ID "z"`, "role viewer cannot approve",
 		"approvals. The number must be between", "would then proceed without approval", "host cannot be used in a step",
 		`endpoint "pager" is not configured`, `step "z" is defined twice`, `"dance" is not one of`,

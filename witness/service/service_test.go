@@ -113,7 +113,7 @@ func TestAllErrorsAreReportedWithTheirLines(t *testing.T) {
   - {name: k, tier: tin, availability_target: 99.9, depends_on: *w} # at most 44m38.4s of downtime
   - {name: l, availability_target: 100, depends_on: *w} # must be a percentage
   - {name: m, availability_target: .nan, depends_on: *w} # must be a number
-  - {name: n, objectives_agreed: {on: May}, depends_on: *w} # must not be empty | must be the date
+  - {name: n, objectives_agreed: {on: May}, depends_on: *w} # must not be empty | must be a date
   - {name: o, impact: {cost_per_hour: -5}, depends_on: *w} # negative | three-letter code
   - {name: p, escalation: [{contact: x, after: 1h}, {after: 1m}], depends_on: *w} # empty | value than the previous step
   - {name: q, residency: {primary: [IE], replicas: [US]}, depends_on: *w} # no site has the jurisdiction "US" | it does not allow replicas
