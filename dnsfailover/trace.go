@@ -31,8 +31,8 @@ type TraceStep struct {
 	Cluster       string `json:"cluster,omitempty" doc:"database cluster or pool that determines the value of the record"`
 	Role          string `json:"role,omitempty"`
 	Epoch         uint64 `json:"epoch,omitempty" doc:"version number of the record: the epoch (promotion counter) for a cluster, or a Raft log index for a DNS pool"`
-	Reason        string `json:"why,omitempty" doc:"decision that led to the current value of the record"`
-	DecisionIndex uint64 `json:"entry,omitempty" doc:"Raft log index of the decision"`
+	Reason        string `json:"why,omitempty" doc:"reason why the witnesses gave the record its current value"`
+	DecisionIndex uint64 `json:"entry,omitempty" doc:"Raft log index at which the record's value was chosen"`
 	// Static is the configured set from which the answer was made, or nil if the answer is not
 	// static.
 	Static *RRset `json:"-"`

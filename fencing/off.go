@@ -217,8 +217,8 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 			kind = EvidenceStorage
 		default:
 			op.failureReasons = append(op.failureReasons,
-				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing. The "+
-					"driver did not report whether it checked the host or a power outlet",
+				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing. "+
+					"The driver did not specify what is off, such as the host itself or its power outlet",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}

@@ -148,7 +148,7 @@ func TestOutcomes(t *testing.T) {
 			fencing.Unknown,
 			50 * ms,
 			1,
-			"whether it checked the host or a power outlet",
+			"did not specify what is off",
 		},
 		"transition for ever": {
 			&scriptedDevice{state: constantState(fencing.PowerTransition)},

@@ -120,8 +120,9 @@ func (r *Report) findProblems(watchdogRequired bool, known ...HardwareProblem) [
 		out = append(out, HardwareProblem{
 			Text: fmt.Sprintf("the appliance rebooted because the witness was unhealthy (reboots in a row: %d). "+
 				"The appliance waits longer before each further reboot", r.Restarts),
-			NextStep: "if the setting `syslog` is configured, check the syslog server for the console output from " +
-				"before the reboot. If the reboots continue, install another Quorate version or replace the machine",
+			NextStep: "if the setting `syslog` is configured, check the syslog server. Look for the console output " +
+				"from before the reboot. " +
+				"If the reboots continue, install another Quorate version or replace the machine",
 		})
 	}
 	if r.Disk != nil {

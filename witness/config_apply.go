@@ -183,9 +183,8 @@ func (tx *applier) applyReseal(cmd secret.Reseal) {
 		settings, ok := settingsByScope[item.Device]
 		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"the device secrets were not re-encrypted. "+
-					"The new value of the setting `%s` of device %s is not encrypted with the "+
-					"latest data key", item.Setting, item.Device)
+				"the device secrets were not re-encrypted. The new value of the setting `%s` of device %s is not "+
+					"encrypted with the latest encryption key (data key)", item.Setting, item.Device)
 			return
 		}
 		if _, has := settings[item.Setting]; !has {

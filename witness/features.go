@@ -172,7 +172,7 @@ var commands = func() map[string]entry.Handler[*applier] {
 		// Apply unwraps an AttributedCommand before it looks up the handler, so this handler is
 		// needed only for decoding.
 		entry.NewHandler(func(*applier, AttributedCommand) {
-			panic("witness: an attributed command contains another attributed command")
+			panic("witness: internal error: a Raft log command has more than one author record")
 		}),
 	}
 	for _, f := range features {
@@ -184,7 +184,7 @@ var commands = func() map[string]entry.Handler[*applier] {
 	byName := map[string]entry.Handler[*applier]{}
 	for _, handler := range handlers {
 		if _, exists := byName[handler.Name]; exists {
-			panic("witness: duplicate command name " + handler.Name)
+			panic("witness: internal error: duplicate command name " + handler.Name)
 		}
 		byName[handler.Name] = handler
 	}

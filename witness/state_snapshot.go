@@ -193,7 +193,7 @@ func Unmarshal(raw []byte) (*State, error) {
 	}
 	if snap.Level > entry.MaxFeatureLevel {
 		return nil, fmt.Errorf("cannot read the witness's saved state, because a newer version wrote it. "+
-			"The state uses feature level %d, but this version supports only level %d. "+
+			"The state uses newer features (feature level %d) than this version supports (level %d). "+
 			"Start the newer version of Quorate",
 			snap.Level, entry.MaxFeatureLevel)
 	}

@@ -38,7 +38,7 @@ func ctdbEventCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ctdb-event EVENT [ARGUMENT...]",
 		Short: "Pass an event of Samba CTDB to the agent, which manages the public addresses",
-		Long: `CTDB runs this command through the event script 10.quorate.script. Other events than these are ignored:
+		Long: `CTDB runs this command through the event script 10.quorate.script. Only these events are handled:
 
   takeip     wait until no other node has the address and the agent has added it
   releaseip  stop renewing the address

@@ -117,8 +117,8 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 	flags.StringVar(&runner.Member, "member", "",
 		"name under which this host is listed as a member of the cluster (default: the short host name)")
 	flags.DurationVar(&runner.AcquireTimeout, "wait", 0,
-		"how long to wait while another member holds the lease, as in --wait=10m (--wait without a value waits "+
-			"indefinitely)")
+		"how long to wait while another member holds the lease, as in --wait=10m. "+
+			"Without a value, --wait waits indefinitely")
 	flags.Lookup("wait").NoOptDefVal = "876000h"
 	flags.StringSliceVar(&config.Witnesses, "witness", nil,
 		"URLs of the witnesses, separated by commas (environment: QUORATE_SERVER)")
@@ -129,8 +129,8 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 	flags.StringVar(&config.TokenFile, "token-file", "",
 		"file with an access token to use instead of a certificate (or set QUORATE_TOKEN to the token)")
 	flags.StringVar(&runner.StateDir, "state-dir", "",
-		"directory in which the agent records its lease, so that it can release the lease after a restart "+
-			"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, otherwise "+
+		"directory in which the agent records its lease. The agent uses this record to release the lease after a "+
+			"restart (environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, otherwise "+
 			"~/.local/state/witness-agent)")
 	flags.BoolVar(&noNamespace, "no-namespace", false, "do not isolate the command in separate Linux PID and mount "+
 		"namespaces")

@@ -22,8 +22,8 @@ func ocfCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ocf ACTION",
 		Short: "Run an action of the Pacemaker resource agent ocf:quorate:lease",
-		Long: `Pacemaker calls this command through /usr/lib/ocf/resource.d/quorate/lease, and passes the parameters lease
-and state_dir in the environment.
+		Long: `Pacemaker calls this command through /usr/lib/ocf/resource.d/quorate/lease. It passes the parameters
+lease and state_dir in the environment.
 
 Actions:
   start         wait until "witness-agent run" holds the lease on this node

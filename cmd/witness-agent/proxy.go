@@ -67,7 +67,7 @@ from the NSS database of corosync-qdevice. The proxy reads the certificate file 
 	flags.StringVar(&o.cert, "cert", "", "PEM file with the certificate of the corosync cluster")
 	flags.StringVar(&o.key, "key", "", "PEM file with the private key for --cert")
 	flags.BoolVar(&o.plaintext, "plaintext", false,
-		"connect to the witnesses unencrypted (any host on the network can then obtain the quorum device's vote)")
+		"connect to the witnesses unencrypted. Any host on the network can then obtain the quorum device's vote")
 	flags.StringVar(&o.cluster, "cluster", "", "cluster_name from corosync.conf (required with --plaintext)")
 	flags.StringVarP(&o.output, "output", "o", "text", "log format: text or json")
 	return c

@@ -64,6 +64,7 @@ Exit codes:
 	}
 	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
 	c.Flags().StringSliceVar(&ignore, "ignore", nil,
-		"resources to skip because they do not need to fail over, such as resources that are pinned to the other node")
+		"resources to skip because they do not need to fail over. An example is a resource that is pinned to the "+
+			"other node")
 	return c
 }

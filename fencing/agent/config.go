@@ -73,8 +73,8 @@ func Open(settings map[string]string) (fencing.Device, error) {
 			fields[key] = func(value string) error { c.Options[option] = value; return nil }
 		} else if fields[key] == nil {
 			fields[key] = func(string) error {
-				return fmt.Errorf("there is no setting `%[2]s`. To pass it to the fence agent as an option, "+
-					"rename the setting to `%[1]s%[2]s`",
+				return fmt.Errorf("there is no setting `%[2]s`. If you meant an option of the fence agent, rename "+
+					"the setting to `%[1]s%[2]s`",
 					optionPrefix, key)
 			}
 		}

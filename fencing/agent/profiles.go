@@ -51,8 +51,8 @@ var (
 	}
 	bladeProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, parallel: true, needsListCheck: true,
-		riskReason: "This agent treats every response other than \"on\" as \"off\", so it reports even a nonexistent " +
-			"blade as off. Quorate therefore also checks that the enclosure lists the blade",
+		riskReason: "This agent treats every response other than \"on\" as \"off\". " +
+			"It reports even a nonexistent blade as off, so Quorate also checks that the enclosure lists the blade",
 	}
 	machineProfile = agentProfile{evidence: fencing.EvidenceObservedOff, risk: riskLow}
 	ipmiProfile    = agentProfile{
@@ -124,8 +124,8 @@ var knownAgents = map[string]agentProfile{
 	"fence_aliyun":         cloudProfile,
 	"fence_virsh": {
 		evidence: fencing.EvidenceObservedOff, risk: riskHigh,
-		riskReason: "This agent reports a guest as off if the guest has migrated to another host, or if the agent " +
-			"does not recognize the response. Use the libvirt driver instead",
+		riskReason: "This agent can report a running guest as off. This happens if the guest has migrated to another " +
+			"host, or if the agent does not recognize the response. Use the libvirt driver instead",
 	},
 	"fence_dummy": {
 		evidence: fencing.EvidenceObservedOff, risk: riskHigh,

@@ -42,7 +42,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return err
 	}) {
 		if err != nil {
-			r.AddWarning("fencing depends on the other admin hosts, because one has failed: %s", summarizeError(err))
+			r.AddWarning("one of the admin hosts in `ssh_hosts` has failed, so fencing depends on the others: "+
+				"%s", summarizeError(err))
 		}
 	}
 	// A returned error that is not permanent makes the witness repeat the check early. It also hides
@@ -57,8 +58,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 func (d *Device) describePeers(r *fencing.Readiness, peers []peer) {
 	for _, client := range d.clients {
 		if !slices.ContainsFunc(peers, func(p peer) bool { return p.user == client }) {
-			r.Unverified = append(r.Unverified, fmt.Sprintf("`addresses` was not verified, because %s is not "+
-				"connected to Ceph. Repeat the validation while the host uses its storage", client))
+			r.Unverified = append(r.Unverified, fmt.Sprintf("the setting `addresses` was not verified, because the "+
+				"cephx user %s is not connected to Ceph. "+
+				"Repeat the validation while the host uses its storage", client))
 		}
 	}
 	var others []string
@@ -70,8 +72,8 @@ func (d *Device) describePeers(r *fencing.Readiness, peers []peer) {
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		r.AddWarning("fencing would also block %s. Check that `addresses` belongs to this host, and that "+
-			"`clients` is complete", strings.Join(slices.Compact(others), ", "))
+		r.AddWarning("fencing would also block %s. Check that `addresses` lists only this host's addresses, and that "+
+			"`clients` lists all of its cephx users", strings.Join(slices.Compact(others), ", "))
 	}
 }
 
@@ -87,7 +89,8 @@ func (d *Device) probeDaemons(ctx context.Context, m *osdMap, r *fencing.Readine
 		func() error {
 			err := d.probeManager(ctx, m, pools)
 			if err != nil && !m.hasDownOSD() && !isPermanent(err) {
-				r.AddWarning("fencing could not be confirmed while an OSD is down: %s", summarizeError(err))
+				r.AddWarning("if an OSD goes down, Quorate will be unable to confirm fencing. "+
+					"Cause: %s", summarizeError(err))
 				return nil
 			}
 			return err

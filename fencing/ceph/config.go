@@ -99,7 +99,8 @@ func New(c Config) (*Device, error) {
 		d.clients = append(d.clients, parseUser(errs, "clients", name))
 	}
 	if slices.Contains(d.clients, c.User) {
-		errs.Add("clients: %s is also `user`, so the host could unfence itself. Create a separate user", c.User)
+		errs.Add("clients: %s is also the witnesses' cephx user (`user`), so the host could unfence itself. "+
+			"Create a separate user for the witnesses", c.User)
 	}
 	d.configureTransports(errs)
 	if err := errs.Err(); err != nil {

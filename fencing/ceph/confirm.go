@@ -40,7 +40,7 @@ func (d *Device) confirmFence(ctx context.Context, m *osdMap) error {
 	var expiries []int64
 	for _, ip := range d.addresses {
 		if !m.hasLastingEntry(ip) {
-			return fmt.Errorf("%s has no lasting blocklist entry", ip)
+			return fmt.Errorf("the blocklist entry for %s is missing or expires too soon", ip)
 		}
 		expiries = append(expiries, m.Blocklist[formatEntry(ip)].value.UnixMicro())
 	}
@@ -125,7 +125,7 @@ func (d *Device) confirmOSD(ctx context.Context, m *osdMap, name string) error {
 	}
 	isBusy, err := d.hasRequestsInFlight(ctx, name)
 	if isBusy {
-		return fmt.Errorf("%s is still executing requests of the host", name)
+		return fmt.Errorf("%s is still executing requests from the host", name)
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (d *Device) hasRequestsInFlight(ctx context.Context, name string) (bool, er
 	}
 	err := d.runCommand(ctx, &dump, "tell", name, "dump_ops_in_flight")
 	if err == nil && dump.Ops == nil {
-		err = fmt.Errorf("%s does not list its requests. Set osd_enable_op_tracker to true", name)
+		err = fmt.Errorf("cannot check whether %s has requests in flight. Set osd_enable_op_tracker to true", name)
 	}
 	for _, op := range dump.Ops {
 		address := op.Data.Client.Address
@@ -173,7 +173,7 @@ func (d *Device) confirmPeering(ctx context.Context, m *osdMap, pools map[int]bo
 		} `json:"pg_stats"`
 	}
 	if err := d.runCommand(ctx, &dump, "pg", "dump", "pgs_brief"); err != nil {
-		return fmt.Errorf("no Ceph manager reports the placement groups.\n%w", err)
+		return fmt.Errorf("cannot get the state of the placement groups from a Ceph manager.\n%w", err)
 	}
 	isUp := map[int]bool{noOSD: true}
 	for _, o := range m.OSDs {
@@ -191,7 +191,8 @@ func (d *Device) confirmPeering(ctx context.Context, m *osdMap, pools map[int]bo
 		hasPeered := slices.Contains(states, "active") || slices.Contains(states, "peered")
 		usesDownOSD := slices.ContainsFunc(group.Acting, func(id int) bool { return !isUp[id] })
 		if !hasPeered || usesDownOSD || slices.Contains(states, "stale") {
-			return fmt.Errorf("a down OSD may still serve placement group %s (%s)", group.PGID, group.State)
+			return fmt.Errorf("a down OSD may still be running and serving placement group %s "+
+				"(%s)", group.PGID, group.State)
 		}
 	}
 	if len(unreported) > 0 {
@@ -242,7 +243,7 @@ func (d *Device) confirmMDS(ctx context.Context, name string) error {
 	}
 	for _, s := range sessions {
 		if d.isHostAddress(s.Entity.Addr.Addr) {
-			return fmt.Errorf("%s still has a session of the host", name)
+			return fmt.Errorf("%s still has a session with the host", name)
 		}
 	}
 	return nil

@@ -78,7 +78,7 @@ func newScriptedDevice(t *testing.T) (*Device, *script) {
 
 func TestEachConditionPreventsConfirmation(t *testing.T) {
 	for _, c := range []struct{ command, from, to, reason string }{
-		{"osd dump", "2090", "2030", "no lasting"},
+		{"osd dump", "2090", "2030", "expires too soon"},
 		{"osd dump", `"up":1`, `"up":0`, "no OSD is up"},
 		{"tell osd.0 dump_blocklist", "000007", "000006", "osd.0 does not have"},
 		{"tell osd.0 dump_blocklist", `"nonce":0`, `"nonce":32`, "osd.0 does not have"},

@@ -85,9 +85,8 @@ var vertivModels = []model{
 	// The source is ACS-MIB (2010-10-10): acsPowerMgmtOutletsTablePowerControl and
 	// acsPowerMgmtOutletsTableStatus. The entry was compared with a recording of a real device.
 	{
-		name: "avocent-acs",
-		title: "Avocent PDU on an ACS 6000 or ACS 8000 console server; `port` is the serial port to which the PDU " +
-			"is connected",
+		name:        "avocent-acs",
+		title:       "Avocent PDU on an ACS 6000 or ACS 8000 console server; `port` is the serial port for the PDU",
 		objectIDs:   []string{"10418.16.1"},
 		index:       avocentIndex,
 		off:         command{"10418.16.2.5.5.1.6.{port}.{pdu}.{outlet}", 3},

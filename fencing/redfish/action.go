@@ -24,7 +24,8 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. The fallback to the configured `chassis` also failed: %w",
+			"the BMC does not support %s for this system. "+
+				"The chassis in the setting `chassis` cannot be used instead: %w",
 			resetType, chassisErr,
 		)
 	}

@@ -265,7 +265,7 @@ func (c *settingsManager) applySavedSettings() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		logf("cannot read the unconfirmed settings change from before the reboot: %v", err)
+		logf("cannot read the settings change that was being tested when the machine rebooted: %v", err)
 	case c.saved.Diff(&trial.After) == "":
 		c.lastTrial = trial
 		defer c.finishTrial(trial, hw.TrialConfirmed)

@@ -125,8 +125,8 @@ func (s *machineSettings) applyLease(ctx context.Context, link netlink.Link, ack
 			Text: fmt.Sprintf("DHCP offers a different address (%s). "+
 				"This witness keeps %s, because the other witnesses connect to that address",
 				offered.Addr(), s.witnessAddr),
-			NextStep: fmt.Sprintf("reserve %s for the MAC address %s in the DHCP server, or configure a static IP "+
-				"address with the setting `address`",
+			NextStep: fmt.Sprintf("reserve %s for the MAC address %s in the DHCP server. "+
+				"Alternatively, configure a static IP address with the setting `address`",
 				s.witnessAddr, link.Attrs().HardwareAddr),
 		})
 		if !offered.Contains(s.witnessAddr) {

@@ -57,7 +57,8 @@ func launchProgram(program ondemand.Program) error {
 func unpackProgram(loader bootLoader, launcherPath string) error {
 	program, ok := ondemand.FindByLauncher(launcherPath)
 	if !ok {
-		return fmt.Errorf("this appliance does not know the program %.40q. Report this as a bug", launcherPath)
+		return fmt.Errorf("internal error: this appliance does not know the program %.40q. "+
+			"Report this as a bug", launcherPath)
 	}
 	target := unpackedPath(program)
 	if _, err := os.Stat(target); err == nil {

@@ -106,7 +106,7 @@ func (sup *supervisor) trackHealthyPeriod(file, publishedFile string) {
 	}
 	sup.rebootCount.Store(0)
 	sup.rebootCounted.Store(false)
-	logf("the witness is stable again. The delay before an unhealthy witness is rebooted is back to %s",
+	logf("the witness is stable again. If it becomes unhealthy, this machine reboots after the normal delay of %s",
 		sup.currentUnhealthyTimeout())
 }
 

@@ -196,8 +196,8 @@ func finishRestore() {
 			reportProblem("restore", hw.HardwareProblem{
 				Severe: true,
 				Text:   "the key that decrypts backups may still be on the partition QUORATE: " + err.Error(),
-				NextStep: "delete the `restore` directory from that partition, " +
-					"because anyone with the key can decrypt your backups",
+				NextStep: "delete the `restore` directory from that partition. " +
+					"Anyone with the key can decrypt your backups",
 			})
 			return
 		}

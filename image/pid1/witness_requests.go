@@ -83,7 +83,8 @@ func (sup *supervisor) handleWitnessRequest(ctx context.Context, request, text s
 	case request == settings.RequestChange:
 		err = fmt.Errorf("the settings change has %d bytes, but the limit is %d", len(text), maxChangeBytes)
 	default:
-		err = fmt.Errorf("this appliance does not know the request %.20q. Report this as a bug", request)
+		err = fmt.Errorf("internal error: this appliance does not know the request %.20q. "+
+			"Report this as a bug", request)
 	}
 	if err != nil {
 		return "", err

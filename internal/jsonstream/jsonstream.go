@@ -34,7 +34,7 @@ func (o *Object) Fields(value any) {
 	switch {
 	case o.err != nil:
 	case raw[0] != '{':
-		o.err = fmt.Errorf("a %T is not encoded as a JSON object", value)
+		o.err = fmt.Errorf("internal error: a value of type %T is not encoded as a JSON object", value)
 	case len(raw) > len("{}"):
 		o.startField()
 		o.write(raw[1 : len(raw)-1])

@@ -267,7 +267,8 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	if target.Requester != "" {
 		if requesterHost, known = s.Scopes.RequesterHost(target.Requester, target.Host); !known {
 			return newDenial("access.requester", "the requester %q is not a configured host, address or member. Set "+
-				"the requester to the cluster member on whose behalf the host is fenced", target.Requester)
+				"the field `requester` to the cluster member that is asking for the host to be "+
+				"fenced", target.Requester)
 		}
 	}
 	_, isInCluster := s.Placements[target.Host]

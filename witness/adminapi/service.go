@@ -25,5 +25,5 @@ type ServiceBody struct {
 // ServiceReportsBody lists the months for which a service level report exists.
 type ServiceReportsBody struct {
 	api.Meta
-	Months []string `json:"months" doc:"oldest first, such as 2027-03"`
+	Months []string `json:"months" doc:"the months that have a service level report, oldest first, in the format 2027-03"`
 }

@@ -17,18 +17,18 @@ type IncidentsBody struct {
 
 	// A corosync cluster without the vote of the quorum device has the status unprotected, whether or
 	// not its nodes are running. Clients need these fields to avoid showing it as running.
-	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of clusters that have the status 'unprotected' but may not be running, because the quorum device is not voting for them"`
-	UnobservedServices []string `json:"unobserved_services" doc:"the services that depend on those clusters"`
+	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of corosync clusters that do not have the vote of the quorum device. Their status is 'unprotected', but they may not be running"`
+	UnobservedServices []string `json:"unobserved_services" doc:"the services that depend on the clusters counted in 'unobserved_clusters'"`
 }
 
 // Incident is a group of current problems that have one cause, such as the failure of a site.
 type Incident struct {
-	ID       string    `json:"id" doc:"the identifier of the cause, such as site-down/north"`
-	Kind     string    `json:"kind" doc:"the kind of the problem that is the cause, or host-down for a host that is unreachable or fenced"`
+	ID       string    `json:"id" doc:"the identifier of the incident's cause, such as site-down/north"`
+	Kind     string    `json:"kind" doc:"the kind of problem that caused the incident; host-down if a host is unreachable or fenced"`
 	Title    string    `json:"title" doc:"a short headline that names the cause"`
 	Severity string    `json:"severity" enum:"warning,critical" doc:"the highest severity of the incident's problems"`
-	Site     string    `json:"site,omitempty" doc:"the site that is down, if that is the cause"`
-	Host     string    `json:"host,omitempty" doc:"the host that is unreachable or fenced, if that is the cause"`
+	Site     string    `json:"site,omitempty" doc:"the site that is down, if a site failure caused the incident"`
+	Host     string    `json:"host,omitempty" doc:"the host that is unreachable or fenced, if that host caused the incident"`
 	Since    time.Time `json:"since,omitzero" doc:"when the first of the incident's problems was detected"`
 
 	Clusters      []AffectedCluster `json:"clusters" doc:"up to 10 affected clusters, least healthy first"`
@@ -43,7 +43,7 @@ type Incident struct {
 // IncidentAlert is an open alert that reports a problem of an incident.
 type IncidentAlert struct {
 	ID             uint64   `json:"id" doc:"the ID of the alert"`
-	Clusters       []string `json:"clusters" doc:"the clusters for which a user needs the permission to acknowledge the alert. If the list is empty, the user needs that permission for all clusters"`
+	Clusters       []string `json:"clusters" doc:"to acknowledge the alert, a user needs permission for these clusters. If the list is empty, the user needs permission for all clusters"`
 	AcknowledgedBy string   `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert is unacknowledged, or has worsened since it was acknowledged"`
 }
 

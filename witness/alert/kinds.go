@@ -108,9 +108,8 @@ var witnessKinds = []Kind{
 		Impact: "This witness cannot reach a majority of the witnesses, so its status output may be out of date. " +
 			"The other witnesses may still have a quorum among themselves. Without a quorum, " +
 			"no cluster can fail over and no host can be fenced.",
-		LikelyCauses: "A network partition has isolated this witness from the majority, " +
-			"or at least half of the witnesses are " +
-			"down.",
+		LikelyCauses: "At least half of the witnesses are down. " +
+			"Alternatively, a network partition has isolated this witness from the majority.",
 		Clears: "when the witness can reach a Raft leader again",
 		Steps: "Run `witnessctl doctor` to find out whether the other witnesses have a quorum.\n" +
 			"Start the witnesses that are stopped, or repair the network between the witnesses.",
@@ -153,10 +152,9 @@ var witnessKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "a witness was rolled back to an earlier state",
-		IfIgnored: "the witness does not count toward the quorum until it has recovered its state from the other " +
-			"witnesses",
-		Impact: "The witness does not count toward the quorum until it has recovered its state from the other " +
-			"witnesses. Until then, the witness cluster tolerates fewer failures.",
+		IfIgnored:   "the witness does not count toward the quorum until it has recovered its state",
+		Impact: "The witness must recover its state from the other witnesses. " +
+			"Until then, it does not count toward the quorum, and the witness cluster tolerates fewer failures.",
 		LikelyCauses: "The witness's machine or data directory was restored from a snapshot.",
 		Clears:       "when the witness has recovered its state from the other witnesses",
 		Steps: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
@@ -172,9 +170,8 @@ var witnessKinds = []Kind{
 		IfIgnored:   "the other witnesses continue to reject this witness",
 		Impact: "The witness has lost its Raft log and does not count toward the quorum. Without that log, the " +
 			"witness cannot safely rejoin under the same name.",
-		LikelyCauses: "The witness started with an empty or different data directory, " +
-			"for example because its disk is " +
-			"not mounted.",
+		LikelyCauses: "The witness started with an empty or different data directory. " +
+			"For example, its disk may not be mounted.",
 		Clears: "when the witness has its Raft log again, or is removed",
 		Steps: "Check whether the data disk is mounted. If it is not, mount it and restart the witness.\n" +
 			"If the data is lost, remove the witness with `witnessctl witness remove`, and add the machine " +
@@ -192,8 +189,8 @@ var witnessKinds = []Kind{
 			"running. If both copies voted, the witnesses could form two separate quorums.",
 		LikelyCauses: "The witness was moved to another machine or data directory, or a copy of the witness is " +
 			"running.",
-		Clears: "when an operator runs `witnessd confirm-move`, or when the witness is moved back to its original " +
-			"machine and data directory",
+		Clears: "when an operator runs `witnessd confirm-move`. " +
+			"It also clears when the witness is moved back to its original machine and data directory",
 		Steps: "Shut down all copies of the witness except one.\n" +
 			"If the copy that you kept still does not count toward the quorum, run `witnessd confirm-move` on its " +
 			"machine. See docs/guides/replace-witness.md.",
@@ -205,10 +202,11 @@ var witnessKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "the data on one witness differs from the data on the other witnesses",
 		IfIgnored:   "the affected witness does not serve clients and does not vote",
-		Impact: "The affected witness no longer serves clients or counts toward the quorum, so the witness cluster " +
-			"tolerates fewer failures.",
-		LikelyCauses: "Faulty memory, a faulty disk, a manually edited file or a bug in Quorate has changed the data " +
-			"on one witness. All witnesses apply the same Raft log, so their data should be identical.",
+		Impact: "The affected witness no longer serves clients or counts toward the quorum. " +
+			"The witness cluster therefore tolerates fewer failures.",
+		LikelyCauses: "The data on one witness was changed. The cause is faulty memory, a faulty disk, " +
+			"a manually edited file or a bug in Quorate. " +
+			"All witnesses apply the same Raft log, so their data should be identical.",
 		Clears: "when the affected witness is removed",
 		Steps: "Keep a copy of the data directory of the affected witness for a bug report.\n" +
 			"Remove the witness, and add the machine again under a new name. See " +
@@ -260,9 +258,10 @@ var witnessKinds = []Kind{
 		Impact: "Clients that still use the old address of a witness cannot reach that witness. If you have already " +
 			"updated all clients, ignore this alert.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears:       "after one day. If `witnessctl doctor` reports your `--server` list, correct that list",
-		Steps: "Update the witness addresses in the configuration of Patroni, corosync, the agents, witnessctl " +
-			"(`--server`) and any DNS forwarders.",
+		Clears: "after one day. If `witnessctl doctor` found the old address in your `--server` list, " +
+			"correct that list",
+		Steps: "Update the witness addresses on all clients. " +
+			"Check the configuration of Patroni, corosync, the agents, witnessctl (`--server`) and any DNS forwarders.",
 	},
 	{
 		ID:           CertificateExpiring,
@@ -312,8 +311,9 @@ var witnessKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Title:       "a witness is close to a resource limit",
 		IfIgnored:   "requests that exceed the limit are rejected",
-		Impact: "The witness is overloaded, or it has used at least 75% of its quota for keys, connections, leases " +
-			"or memory. The witness rejects requests that exceed a quota.",
+		Impact: "The witness is overloaded, or it has used at least 75% of a quota. " +
+			"There are quotas for keys, connections, leases and memory. " +
+			"The witness rejects requests that exceed a quota.",
 		LikelyCauses: "A client is misbehaving, or the witness's machine has too few resources for the workload.",
 		Clears:       "when usage falls below 75%",
 		Steps: "Run `witnessctl status` to see which quota is affected.\n" +
@@ -354,8 +354,8 @@ var witnessKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "the audit log has an archiving, forwarding or signature problem",
 		IfIgnored:   "audit events may be missing from the witness's archive or from your log collector",
-		Impact: "Audit events may be missing from a witness's archive on disk, or from the log collector to which " +
-			"they are forwarded.",
+		Impact: "Audit events may be missing from a witness's archive on disk, " +
+			"or from your log collector.",
 		LikelyCauses: "A witness cannot write its audit archive, or has found an invalid signature in the audit " +
 			"log. This alert is also raised if a log collector (syslog server) is not accepting events.",
 		Clears: "when the audit archive and the log collectors have received all pending events",
@@ -367,10 +367,10 @@ var witnessKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the witnesses have different settings",
 		IfIgnored: "failover behavior may depend on which witness is the Raft leader",
-		Impact: "Failover behavior may change when another witness becomes the Raft leader, because the leader uses " +
-			"its own settings.",
-		LikelyCauses: "The witnessd.yaml files of the witnesses have different values for a setting that should be " +
-			"the same on all witnesses.",
+		Impact: "Failover behavior may change when another witness becomes the Raft leader. " +
+			"Each leader uses its own settings.",
+		LikelyCauses: "A setting in witnessd.yaml should be the same on all witnesses, " +
+			"but its values differ.",
 		Clears: "within a minute after you make the setting the same on all witnesses",
 		Steps: "On the witness whose setting differs from the others, correct the setting in witnessd.yaml.\n" +
 			"Restart that witness.",

@@ -25,8 +25,9 @@ var checkKinds = []Kind{
 		Title:       "a health check fails on most witnesses",
 		IfIgnored: "the service probably stays unavailable, because a failed health check does not " +
 			"trigger a failover",
-		Impact: "The service is probably unavailable to clients, because its health check fails on more than half of " +
-			"the witnesses. A failed health check raises an alert, but never triggers a failover.",
+		Impact: "The service is probably unavailable to clients. " +
+			"Its health check fails on more than half of the witnesses. " +
+			"A failed health check raises an alert, but never triggers a failover.",
 		LikelyCauses: "The service is down or unreachable, or the check is misconfigured.",
 		Clears:       "when the check passes on all witnesses",
 		Steps: "Run `witnessctl check list` to see the error from each witness.\n" +
@@ -51,9 +52,9 @@ var checkKinds = []Kind{
 		Severity:  Warning,
 		Title:     "the TLS certificate of a monitored service expires soon",
 		IfIgnored: "clients refuse to connect to the service after the certificate expires",
-		Impact: "Clients will refuse to connect to the service once a certificate in its chain has expired. This " +
-			"alert is an advance warning. The health check's `warn_days` setting specifies the number of days of " +
-			"notice.",
+		Impact: "Clients will refuse to connect to the service once a certificate in its chain has expired. " +
+			"This alert is an advance warning. The health check's `warn_days` setting determines how " +
+			"early it is raised.",
 		LikelyCauses: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
 		Clears:       "when the health check finds that the service uses a newer certificate",
 		Steps: "Renew the certificate that the alert names.\n" +
@@ -82,9 +83,9 @@ var checkKinds = []Kind{
 		IfIgnored: "you cannot recover data that was deleted or corrupted before the oldest backup was taken",
 		Impact: "The database cannot be restored as far back as required. The cluster's service tier sets the " +
 			"required period in `backup_retention`, but the backups cover a shorter period.",
-		LikelyCauses: "The retention period in pgBackRest or Barman is shorter than the `backup_retention` setting " +
-			"of the service tier, or someone has deleted a backup. With count-based retention, extra backups also " +
-			"make the oldest backups expire early.",
+		LikelyCauses: "pgBackRest or Barman keeps backups for less time than the tier's `backup_retention` requires. " +
+			"Alternatively, someone has deleted a backup. " +
+			"With count-based retention, extra backups also make the oldest backups expire early.",
 		Clears: "when the backups reach back as far as `backup_retention` requires. Extending the retention policy " +
 			"does not clear the alert immediately, because the backups must accumulate first",
 		Steps: "Run `witnessctl cluster backups CLUSTER` to see how far the backups reach back.\n" +
@@ -101,12 +102,12 @@ var checkKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Escalates:   true,
 		Title:       "replication lag is too high",
-		IfIgnored: "a failover may be unable to promote the lagging replica, or may lose more data than the recovery " +
-			"point objective (RPO) allows",
+		IfIgnored: "a failover may be unable to promote the lagging replica, " +
+			"or may lose more data than the RPO allows",
 		Impact: "The lagging replica may not be eligible for promotion in a failover. If it is promoted, the " +
 			"cluster may lose more data than the recovery point objective (RPO) allows.",
-		LikelyCauses: "Replication is broken, a WAL segment is missing, the replica's disk or network is slow, or a " +
-			"batch job is writing heavily.",
+		LikelyCauses: "Replication is broken, or a WAL segment is missing. " +
+			"Alternatively, the replica's disk or network is slow, or a batch job is writing heavily.",
 		Clears: "when the lag is within its limits again",
 		Steps: "Check the replica's log for replication errors or a missing WAL segment.\n" +
 			"Check the replica's disk and its network connection to the primary.\n" +
@@ -142,8 +143,8 @@ var checkKinds = []Kind{
 			"measurement was unusually high for 15 of the last 20 minutes.",
 		Clears: "when the value returns to normal. If the value stays high for three weeks, Quorate treats it " +
 			"as the new normal",
-		Steps: "Run `witnessctl check baselines` to compare the current measurement with its usual value at this " +
-			"time of the week.\n" +
+		Steps: "Run `witnessctl check baselines` to compare the current measurement with its usual value. " +
+			"The usual value depends on the time of the week.\n" +
 			"Find out what has changed. If the change was intended, acknowledge the alert.",
 	},
 }

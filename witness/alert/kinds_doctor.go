@@ -137,9 +137,8 @@ var DoctorKinds = []Kind{
 		IfIgnored: "the Raft leader may change frequently",
 		Impact: "If a witness is unreachable, the witness cluster is closer to losing its quorum. If the latency is " +
 			"high, the Raft leader may change frequently.",
-		LikelyCauses: "The other witness is stopped, or a firewall blocks its peer port (the port for traffic " +
-			"between witnesses). Alternatively, the network latency is too high for the Raft heartbeat interval " +
-			"(`timing.heartbeat`).",
+		LikelyCauses: "The other witness is stopped, or a firewall blocks its peer port (for Raft traffic). " +
+			"Alternatively, the network latency is too high for the Raft heartbeat interval (`timing.heartbeat`).",
 		Clears: "when the other witness responds quickly enough on its peer port",
 		Steps: "Start the other witness, or open its peer port in the firewall.\n" +
 			"If the latency is high, raise `timing.heartbeat` in witnessd.yaml.",

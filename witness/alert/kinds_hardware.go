@@ -31,8 +31,8 @@ var hardwareKinds = []Kind{
 		Title:     "a host has a degraded volume, drive or storage controller",
 		IfIgnored: "the failure of another drive may destroy the data on the host",
 		Impact:    "The host may lose its data if another drive fails. Its storage may also be slower than usual.",
-		LikelyCauses: "A drive or a controller has failed, a drive reports that it is about to fail, or a volume is " +
-			"being rebuilt.",
+		LikelyCauses: "A drive or a controller has failed, or a drive reports that it is about to fail. " +
+			"Alternatively, a volume is being rebuilt.",
 		Clears: "when the host's BMC reports that the storage is repaired and rebuilt",
 		Steps: "Run `witnessctl hardware health HOST` to see which parts are affected.\n" +
 			"If the host runs a primary, consider a switchover to another host.\n" +

@@ -21,8 +21,8 @@ var memberDriftKinds = []Kind{
 		IfIgnored:   "the service may behave differently or be unreachable after a failover",
 		Impact: "After a failover, the service may behave differently or be unreachable. The members differ in their " +
 			"database settings, software versions, corosync configuration, firewall rules or files.",
-		LikelyCauses: "A change or an upgrade was applied to only some members, or a member has not been " +
-			"restarted since a change.",
+		LikelyCauses: "A change or an upgrade was applied to only some members. " +
+			"Alternatively, a member has not been restarted since a change.",
 		Clears: "when all members report the same configuration. Differences listed in `drift.expected` are ignored",
 		Steps: "Run `witnessctl cluster drift CLUSTER` to see the value on each member.\n" +
 			"Correct the member that has the wrong value.\n" +

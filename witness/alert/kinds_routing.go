@@ -17,19 +17,20 @@ const (
 const routingNotifyAfter = 5 * time.Second
 
 const (
-	bgpSessionCauses = "The router is down or unreachable, a firewall blocks TCP port 179, or the router has no " +
-		"neighbor entry for the witness. Alternatively, the router and the witness disagree on the AS number or the " +
-		"password. If the password is wrong, the router ignores the witness's packets and therefore appears to be " +
-		"unreachable."
+	bgpSessionCauses = "The router is down or unreachable, or a firewall blocks TCP port 179. " +
+		"Alternatively, the router has no neighbor entry for the witness, " +
+		"or the AS numbers or passwords do not match. " +
+		"If the password is wrong, the router ignores the witness's packets and therefore appears to be unreachable."
 	bgpSessionSteps = "Run `witnessctl routing status` to see the last error of each session.\n" +
 		"On the router, run `vtysh -c 'show bgp summary'` (FRR) or `birdc show protocols all` (BIRD).\n" +
 		"Check that the addresses, the AS numbers and the password on the router match the `routers` and `bgp` " +
 		"sections of Quorate's configuration."
-	serviceAddressCauses = "If the service address is announced through BGP, a router may be unable to resolve the " +
-		"route's next hop, or may have no import policy that accepts the route. The address may also be missing from " +
-		"the loopback interface (`lo`) of the primary's host. If the service address is a virtual IP, the agent may " +
-		"not have added it to the primary's host, or it may still be assigned to another host. With either method, " +
-		"the database might not be listening on the address."
+	serviceAddressCauses = "With BGP, a router may be unable to resolve the route's next hop. " +
+		"The router may lack an import policy that accepts the route. " +
+		"The service address may also be missing from the loopback interface (`lo`) of the primary's host. " +
+		"With a virtual IP, the agent may not have added the address to the primary's host, " +
+		"or another host may still have the address. " +
+		"With either method, the database might not be listening on the address."
 	serviceAddressSteps = "Run `witnessctl routing check` to see the result from each witness, and the likely " +
 		"causes.\n" +
 		"On the primary's host, run `ip address` and `ss -ltn`. Check that the service address is assigned to the " +
@@ -49,8 +50,9 @@ var routingKinds = []Kind{
 		Title:       "the primary has not answered at a service address for 10 seconds",
 		IfIgnored: "clients that use the service address cannot reach the primary. This problem does not trigger a " +
 			"failover",
-		Impact: "Clients that connect to the service address (the IP address that follows the primary) get no " +
-			"response or reach the wrong server. The primary itself is running, and answers at its host's address.",
+		Impact: "Clients that connect to the service address get no response or reach the wrong server. " +
+			"The service address is the IP address that follows the primary. " +
+			"The primary itself is running, and answers at its host's address.",
 		LikelyCauses: serviceAddressCauses,
 		Clears:       "when no witness reports the service address as failing",
 		Steps:        serviceAddressSteps,
@@ -65,9 +67,9 @@ var routingKinds = []Kind{
 		IfIgnored:   "clients in the same networks as the affected witnesses may be unable to reach the primary",
 		Impact: "The service address works from some witnesses and fails from others. Clients that use the same " +
 			"routers as the affected witnesses probably cannot reach the primary.",
-		LikelyCauses: "One router cannot resolve the next hop of the BGP route to the service address, or has no " +
-			"import policy that accepts this route. Alternatively, a firewall blocks the connections from the " +
-			"affected witnesses.",
+		LikelyCauses: "One router does not use the BGP route to the service address. " +
+			"Either it cannot resolve the next hop, or no import policy accepts the route. " +
+			"Alternatively, a firewall blocks the connections from the affected witnesses.",
 		Clears: "when no witness reports the service address as failing",
 		Steps:  serviceAddressSteps,
 	},
@@ -77,8 +79,8 @@ var routingKinds = []Kind{
 		Severity:    Critical,
 		NotifyAfter: routingNotifyAfter,
 		Title:       "a router has had no BGP session with any witness for 10 seconds",
-		IfIgnored: "clients behind the router cannot reach the service addresses, or are still routed to the old " +
-			"primary after a failover",
+		IfIgnored: "clients behind the router cannot reach the service addresses. " +
+			"After a failover, they may instead still be routed to the old primary",
 		Impact: "The router receives no routes from the witnesses. Clients behind the router lose access to the " +
 			"service addresses and the anycast addresses. BGP graceful restart can delay this outage by up to " +
 			"`bgp.restart_time`. Database failovers still work, but the router does not learn the route to a new " +
@@ -123,8 +125,9 @@ var routingKinds = []Kind{
 		NotifyAfter: routingNotifyAfter,
 		Title:       "a witness has not served the DNS anycast address for 10 seconds",
 		IfIgnored:   "fewer witnesses answer the DNS queries to the anycast address",
-		Impact: "This witness does not serve DNS at the anycast address, so the routers send the queries to the " +
-			"other witnesses. If all witnesses have this problem, DNS queries may fail or return outdated records.",
+		Impact: "This witness does not serve DNS at the anycast address. " +
+			"The routers send the queries to the other witnesses. " +
+			"If all witnesses have this problem, DNS queries may fail or return outdated records.",
 		LikelyCauses: "The witness has no quorum, or its DNS server cannot answer at the anycast address.",
 		Clears:       "when the witness can answer DNS queries again",
 		Steps: "Run `witnessctl doctor` to check whether the witness has a quorum.\n" +

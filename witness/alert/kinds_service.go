@@ -4,7 +4,7 @@ import "time"
 
 // These parts of the runbook are the same for a known and a possible data loss.
 const (
-	dataLossClears = "one hour after the member's report, whether or not any data has been recovered"
+	dataLossClears = "one hour after the member reported the problem, whether or not any data has been recovered"
 	dataLossSteps  = "Run `witnessctl events`, and read the `data-lost` event. It describes the affected writes.\n" +
 		"Keep a copy of the old primary's data, or of the snapshot that its agent saved, before you rebuild " +
 		"that member.\n" +
@@ -25,8 +25,8 @@ var serviceKinds = []Kind{
 		IfIgnored:   "the cluster stays down until an operator intervenes",
 		Impact: "The service is down. The cluster has no working primary, " +
 			"and Quorate cannot fail it over automatically.",
-		LikelyCauses: "Quorate cannot confirm that the old primary's host is off, a safety rule blocks the " +
-			"failover, or no replica can be promoted.",
+		LikelyCauses: "Quorate cannot confirm that the old primary's host is off. " +
+			"Alternatively, a safety rule blocks the failover, or no replica can be promoted.",
 		Clears: "when the cluster has a primary and all other members are running again",
 		Steps: "Run `witnessctl cluster explain CLUSTER` to see what blocks the failover, and follow the steps " +
 			"shown.\n" +
@@ -57,7 +57,8 @@ var serviceKinds = []Kind{
 		SkipResolved: true,
 		Title:        "the primary of a cluster is missing data",
 		IfIgnored:    "the writes stay missing, even after this alert is resolved",
-		Impact:       "A member of a lease cluster had writes that the current primary lacks.",
+		Impact: "The current primary is missing writes that another member had. " +
+			"This alert applies to clusters that use witness-agent or the lease API.",
 		LikelyCauses: "The cluster failed over before the old primary had replicated its last writes.",
 		Clears:       dataLossClears,
 		Steps:        dataLossSteps,
@@ -69,9 +70,10 @@ var serviceKinds = []Kind{
 		SkipResolved: true,
 		Title:        "the primary of a cluster may be missing data",
 		IfIgnored:    "if writes were lost, they stay missing, even after this alert is resolved",
-		Impact:       "A member of a lease cluster may have had writes that the current primary lacks.",
-		LikelyCauses: "The old primary crashed or lost power, and its agent cannot tell whether all writes had " +
-			"been replicated.",
+		Impact: "The current primary may be missing writes that another member had. " +
+			"This alert applies to clusters that use witness-agent or the lease API.",
+		LikelyCauses: "The old primary crashed or lost power. " +
+			"Its agent cannot tell whether all writes had been replicated.",
 		Clears: dataLossClears,
 		Steps:  dataLossSteps,
 	},
@@ -101,8 +103,8 @@ var serviceKinds = []Kind{
 			"BMC. Alternatively, a fence device is untested, or the configuration allows a failover without proof " +
 			"that the old primary has stopped.",
 		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
-		Steps: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
-			"against, and what to change.",
+		Steps: "Run `witnessctl cluster show CLUSTER` to see the gaps in protection and " +
+			"how to fix them.",
 	},
 	{
 		ID:          EvidenceLost,
@@ -115,8 +117,8 @@ var serviceKinds = []Kind{
 			"no longer works.",
 		LikelyCauses: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
-		Clears: "when synchronous replication or the watchdog works again, or is removed from the cluster's " +
-			"`accepted_evidence` setting",
+		Clears: "when synchronous replication or the watchdog works again. " +
+			"It also clears when you remove that safeguard from the cluster's `accepted_evidence` setting",
 		Steps: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
 			"If you turned off synchronous replication or the watchdog on purpose, remove that safeguard from the " +
 			"cluster's `accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
@@ -127,9 +129,9 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "all synchronous standbys are at the primary's site",
-		IfIgnored:   "a failure of the primary's site needs an operator, and acknowledged commits may be lost",
-		Impact: "Committed transactions can be lost if the primary's site fails, " +
-			"because they may not have reached another site yet.",
+		IfIgnored:   "if the primary's site fails, an operator must intervene, and acknowledged commits may be lost",
+		Impact: "Committed transactions can be lost if the primary's site fails. " +
+			"They may not have reached another site yet.",
 		LikelyCauses: "The standbys at other sites are all asynchronous, or the cluster has members at only one " +
 			"site. If the cluster has only one site, the severity of this alert is `info` instead of `warning`.",
 		Clears: "when a standby at another site is synchronous",
@@ -144,11 +146,12 @@ var serviceKinds = []Kind{
 		NotifyAfter: time.Minute,
 		Title:       "VMs that must not fail together share a hypervisor or an availability zone",
 		IfIgnored:   "a single failure could stop several cluster members, or both a member and a witness",
-		Impact: "If the hypervisor or the availability zone fails, several cluster members stop at once, or both a " +
-			"member and a witness stop. There might be no member left to take over as primary.",
-		LikelyCauses: "The virtualization platform or an operator has migrated a VM, or the VMs were created on the " +
-			"same hypervisor or in the same availability zone.",
-		Clears: "after you separate the VMs, when Quorate next checks their fence devices",
+		Impact: "If the hypervisor or the availability zone fails, all of its VMs stop at once. " +
+			"These VMs include several cluster members, or both a member and a witness. " +
+			"There might be no member left to take over as primary.",
+		LikelyCauses: "The virtualization platform or an operator has migrated a VM. " +
+			"Alternatively, the VMs were created on the same hypervisor or in the same availability zone.",
+		Clears: "after you separate the VMs. Quorate notices the move the next time it checks their fence devices",
 		Steps: "Run `witnessctl fence status` to see where each VM runs.\n" +
 			"Move one of the VMs, and add an anti-affinity rule on the virtualization platform to keep the VMs apart.",
 	},
@@ -161,15 +164,15 @@ var serviceKinds = []Kind{
 		Impact: "The service's `residency` setting limits the jurisdictions in which its data may be kept. The " +
 			"primary runs outside the allowed jurisdictions, or another member may be storing data outside them. " +
 			"Quorate does not stop a running member to enforce this setting.",
-		LikelyCauses: "The primary was already running outside the allowed jurisdictions when you set `residency` or " +
-			"added the cluster to Quorate. Alternatively, a member has joined the cluster but is not listed in the " +
-			"Quorate configuration.",
-		Clears: "when the primary runs in an allowed jurisdiction, and every member is listed in the Quorate " +
-			"configuration",
-		Steps: "If the alert names the primary, use `witnessctl switchover` to promote a member in an allowed " +
-			"jurisdiction.\n" +
-			"If the alert names a member that is missing from the Quorate configuration, either add the member to " +
-			"the cluster's `members` list, or stop the member and delete its data.",
+		LikelyCauses: "The primary was already outside the allowed jurisdictions when you set `residency`. " +
+			"The same can happen when you add a running cluster to Quorate. " +
+			"Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
+		Clears: "when the primary runs in an allowed jurisdiction, " +
+			"and every member is configured in Quorate",
+		Steps: "If the alert names the primary, switch over to a member in an allowed jurisdiction. " +
+			"Use `witnessctl switchover`.\n" +
+			"If the alert names a member that is not configured in Quorate, add it to the cluster's `members`. " +
+			"Alternatively, stop the member and delete its data.",
 	},
 	{
 		ID:           Degraded,
@@ -192,8 +195,8 @@ var serviceKinds = []Kind{
 		Title:       "the primary of a cluster may have failed",
 		IfIgnored:   "the cluster fails over, unless the primary recovers and renews its lease in time",
 		Impact:      "Clients may be unable to use the primary. No failover has started yet.",
-		LikelyCauses: "The primary is unreachable, reports that its database is not running, " +
-			"or is late in renewing its lease. The lease is a time-limited right to be the primary.",
+		LikelyCauses: "The primary is unreachable, or reports that its database is not running. " +
+			"Alternatively, it is late in renewing its lease. The lease is a time-limited right to be the primary.",
 		Clears: "when the primary recovers or a failover starts",
 		Steps: "Check the database and the host of the primary.\n" +
 			"Check the network between the primary and the witnesses.",
@@ -219,8 +222,8 @@ var serviceKinds = []Kind{
 			"primary yet.",
 		LikelyCauses: "The members have not been started, or they are not configured to use the witnesses.",
 		Clears:       "when a member becomes primary",
-		Steps: "Add the addresses of the witnesses to the configuration of Patroni, corosync-qdevice or " +
-			"witness-agent on each member, and start the members.",
+		Steps: "On each member, configure the witness addresses in Patroni, corosync-qdevice or witness-agent. " +
+			"Then start the members.",
 	},
 	{
 		ID:        ClusterNotConfigured,
@@ -229,10 +232,10 @@ var serviceKinds = []Kind{
 		IfIgnored: "the cluster fails over without fencing, as it would with plain etcd",
 		Impact: "The cluster uses the witnesses only as plain etcd. Quorate does not fence the cluster's old primary " +
 			"during a failover.",
-		LikelyCauses: "Patroni uses the witnesses as its etcd, but the cluster has not been added to the Quorate " +
-			"configuration.",
-		Clears: "when you add the cluster to the Quorate configuration, or when the cluster no longer has a Patroni " +
-			"leader",
+		LikelyCauses: "Patroni uses the witnesses as its etcd, " +
+			"but the cluster is not in the Quorate configuration.",
+		Clears: "when you add the cluster to the Quorate configuration. " +
+			"It also clears when the cluster no longer has a Patroni leader",
 		Steps: "Add the cluster to the configuration with `witnessctl cluster adopt`.",
 	},
 	{
@@ -309,14 +312,14 @@ var serviceKinds = []Kind{
 		Severity:  Critical,
 		Escalates: true,
 		Title:     "a fenced host may be able to write to Ceph again",
-		IfIgnored: "a former primary can corrupt the data of its successor",
-		Impact: "A former primary on the host can corrupt the data of its successor. " +
+		IfIgnored: "a former primary can corrupt the data of the new primary",
+		Impact: "A former primary on the host can corrupt the data of the new primary. " +
 			"Promotions are blocked until that former primary has stopped or is fenced again.",
-		LikelyCauses: "A Ceph administrator has removed a blocklist entry, " +
-			"or an attempt to unblock the host was not confirmed.",
+		LikelyCauses: "A Ceph administrator has removed a blocklist entry of the host. " +
+			"Alternatively, Quorate tried to unblock the host, but could not confirm the result.",
 		Clears: "when the host is fenced again or unblocked",
 		Steps: "Fence the host again with `witnessctl fence off HOST --allow-storage`.\n" +
-			"If its service was still running, check the data.\n" +
+			"If the service was still running on that host, check the data for corruption.\n" +
 			"Reboot the host, and run `witnessctl fence unblock HOST`.",
 	},
 	{
@@ -327,10 +330,11 @@ var serviceKinds = []Kind{
 		Impact:       "Two machines claim to be the same cluster member. The witnesses reject the second one.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Clears:       "two minutes after the second machine has stopped sending requests under the member's name",
-		Steps: "Stop witness-agent on the machine that wrongly claims to be the member, or correct `member` " +
-			"in that machine's agent.yaml.\n" +
-			"This alert is also raised if the member's real host connects from an IP address that is missing from " +
-			"the Quorate configuration. In that case, add the address to the host's `addresses` or `nat_addresses`.",
+		Steps: "Stop witness-agent on the machine that wrongly claims to be the member. " +
+			"Alternatively, correct `member` in that machine's agent.yaml.\n" +
+			"If that machine is the member's real host, " +
+			"its IP address may be missing from the Quorate configuration. " +
+			"In that case, add the address to the host's `addresses` or `nat_addresses`.",
 	},
 	{
 		ID:       WeakIdentity,
@@ -338,12 +342,12 @@ var serviceKinds = []Kind{
 		Title:    "a member could be mistaken for another member",
 		IfIgnored: "a wrong `member` name in agent.yaml could go unnoticed, " +
 			"and Quorate could then fence the wrong host",
-		Impact: "Quorate cannot verify which cluster member (database instance) a request comes from, " +
-			"so it could mistake one member for another.",
+		Impact: "Quorate cannot verify which cluster member (database instance) a request comes from. " +
+			"Quorate could therefore mistake one member for another.",
 		LikelyCauses: "A member connects from an IP address that is not configured for the member's host. " +
 			"Alternatively, a " +
 			"member uses a credential that other members can also use.",
-		Clears: "when every member connects with its own credential and from one of its host's configured IP addresses",
+		Clears: "when every member connects with its own credential, from an IP address configured for its host",
 		Steps: "Add the IP address that the member connects from to its host's `addresses`. If the address " +
 			"belongs to a NAT gateway or a proxy, add it to `nat_addresses` instead.\n" +
 			"Give each agent its own credential with `witnessctl access grant NAME cluster:CLUSTER " +
@@ -354,8 +358,8 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover takes longer than with a tested fence device",
-		Impact: "A failover takes longer, because Quorate has not verified that the fence device controls the right " +
-			"host. As a precaution, the failover also waits for the old primary's lease to expire.",
+		Impact: "A failover takes longer. Quorate has not verified that the fence device controls the right host. " +
+			"As a precaution, the failover also waits for the old primary's lease to expire.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +
@@ -396,8 +400,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 2 * time.Second,
 		Title:       "an emergency change has not been reviewed",
 		IfIgnored:   "the change stays in effect, and this alert stays open",
-		Impact: "A configuration change bypassed the `change_review` rules, such as a required ticket, a required " +
-			"approval or a change freeze.",
+		Impact: "A configuration change bypassed the `change_review` rules. " +
+			"These rules can require a ticket or an approval, or impose a change freeze.",
 		LikelyCauses: "An admin has applied a change with `--emergency`, or has restored the witnesses' data. A " +
 			"restore also counts as an emergency change.",
 		Clears: "when a user other than the author has reviewed the change",
@@ -412,8 +416,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a recovery plan did not complete all of its steps",
 		IfIgnored:   "Quorate does not retry the failed step or run the remaining steps",
-		Impact: "The plan's clusters may not be in the intended state, because the last run of the plan stopped " +
-			"early or completed with a failed step.",
+		Impact: "The plan's clusters may not be in the intended state. " +
+			"The last run of the plan stopped early or completed with a failed step.",
 		LikelyCauses: "A step failed, timed out or was blocked by one of Quorate's safety rules.",
 		Clears:       "when the plan runs again, or after one day",
 		Steps:        "Run `witnessctl execution show ID` to see the failed step and how to recover.",
@@ -426,8 +430,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a drill did not pass",
 		IfIgnored:   "the drill runs again at its next scheduled time",
-		Impact: "Recovery may not work in a real outage, because a drill (a test of a recovery procedure) did " +
-			"not pass.",
+		Impact: "Recovery may not work in a real outage. " +
+			"A drill (a test of a recovery procedure) did not pass.",
 		LikelyCauses: "The last run of the drill failed or was aborted. " +
 			"Alternatively, the drill missed its scheduled " +
 			"time or was not allowed to start.",
@@ -458,8 +462,8 @@ var serviceKinds = []Kind{
 		Weight:      WeightOutage,
 		NotifyAfter: 3 * time.Second,
 		Title:       "all targets of a DNS pool are down",
-		IfIgnored: "clients get no address for the pool's DNS name, unless the pool's `when_empty` setting " +
-			"configures a fallback",
+		IfIgnored: "clients get no address for the pool's DNS name, " +
+			"unless its `when_empty` setting has a fallback",
 		Impact: "Clients cannot find a healthy address for the pool's DNS name. The pool's `when_empty` setting " +
 			"determines what DNS returns instead. By default, DNS returns no address.",
 		LikelyCauses: "All servers in the pool (its targets) have failed, or the health check is misconfigured.",
@@ -474,8 +478,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 3 * time.Second,
 		Title:       "a target of a DNS pool is down",
 		IfIgnored:   "DNS responses contain only the pool's healthy targets (servers)",
-		Impact: "One of the pool's servers (targets) is omitted from DNS responses, " +
-			"so clients use the remaining servers.",
+		Impact: "One of the pool's servers (targets) is omitted from DNS responses. " +
+			"Clients use the remaining servers.",
 		LikelyCauses: "The target is failing its health checks.",
 		Clears:       "when all targets are up",
 		Steps: "Run `witnessctl dns trace NAME` to see the health check results from each witness.\n" +
@@ -486,12 +490,10 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a manual override is active on a DNS pool",
 		IfIgnored: "the override stays active until an operator removes it",
-		Impact: "DNS responses for the pool may include a failed target or omit a healthy target, " +
-			"because the override " +
-			"takes precedence over the health checks.",
-		LikelyCauses: "An operator has forced one of the pool's servers (targets) up or down, " +
-			"or has frozen the pool's DNS " +
-			"responses. The override has no expiry time.",
+		Impact: "DNS responses for the pool may include a failed target or omit a healthy target. " +
+			"The override takes precedence over the health checks.",
+		LikelyCauses: "An operator has forced a target (server) up or down, or has frozen the pool's DNS responses. " +
+			"The override has no expiry time.",
 		Clears: "when the override is removed",
 		Steps: "When the override is no longer needed, remove it with `witnessctl dns override`. Pass `clear` to " +
 			"stop forcing a target up or down. Pass `release` to unfreeze the pool's DNS responses.",
@@ -542,11 +544,10 @@ var serviceKinds = []Kind{
 		Escalates:   true,
 		Title:       "alerts cannot be delivered to a receiver",
 		IfIgnored:   "the witnesses keep retrying the delivery",
-		Impact: "The receiver (a configured destination for alerts) does not get its notifications, so " +
-			"operators may not learn about other problems.",
-		LikelyCauses: "The receiver is unreachable or rejects the notifications, " +
-			"for example because of a wrong address " +
-			"or credential.",
+		Impact: "Operators may not learn about other problems. " +
+			"Notifications do not reach the receiver (a configured destination for alerts).",
+		LikelyCauses: "The receiver is unreachable or rejects the notifications. " +
+			"For example, its address or credential may be wrong.",
 		Clears: "when the receiver has accepted all pending notifications",
 		Steps: "Run `witnessctl alert list` to see the alerts that the receiver may have missed.\n" +
 			"Run `witnessctl alert test` to see the delivery error.\n" +

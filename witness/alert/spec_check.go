@@ -119,7 +119,7 @@ type CheckResult struct {
 	OK      bool   `json:"ok"`
 	Text    string `json:"text" doc:"result or error message of the check"`
 
-	Age        float64 `json:"age" doc:"seconds since the attempt started"`
+	Age        float64 `json:"age" doc:"seconds since the latest run of the check started"`
 	Duration   float64 `json:"took" doc:"duration of the latest run of the check, in seconds"`
 	FailingFor float64 `json:"failing,omitempty" doc:"seconds for which the check has been failing continuously"`
 
@@ -137,7 +137,7 @@ type CheckStatus struct {
 	Verdict string        `json:"verdict" enum:"passing,expiring,degraded,path,failing,unknown" doc:"overall result of the check. The value 'failing' means that the check fails on most witnesses. The value 'path' means that the check fails on some witnesses but passes on others, which suggests a network problem"`
 	Results []CheckResult `json:"results" doc:"recent results from the reachable witnesses"`
 
-	Storage *api.StorageStatus `json:"storage,omitempty" doc:"the state of the storage. Only gluster and ceph checks have it, and they have no results from witnesses"`
+	Storage *api.StorageStatus `json:"storage,omitempty" doc:"the state of the storage; present only for gluster and ceph checks. These checks use reports from the storage hosts instead of results from the witnesses"`
 }
 
 // LagHistory is the recent replication lag of the standbys of one cluster. It is kept in the memory

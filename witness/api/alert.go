@@ -109,7 +109,7 @@ type CheckStatus struct {
 	Verdict string        `json:"verdict" enum:"passing,expiring,degraded,path,failing,unknown"`
 	Results []CheckResult `json:"results" doc:"the latest result of the check from each reachable witness"`
 
-	Storage *StorageStatus `json:"storage,omitempty" doc:"the state of the storage. Only gluster and ceph checks have it, and they have no results from witnesses"`
+	Storage *StorageStatus `json:"storage,omitempty" doc:"the state of the storage; present only for gluster and ceph checks. These checks use reports from the storage hosts instead of results from the witnesses"`
 }
 
 // CheckResult is one witness's latest result of a health check.
@@ -118,8 +118,8 @@ type CheckResult struct {
 	// OK is true if the check passed.
 	OK           bool      `json:"ok"`
 	Text         string    `json:"text" doc:"a description of the result"`
-	Age          float64   `json:"age" doc:"seconds since the attempt started"`
-	Duration     float64   `json:"duration" doc:"seconds that the attempt took"`
+	Age          float64   `json:"age" doc:"seconds since this run of the check started"`
+	Duration     float64   `json:"duration" doc:"the duration of this run of the check, in seconds"`
 	FailingFor   float64   `json:"failing_for,omitempty" doc:"how long the check has been failing continuously, in seconds"`
 	Expiring     bool      `json:"expiring,omitempty" doc:"true if the server's certificate expires within the number of days in the check's warn_days setting"`
 	Refused      bool      `json:"refused,omitempty" doc:"true if the check failed because the service rejected the credentials, or because a required table or privilege is missing"`

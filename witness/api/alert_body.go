@@ -13,7 +13,7 @@ type AlertBody struct {
 	Meta
 	Alert *Alert `json:"alert"`
 	// Cleared is set only in the response to a GET request for an open alert.
-	Cleared []string `json:"cleared,omitempty" doc:"the subjects of the open alert's conditions that are known to have cleared"`
+	Cleared []string `json:"cleared,omitempty" doc:"the problems in this open alert that are known to be resolved. Each is given by its identifier, such as site-down/north"`
 }
 
 // AcknowledgeRequest acknowledges an alert, which stops its escalation.

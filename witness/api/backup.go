@@ -37,7 +37,7 @@ type ClusterBackups struct {
 	NewestAt time.Time `json:"newest_at,omitzero" doc:"time at which the newest backup finished"`
 	OldestAt time.Time `json:"oldest_at,omitzero" doc:"time at which the oldest restorable backup finished"`
 
-	RequiredRetention Duration `json:"required_retention,omitempty" doc:"backup_retention of the cluster's tier"`
+	RequiredRetention Duration `json:"required_retention,omitempty" doc:"how far back the backups must reach, as set by backup_retention in the cluster's tier"`
 	Retention         string   `json:"retention" enum:"not-required,met,young,expires-early,short,unknown"`
 	RetentionReason   string   `json:"retention_reason"`
 

@@ -7,7 +7,7 @@ import "time"
 type Explanation struct {
 	Meta
 	Cluster      string    `json:"cluster"`
-	Summary      string    `json:"summary" doc:"the result in one sentence"`
+	Summary      string    `json:"summary" doc:"one sentence that explains the cluster's current state"`
 	DecisiveRule string    `json:"deciding_rule" doc:"the ID of the rule that determined the result"`
 	Findings     []Finding `json:"findings" doc:"all rules that were evaluated"`
 	Decision     *Decision `json:"plan,omitempty" doc:"what the witnesses plan to do next for this cluster, and why"`
@@ -70,7 +70,7 @@ type QnetdCluster struct {
 	Epoch        uint64      `json:"epoch"`
 	Partition    string      `json:"partition,omitempty" doc:"the nodes in the network partition that currently has the quorum device's vote"`
 	NoVoteReason string      `json:"not_voting,omitempty" doc:"the reason why some or all nodes do not get the quorum device's vote"`
-	Text         string      `json:"text" doc:"the decision in one sentence"`
+	Text         string      `json:"text" doc:"the quorum device's decision about its vote, in one sentence"`
 	Nodes        []QnetdNode `json:"nodes"`
 }
 

@@ -91,13 +91,13 @@ type DNSPropagation struct {
 	Time      time.Time       `json:"time"`
 	TTL       uint32          `json:"ttl" doc:"seconds for which resolvers may cache the previous response"`
 	Resolvers []ResolverFetch `json:"resolvers"`
-	Omitted   int             `json:"more,omitempty" doc:"how many more resolvers have fetched the new DNS response, beyond those listed in 'resolvers'"`
+	Omitted   int             `json:"more,omitempty" doc:"the number of resolvers that have fetched the new DNS response but are not listed in 'resolvers'"`
 }
 
 // ResolverFetch records a resolver's first query after a change of a DNS response.
 type ResolverFetch struct {
 	Resolver string  `json:"resolver"`
-	After    float64 `json:"after" doc:"seconds after the change"`
+	After    float64 `json:"after" doc:"seconds from the DNS change until this resolver first queried the name"`
 }
 
 // DNSPropagationsBody lists the latest changes of DNS responses, newest first.

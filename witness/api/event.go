@@ -52,7 +52,7 @@ type Attribution struct {
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
-	Accounts    string `json:"accounts,omitempty" doc:"who else could have made this request: the users who issued the caller's credential, and any single sign-on accounts linked to the caller"`
+	Accounts    string `json:"accounts,omitempty" doc:"other accounts that could act under the caller's name. These are the users who issued the caller's credential, and the caller's linked single sign-on accounts"`
 }
 
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.

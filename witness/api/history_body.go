@@ -38,12 +38,12 @@ type ServiceAvailability struct {
 	Service    string  `json:"service" doc:"the name of the service"`
 	Available  float64 `json:"available_seconds" doc:"the time in which the service was observed to be available"`
 	Downtime   float64 `json:"downtime_seconds" doc:"the time in which the service was observed to be down"`
-	Unobserved float64 `json:"unobserved_seconds" doc:"the time in which the service was not observed"`
+	Unobserved float64 `json:"unobserved_seconds" doc:"the time in which Quorate does not know whether the service was available"`
 	Target     float64 `json:"target_percent,omitempty" doc:"the availability target; absent if the service has none"`
 
-	AvailabilityResult string `json:"availability_result" enum:"met,missed,unknown,not-tested,no-objective" doc:"whether the availability target was met. The result is 'unknown' if it depends on the unobserved time"`
+	AvailabilityResult string `json:"availability_result" enum:"met,missed,unknown,not-tested,no-objective" doc:"whether the availability target was met. The result is 'unknown' if gaps in the monitoring data could change the answer"`
 	RTOResult          string `json:"rto_result" enum:"met,missed,unknown,not-tested,no-objective" doc:"whether every outage ended within the RTO"`
-	RPOResult          string `json:"rpo_result" enum:"met,missed,unknown,not-tested,no-objective" doc:"whether every change of primary stayed within the RPO"`
+	RPOResult          string `json:"rpo_result" enum:"met,missed,unknown,not-tested,no-objective" doc:"whether the data loss stayed within the RPO at every change of primary"`
 
 	Outages      []Outage `json:"outages" doc:"the stored outages, oldest first"`
 	OutagesTotal int      `json:"outages_total" doc:"the number of outages, including those that are no longer stored"`

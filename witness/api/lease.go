@@ -78,7 +78,7 @@ type MemberReport struct {
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
 	Follows uint64 `json:"follows,omitempty" doc:"the epoch (promotion counter) of the primary from which this member replicates. Omit this field if the member's data has diverged from that primary's data"`
-	After   uint64 `json:"after,omitempty" doc:"confirms that 'position' was read after the old primary had stopped. Set this field to the old primary's epoch (promotion counter), or omit it if the position was read earlier"`
+	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Set this field only if the member read its replication position ('position') after that primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -101,7 +101,7 @@ type MemberReport struct {
 	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"the member's status in failsafe mode, in which the primary keeps running without the witnesses. This field is sent by witness-agent. A client that omits it does not take part in failsafe mode"`
 
 	Component Component `json:"component,omitzero" doc:"the member's state in a multi-primary pair, such as two Galera nodes; absent for other services"`
-	Conflicts Conflicts `json:"conflicts,omitzero" doc:"the write conflicts on this member of a multi-primary pair since its server started"`
+	Conflicts Conflicts `json:"conflicts,omitzero" doc:"the write conflicts on this member since its database server started; only for a multi-primary pair, such as two Galera nodes"`
 
 	// Mode is the primary's replication mode. sync: every acknowledged write is also on another
 	// member. alone: the primary no longer waits for replicas, and no other member may be promoted.
@@ -180,7 +180,7 @@ type LeaseResponse struct {
 
 	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"settings for failsafe mode, in which the primary keeps running without the witnesses; present only for members that use this mode"`
 
-	Tiebreak *Tiebreak `json:"tiebreak,omitempty" doc:"which member may continue without the other; present only for a multi-primary pair"`
+	Tiebreak *Tiebreak `json:"tiebreak,omitempty" doc:"which of the two members may keep accepting writes without the other; present only for a multi-primary pair, such as two Galera nodes"`
 
 	// Holder is the member that holds the lease, or "" if there is none.
 	Holder    string   `json:"holder,omitempty"`
@@ -242,7 +242,7 @@ const RuleMemberAddress = "member.address"
 // its epoch.
 type EpochTokenBody struct {
 	Meta
-	Token string `json:"token" doc:"the signed epoch token; see docs/concepts/leases.md"`
+	Token string `json:"token" doc:"a signed token that names the primary and its epoch (promotion counter); see docs/concepts/leases.md"`
 	// Epoch is the cluster's promotion counter, as the token states it.
 	Epoch    uint64   `json:"epoch"`
 	ValidFor Duration `json:"valid" doc:"the validity period of the token in seconds, counted from just before the caller sent the request"`

@@ -7,7 +7,7 @@ const MaxBatch = 200
 type BatchCall struct {
 	// Lease is the name of the lease cluster.
 	Lease   string `json:"lease" maxLength:"63"`
-	Acquire bool   `json:"acquire,omitempty" doc:"set to true to try to acquire the lease; otherwise the call only renews the member's session"`
+	Acquire bool   `json:"acquire,omitempty" doc:"set to true to try to acquire the lease; otherwise the call only keeps the member's session with the witnesses alive"`
 	LeaseRequest
 }
 

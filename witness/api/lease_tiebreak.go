@@ -26,26 +26,26 @@ func (s ComponentState) IsPrimary() bool {
 // Component is what a member of a multi-primary pair reports in order to get the deciding vote. Only
 // the member with that vote may continue, or bootstrap the cluster, without the other member.
 type Component struct {
-	State    ComponentState `json:"state" enum:"unknown,paired,waiting,alone,inactive" doc:"whether the member belongs to the primary component, which consists of the nodes that may commit"`
-	History  string         `json:"history,omitempty" maxLength:"128" doc:"the UUID of the cluster's history; absent if the member's position is unknown"`
-	Seqno    uint64         `json:"seqno,omitempty" doc:"the sequence number at which the member's primary component was formed. An inactive member reports its last commit instead"`
-	Claim    string         `json:"claim,omitempty" maxLength:"64" doc:"a random ID with which the member requests the deciding vote. An inactive member must choose a new ID whenever its position or its process changes"`
-	Answers  string         `json:"answers,omitempty" maxLength:"64" doc:"the other member's claim that this member had received before it checked its server"`
-	Returned string         `json:"returned,omitempty" maxLength:"64" doc:"the granted claim that the member gives up, after it has verified that its server cannot continue alone"`
-	Unsafe   string         `json:"unsafe,omitempty" maxLength:"500" doc:"the setting with which the server could form a primary component without the deciding vote"`
+	State    ComponentState `json:"state" enum:"unknown,paired,waiting,alone,inactive" doc:"whether the member belongs to Galera's primary component (the nodes that may commit)"`
+	History  string         `json:"history,omitempty" maxLength:"128" doc:"the Galera state UUID, which identifies the cluster's replication history; absent if the member's replication position is unknown"`
+	Seqno    uint64         `json:"seqno,omitempty" doc:"the Galera sequence number (seqno) at which the member's primary component was formed. In the state 'inactive', the member reports the seqno of its last commit instead"`
+	Claim    string         `json:"claim,omitempty" maxLength:"64" doc:"a random ID for the member's request for the deciding vote (the right to run without the other member). In the state 'inactive', the member must choose a new ID whenever the replication position or the server process changes"`
+	Answers  string         `json:"answers,omitempty" maxLength:"64" doc:"the other member's 'claim' ID, as received before this member checked its database server. It proves that this report is newer than the other member's request for the deciding vote"`
+	Returned string         `json:"returned,omitempty" maxLength:"64" doc:"to give the deciding vote back, set this field to the 'claim' ID that was granted. First verify that this member's database server cannot continue alone"`
+	Unsafe   string         `json:"unsafe,omitempty" maxLength:"500" doc:"a server setting that risks split-brain. With this setting, the server could form a Galera primary component without the witnesses' deciding vote"`
 }
 
 // Tiebreak tells a member of a multi-primary pair who has the deciding vote.
 type Tiebreak struct {
-	Granted     string    `json:"granted,omitempty" doc:"the claim for which the caller has the deciding vote; absent if the caller does not have the vote"`
-	Forced      bool      `json:"forced,omitempty" doc:"true if an operator has accepted the loss of the other member's data. The caller must then begin a new history"`
-	PeerHasVote bool      `json:"peer_has_vote,omitempty" doc:"true if the other member has the deciding vote"`
+	Granted     string    `json:"granted,omitempty" doc:"the ID of the caller's request ('claim') that won the deciding vote; absent if the caller does not have the vote"`
+	Forced      bool      `json:"forced,omitempty" doc:"true if an operator has accepted the loss of the other member's data. The caller must then start a new replication history, with a new Galera state UUID"`
+	PeerHasVote bool      `json:"peer_has_vote,omitempty" doc:"true if the other member has the deciding vote, which lets it run without the caller"`
 	Peer        Component `json:"peer,omitzero" doc:"the other member's last report; absent if that member is not connected to the witnesses"`
 }
 
 // Conflicts counts the transactions that conflicted with a write on the other member of a
 // multi-primary pair, since the server started.
 type Conflicts struct {
-	Failed  uint64 `json:"failed,omitempty" doc:"the number of transactions that failed certification"`
-	Aborted uint64 `json:"aborted,omitempty" doc:"the number of transactions that a replicated write aborted"`
+	Failed  uint64 `json:"failed,omitempty" doc:"the number of transactions that failed Galera's certification (its check for write conflicts)"`
+	Aborted uint64 `json:"aborted,omitempty" doc:"the number of transactions that were aborted because they conflicted with a replicated write"`
 }

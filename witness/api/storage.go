@@ -28,14 +28,14 @@ const StorageQueryTimeout = time.Minute
 // StorageReport is one host's observation of a GlusterFS volume or a Ceph cluster. It is not stored
 // in the Raft log.
 type StorageReport struct {
-	Host   string `json:"host" maxLength:"63" doc:"the host that made the observation"`
+	Host   string `json:"host" maxLength:"63" doc:"the host that checked the storage"`
 	Driver string `json:"driver" enum:"gluster,ceph" doc:"the type of the storage"`
 	State  string `json:"state" enum:"healthy,degraded,unknown,no-quorum,split-brain,down" doc:"the state of the storage as this host sees it"`
 	Text   string `json:"text,omitempty" maxLength:"500" doc:"the reason for the state"`
 
-	HasQuorum   bool    `json:"has_quorum,omitempty" doc:"true if this host reached a quorum of the storage"`
-	Duration    float64 `json:"duration,omitempty" minimum:"0" maximum:"3600" doc:"seconds that the observation took"`
-	NoQuorumFor float64 `json:"no_quorum_for,omitempty" minimum:"0" maximum:"1000000000" doc:"seconds for which this host has continuously reached no quorum"`
+	HasQuorum   bool    `json:"has_quorum,omitempty" doc:"true if this host could reach a quorum of the GlusterFS bricks or Ceph monitors"`
+	Duration    float64 `json:"duration,omitempty" minimum:"0" maximum:"3600" doc:"the duration of the storage check, in seconds"`
+	NoQuorumFor float64 `json:"no_quorum_for,omitempty" minimum:"0" maximum:"1000000000" doc:"how long this host has been unable to reach a quorum of the bricks or monitors, in seconds"`
 
 	Layout StorageLayout `json:"layout,omitzero" doc:"the last known members and settings of the storage"`
 }
@@ -43,7 +43,7 @@ type StorageReport struct {
 // StorageLayout describes the members and the unsafe settings of a storage system.
 type StorageLayout struct {
 	ID       string           `json:"id,omitempty" maxLength:"64" doc:"the ID of the GlusterFS volume, or the fsid of the Ceph cluster"`
-	Groups   []StorageGroup   `json:"groups,omitempty" maxItems:"500" doc:"the replica sets or the monitors. Each group needs its own quorum"`
+	Groups   []StorageGroup   `json:"groups,omitempty" maxItems:"500" doc:"the GlusterFS replica sets, or the group of Ceph monitors. Each group needs its own quorum"`
 	OSDs     []StorageMember  `json:"osds,omitempty" maxItems:"2000" doc:"the Ceph OSDs. One entry represents all OSDs with the same address, zone and state"`
 	Healing  bool             `json:"healing,omitempty" doc:"true if some copies of the data are outdated"`
 	Warnings []StorageWarning `json:"warnings,omitempty" maxItems:"20" doc:"the unsafe settings"`
@@ -51,15 +51,15 @@ type StorageLayout struct {
 
 // StorageGroup is a set of members that decide on a quorum together.
 type StorageGroup struct {
-	Quorum  int             `json:"quorum" minimum:"1" doc:"the number of votes that the group needs"`
+	Quorum  int             `json:"quorum" minimum:"1" doc:"the number of votes that this group of bricks or monitors needs for a quorum"`
 	Members []StorageMember `json:"members" maxItems:"32" doc:"the bricks or monitors of the group"`
 }
 
 // StorageMember is a GlusterFS brick, a Ceph monitor, or the Ceph OSDs at one address.
 type StorageMember struct {
 	Address    string `json:"address" maxLength:"253" doc:"the host name or IP address, as the storage reports it"`
-	Up         bool   `json:"up" doc:"true if the member was in service"`
-	Votes      int    `json:"votes,omitempty" doc:"the votes of the member in its group"`
+	Up         bool   `json:"up" doc:"true if this brick, monitor or OSD was up"`
+	Votes      int    `json:"votes,omitempty" doc:"the number of votes that this brick or monitor has in its group"`
 	Tiebreaker bool   `json:"tiebreaker,omitempty" doc:"true for an arbiter brick or a tiebreaker monitor"`
 	Zone       string `json:"zone,omitempty" maxLength:"253" doc:"the CRUSH bucket of the member's site. It is set only in Ceph's stretch mode"`
 }
@@ -91,7 +91,7 @@ func (l StorageLayout) LacksQuorum(counts func(StorageMember) bool) bool {
 // StorageWarning names an unsafe setting of a storage system.
 type StorageWarning struct {
 	ID     string `json:"id" maxLength:"40" pattern:"^[a-z0-9-]+$" doc:"the kind of unsafe setting, such as no-arbiter"`
-	Text   string `json:"text" maxLength:"500" doc:"the impact and its cause"`
+	Text   string `json:"text" maxLength:"500" doc:"a description of the unsafe setting and its impact"`
 	Remedy string `json:"remedy" maxLength:"500" doc:"how to correct the setting"`
 }
 
@@ -99,7 +99,7 @@ type StorageWarning struct {
 type StorageStatus struct {
 	State  string              `json:"state" enum:"healthy,degraded,unknown,suspect,split-brain,down" doc:"the state of the storage, as described in docs/guides/stretch-storage.md"`
 	Text   string              `json:"text" doc:"the reason for the state"`
-	Hosts  []StorageHostStatus `json:"hosts" doc:"what each host of the check has reported"`
+	Hosts  []StorageHostStatus `json:"hosts" doc:"the latest report from each storage host that is listed in the health check"`
 	Layout StorageLayout       `json:"layout,omitzero" doc:"the last known members and settings of the storage"`
 }
 
@@ -116,5 +116,5 @@ type StorageHostStatus struct {
 // StorageReportResponse is the response to a [StorageReport].
 type StorageReportResponse struct {
 	Meta
-	Interval float64 `json:"interval" doc:"seconds that the agent should wait before its next observation"`
+	Interval float64 `json:"interval" doc:"seconds that the agent should wait before it checks the storage again"`
 }

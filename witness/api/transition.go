@@ -77,7 +77,7 @@ type Phase struct {
 	Name        string    `json:"name"`
 	Time        time.Time `json:"time"`
 	Offset      Duration  `json:"offset" doc:"the time since the first phase of the failover or switchover, measured with a monotonic clock"`
-	Uncertainty Duration  `json:"within,omitempty" doc:"the uncertainty of the offset"`
+	Uncertainty Duration  `json:"within,omitempty" doc:"the measurement uncertainty of the time in the field 'offset'"`
 	// Index is the Raft log index at which the phase was recorded.
 	Index uint64 `json:"index"`
 	// Text describes the phase for operators.

@@ -12,7 +12,7 @@ type BackupStatus struct {
 	Last    time.Time `json:"last,omitzero" doc:"when the newest backup was last known to be up to date"`
 	LastAge float64   `json:"last_age,omitempty" doc:"seconds since the newest backup was last known to be up to date"`
 	Overdue bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
-	Error   string    `json:"error,omitempty" doc:"why the last attempt failed"`
+	Error   string    `json:"error,omitempty" doc:"why the last backup attempt failed"`
 }
 
 // BackupBody is the response to GET /v1/backup.

@@ -192,9 +192,9 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 		return
 	case old == nil && tx.State.signers.Len() >= maxSigners:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"this witness cannot sign the audit log. Only %d witnesses can ever register a signing key, including "+
-				"removed witnesses. Keep at least one older witness running, so that the log is still "+
-				"signed", maxSigners)
+			"this witness cannot sign the audit log. The limit of %d witnesses with a signing key is reached. "+
+				"Removed witnesses still count toward this limit. "+
+				"Keep at least one older witness running, so that the log is still signed", maxSigners)
 		return
 	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,

@@ -57,7 +57,7 @@ type Status struct {
 	Copies       int       `json:"copies"`
 	LastUpToDate time.Time `json:"last,omitzero" doc:"when the newest backup was last known to be up to date"`
 	Overdue      bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
-	LastError    string    `json:"fault,omitempty" doc:"why the last attempt failed"`
+	LastError    string    `json:"fault,omitempty" doc:"why the last backup attempt failed"`
 }
 
 // Status returns the result of the latest check. It is the zero value if backups are disabled.

@@ -112,7 +112,8 @@ func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", decision.Request)
 	case decision.AwaitApproval && !s.needsApproval(r):
-		return entry.Unsafef("request %d needs no approval and stays open. No action is needed", decision.Request)
+		return entry.Unsafef("request %d needs no approval, so the witnesses will not wait for one. "+
+			"No action is needed", decision.Request)
 	case startsAction && s.needsApproval(r):
 		return entry.Unsafef("request %d needs approval from a second user", decision.Request)
 	case (startsAction || decision.JoinAction != "") && needsVote:

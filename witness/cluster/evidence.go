@@ -80,8 +80,8 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 			if e.Kind == host.EvidenceSelfFenced {
 				safeguard = "a hardware watchdog"
 			}
-			fix := fmt.Sprintf("to rely on %s, make sure that it is set up, "+
-				"and add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Kind, c.Name)
+			fix := fmt.Sprintf("to rely on %s, make sure that it is set up. "+
+				"Then add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Kind, c.Name)
 			if e.Enabled {
 				fix = fmt.Sprintf("%s is already on, but %s is configured not to rely on it. "+
 					"To make future failovers automatic, add %s to the cluster's `accepted_evidence`",

@@ -55,7 +55,7 @@ func checkEvidenceAccepted(spec *ClusterSpec, evidence host.Evidence) (bool, hea
 	for _, u := range spec.EffectiveEvidence() {
 		names = append(names, string(u))
 	}
-	text := fmt.Sprintf("%s is accepted as evidence that a failed member of %s has stopped", evidence, spec.Name)
+	text := fmt.Sprintf("`%s` is accepted as evidence that a failed member of %s has stopped", evidence, spec.Name)
 	if !ok {
 		text = evidenceNotAcceptedMessage(spec, evidence).String()
 	}
@@ -150,7 +150,7 @@ func (s *Registry) CheckDevicesTested(host string) (bool, health.Finding) {
 	ok := s.IsFencingTested(host)
 	text := "the fence device of " + host + " has been tested"
 	if s.HostSpec(host).HasOnlyStorageDevice(s.Config) {
-		text = host + " has only a Ceph device, which leaves the host running"
+		text = host + " can be fenced only through the Ceph blocklist, which leaves the host running"
 	} else if !ok {
 		text = fmt.Sprintf("the fence device of %[1]s is untested and might control another machine. "+
 			"Even if the device reports that the power is off, %[1]s may %[2]s. "+
@@ -219,15 +219,14 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 	}
 	if isPrimary(next) {
 		step.Text = "in a maintenance window, move the resources off " + next.Host +
-			", and then power-cycle it to test its fence device:"
+			". Then power-cycle the host to test its fence device:"
 		step.Command += " --override fence.primary"
 	}
 	// checkFenceSpread fails if too many hosts of the cluster would have been powered off within
 	// the fence window.
 	if ok, _ := checkFenceSpread(s, c, s.Now, next.Host); !ok {
-		step.Text = "other hosts of this cluster were powered off recently, " +
-			"so first wait for `fence_window` (10 minutes by default) to pass. " +
-			"Then power-cycle " + next.Host + " to test its fence device:"
+		step.Text = "other hosts of this cluster were powered off recently. First wait for `fence_window` (10 " +
+			"minutes by default) to pass. Then power-cycle " + next.Host + " to test its fence device:"
 	}
 	return hosts, []api.Remedy{step}
 }

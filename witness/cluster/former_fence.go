@@ -219,7 +219,8 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 // few hosts of the cluster running. It runs inside Apply.
 func checkFormerFence(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error {
 	if planned.RevokeLease {
-		return entry.Unsafef("the former primary on %s has no lease to revoke", planned.Host)
+		return entry.Unsafef("the power-off was refused. It would revoke a lease, "+
+			"but the former primary on %s has no lease to revoke", planned.Host)
 	}
 	if ok, finding := CheckBlastRadius(s, c, planned.Host); !ok && planned.Replaces == "" {
 		return entry.Unsafef("%s", finding.Text)

@@ -210,7 +210,8 @@ func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 		return true
 	}
 	if w.State.HostSpec(spec.Host).HasOnlyStorageDevice(w.State.Config) {
-		w.AddStartHostStep(spec, fmt.Sprintf("power %s on manually, because it has only a Ceph device", spec.Host), "")
+		w.AddStartHostStep(spec, fmt.Sprintf("power %s on manually, "+
+			"because its only fence device (Ceph) cannot switch the power", spec.Host), "")
 	} else if ok, _ := w.State.CheckHasDevice(spec.Host); ok {
 		w.AddStartHostStep(spec, fmt.Sprintf("when you know why %s failed, power it on", spec.Host),
 			"witnessctl fence on "+spec.Host+" --reason 'back in service'")

@@ -38,8 +38,8 @@ func (s *Registry) limitGuestWatchdog(c *Cluster, e *EvidenceStatus) {
 	switch {
 	case i < 0:
 	case s.IgnoresWatchdog(c, hosts[i]):
-		fix := fmt.Sprintf("to rely on a watchdog in the VM, configure the watchdog and "+
-			"set `guest_watchdog: %s` for the cluster %s. "+
+		fix := fmt.Sprintf("to rely on a watchdog in the VM, first configure the watchdog. Then set `guest_watchdog: "+
+			"%s` for the cluster %s. "+
 			"This risks split-brain if the VM is paused and later resumed", GuestWatchdogAssume, c.Name)
 		*e = EvidenceStatus{
 			Kind:      e.Kind,

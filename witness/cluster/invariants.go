@@ -88,7 +88,8 @@ func checkReleaseStep(old, next *Cluster) error {
 	release := next.LastRelease
 	isRecorded := release != nil && release.Epoch == old.Epoch
 	if old.Primary != "" && !isRecorded {
-		return fmt.Errorf("%s loses its primary %s without a recorded release", next.Name, old.Primary)
+		return fmt.Errorf("%s loses its primary %s without a record of why that member stopped "+
+			"being primary", next.Name, old.Primary)
 	}
 	if old.PendingFence == nil {
 		return nil
@@ -103,7 +104,8 @@ func checkReleaseStep(old, next *Cluster) error {
 		return nil
 	}
 	if !next.Spec.AcceptsEvidence(release.Evidence) {
-		return fmt.Errorf("%s is released from %s on the evidence %s, which the policy does not accept", old.Primary,
+		return fmt.Errorf("primary %s of %s is treated as stopped based on `%s`, "+
+			"which the policy does not accept", old.Primary,
 			next.Name, release.Evidence)
 	}
 	return nil
@@ -138,7 +140,8 @@ func CheckInvariants(prev, next *Registry) []string {
 		if old != nil && next.Incarnation != prev.Incarnation {
 			if c.Epoch != next.Index || c.Epoch <= old.Epoch || c.Primary != "" {
 				out = append(out,
-					fmt.Sprintf("%s is restored with epoch %d after epoch %d, and with the primary %q",
+					fmt.Sprintf("the restore of %s is invalid. It must start a new epoch without a primary. "+
+						"The epoch is %d (previously %d), and the primary is %q",
 						name, c.Epoch, old.Epoch, c.Primary))
 			}
 			old = nil
@@ -154,7 +157,7 @@ func CheckInvariants(prev, next *Registry) []string {
 		}
 	}
 	if next.Now < prev.Now {
-		out = append(out, "cluster time runs backward")
+		out = append(out, "the shared clock of the witnesses runs backward")
 	}
 	if next.KV.Revision() < prev.KV.Revision() {
 		out = append(out, "the revision of the key-value store decreases")

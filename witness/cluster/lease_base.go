@@ -255,7 +255,8 @@ func (LeaseBase) Violations(s *Registry, old, c *Cluster) (out []string) {
 			fmt.Sprintf("%s has the primary %s, but its leader key names %s", c.Name, c.Primary, leader.Value))
 	case leader != nil && c.Primary != "" && leader.Lease != c.PrimaryLease:
 		out = append(out,
-			fmt.Sprintf("%s has lease %d, but its leader key has %d", c.Name, c.PrimaryLease, leader.Lease))
+			fmt.Sprintf("the primary of %s has lease %d, "+
+				"but the leader key is attached to lease %d", c.Name, c.PrimaryLease, leader.Lease))
 	}
 	if leader != nil && c.ProtectsLeaderKey() {
 		if lease, ok := s.KV.Lease(leader.Lease); c.Primary != "" && (!ok || lease.Dead != (c.PendingFence != nil)) {

@@ -203,8 +203,8 @@ func (f *Failure) placementSteps(c *Cluster) []api.Remedy {
 	case len(f.Hosts) == 1:
 		return []api.Remedy{
 			{
-				Text: "use `algorithm: ffsplit` in corosync.conf, " +
-					"so that a failed node loses the quorum device's vote automatically",
+				Text: "use `algorithm: ffsplit` in corosync.conf. " +
+					"A failed node then loses the quorum device's vote automatically",
 			},
 		}
 	case f.IsVM:
@@ -316,7 +316,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		if !verified && !level.Tested {
 			assessment.Cause = health.CauseUntestedDevice
 			assessment.Reason = fmt.Sprintf("%s would rely on an untested Ceph device. "+
-				"That device might block the wrong addresses", failure)
+				"That fence device might add the wrong addresses to the Ceph blocklist", failure)
 			assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
 				Text: "test the storage fence of " + failure.Host + " as described in docs/guides/ceph-fencing.md",
 			})

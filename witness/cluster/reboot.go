@@ -36,7 +36,7 @@ func (q *RequestEvaluator) evaluateReboot() {
 	isFenced := q.State.Host(name).Fenced && !q.State.Host(name).IsStorageFenced()
 	text := name + " is not fenced, so it may be rebooted"
 	if q.State.Host(name).IsStorageFenced() {
-		text = name + " is fenced only from Ceph, so it may be rebooted"
+		text = name + " may be rebooted, because it is fenced only through the Ceph blocklist"
 	}
 	if isFenced {
 		text = name + " is fenced and is meant to stay off, so it cannot be rebooted. " +

@@ -28,7 +28,8 @@ func validateStorage(v *host.Validator, path string, spec *ClusterSpec, kind Kin
 			"The setting requires a Patroni or lease cluster with `fencing: required`", spec.Name)
 	}
 	if slices.Contains(spec.AcceptedEvidence, host.EvidenceStorage) && spec.DataOnCeph == "" {
-		v.Add(path+".accepted_evidence", "cluster %q cannot accept the evidence `storage` without `data_on_ceph`",
+		v.Add(path+".accepted_evidence", "cluster %q lists `storage` in `accepted_evidence`, "+
+			"which requires the setting `data_on_ceph`",
 			spec.Name)
 	}
 	for i, m := range spec.Members {
@@ -36,14 +37,15 @@ func validateStorage(v *host.Validator, path string, spec *ClusterSpec, kind Kin
 		switch d := v.Config.Host(m.Host).StorageDevice(v.Config); {
 		case d == nil:
 		case !isSupported:
-			v.Add(at, "the Ceph device %q cannot fence a member of cluster %q. It requires a Patroni or lease "+
-				"cluster with `fencing: required`. Remove the device from host %q", d.Name, spec.Name, m.Host)
+			v.Add(at, "the Ceph device %q cannot fence a member of cluster %q. Ceph fencing requires a Patroni or "+
+				"lease cluster with `fencing: required`. Remove the device from host %q", d.Name, spec.Name, m.Host)
 		case !d.IsForCeph(spec.DataOnCeph):
-			v.Add(at, "the Ceph device %q may not stop the writes of cluster %q. It leaves host %q running. "+
-				"If all data of the cluster is on that Ceph cluster, set `data_on_ceph` to the `fsid` of the device. "+
+			v.Add(at, "the Ceph device %q may not stop the writes of cluster %q. The device only blocks access to "+
+				"Ceph, and leaves host %q running. If all data of the cluster is on that Ceph cluster, set "+
+				"`data_on_ceph` to the `fsid` of the device. "+
 				"Otherwise remove the device from the host", d.Name, spec.Name, m.Host)
 		case !spec.AcceptsEvidence(host.EvidenceStorage):
-			v.Add(at, "cluster %q does not accept the evidence of the Ceph device %q. "+
+			v.Add(at, "cluster %q is not configured to rely on fencing by the Ceph device %q. "+
 				"Add `storage` to `accepted_evidence`, or remove the device from host %q", spec.Name, d.Name, m.Host)
 		}
 	}
@@ -197,11 +199,12 @@ func DescribeBlocklist(h *host.HostState) message.Message {
 func storageViolations(prev, next *Registry) (out []string) {
 	for name, h := range next.HostStates().All() {
 		if h.IsStorageFenced() && !next.isCoveredByStorage(name) {
-			out = append(out, name+" is storage-fenced, but runs a cluster whose data may be elsewhere")
+			out = append(out, name+" is fenced only through the Ceph blocklist, "+
+				"but runs a cluster whose data may be elsewhere")
 		}
 		isUnblocking := func(a *Action) bool { return a.Host == name && a.Kind == ActionUnblock }
 		if prev.Host(name).IsStorageFenced() && !h.Fenced && !slices.ContainsFunc(prev.PendingActions(), isUnblocking) {
-			out = append(out, name+" is no longer storage-fenced, although it was not unblocked")
+			out = append(out, name+" is no longer recorded as fenced, although it was not unblocked in Ceph")
 		}
 	}
 	return out

@@ -22,10 +22,10 @@ func (q *RequestEvaluator) requireSuitableDevice() bool {
 	if !s.HostSpec(name).HasOnlyStorageDevice(s.Config) || s.mayFenceStorage(name, q.Request, q.View.Now) {
 		return true
 	}
-	text := "the witnesses cannot switch the power of " + name + ", because it has only a Ceph device. "
+	text := "the witnesses cannot switch the power of " + name + ", because its only fence device is a Ceph device. "
 	switch {
 	case q.Request.AllowStorage:
-		text = name + " cannot be fenced from Ceph until the lease of its primary has run out. " +
+		text = name + " cannot be added to the Ceph blocklist until the lease of its primary has run out. " +
 			"To replace a running primary, use `witnessctl switchover`"
 	case q.Request.Kind == RequestFenceOn:
 		text += "To restore its access to Ceph, run `witnessctl fence unblock " + name + "`"
@@ -70,9 +70,9 @@ func checkFormerPrimariesStopped(s *Registry, name string) (bool, health.Finding
 	ok := c == nil || s.Host(name).IsOff()
 	text := "no former primary is known to run on " + name
 	if !ok {
-		text = fmt.Sprintf("unblocking %s could corrupt the data of %s. The former primary has not reported that "+
-			"it has stopped, and its old connections to Ceph could write again. Reboot the host, and wait until "+
-			"the member reports. If you have verified that the service has stopped, add `--override %s`",
+		text = fmt.Sprintf("unblocking %s could corrupt the data of %s. The former primary has not reported that it "+
+			"has stopped, and its old connections to Ceph could write again. Reboot the host, and wait until the "+
+			"member reports to the witnesses. If you have verified that the service has stopped, add `--override %s`",
 			name, c.Name, RuleUnblockStopped)
 	}
 	return ok, health.Finding{Rule: RuleUnblockStopped, Verdict: health.VerdictOf(ok), Text: text}
@@ -117,7 +117,7 @@ func (tx Tx) liftStorageFence(name string) {
 func BlocklistSteps(h *host.HostState) (steps []api.Remedy) {
 	if h.HasLostStorageFence() {
 		steps = append(steps, api.Remedy{
-			Text:    "unless the service on " + h.Name + " has stopped, fence the host again now:",
+			Text:    "if the service on " + h.Name + " may still be running, fence the host again now:",
 			Command: "witnessctl fence off " + h.Name + " --allow-storage --reason 'its blocklist entry is missing'",
 		})
 	}

@@ -295,7 +295,8 @@ func (n *Node) commitCommand(
 		if !ok {
 			return none, &entry.Error{
 				Code: entry.CodeInternal,
-				Msg: fmt.Sprintf("the command %s returned a result of the unexpected type %T",
+				Msg: fmt.Sprintf("internal error: the command %s returned a result of the unexpected type %T. "+
+					"Report this as a bug",
 					witness.CommandName(cmd), future.Response()),
 			}
 		}

@@ -128,9 +128,8 @@ func (n *Node) reportRollback(ctx context.Context) {
 // whether committed entries were lost.
 func (r *rollback) formatEvent(name string) string {
 	if r.SavedEntriesFile != "" {
-		return fmt.Sprintf("committed Raft log entries %d to %d are lost, "+
-			"because the other witnesses were rolled back. "+
-			"The decisions in those entries no longer apply. Witness %s saved the entries in %s",
+		return fmt.Sprintf("committed Raft log entries %d to %d are lost, because the other witnesses were rolled "+
+			"back. The changes recorded in those entries no longer apply. Witness %s saved the entries in %s",
 			r.FirstLostIndex, r.ExpectedIndex, name, r.SavedEntriesFile)
 	}
 	if r.Moved && r.FirstLostIndex == 0 && !r.TooFewReliablePeers {
@@ -146,7 +145,7 @@ func (r *rollback) formatEvent(name string) string {
 		name, was, r.FoundIndex, r.Evidence)
 	if r.FirstLostIndex > 0 {
 		return text +
-			fmt.Sprintf(". Committed entries %d to %d and the decisions in them are lost",
+			fmt.Sprintf(". Committed entries %d to %d and the changes recorded in them are lost",
 				r.FirstLostIndex, r.ExpectedIndex)
 	}
 	if r.TooFewReliablePeers {

@@ -149,8 +149,8 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 		n.opts.Log.Error("recovery from this crash may fail, because the witness cannot save the crash details. "+
 			"Make sure that the data directory is writable and has free space, then restart witnessd", "err", err)
 	}
-	next := fmt.Sprintf("If every witness stops at this entry, run this command on each of them: "+
-		"witnessd skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
+	next := fmt.Sprintf("If every witness stops at this entry, skip the entry on each of them. Run witnessd "+
+		"skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
 		"If only this witness stops, upgrade or replace it", logEntry.Index, logEntry.Term)
 	if skipErr != nil {
 		next = "Do not try to skip the entry. " + skipErr.Error()

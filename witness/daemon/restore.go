@@ -91,8 +91,8 @@ func Restore(
 	addWitnessesHint := "Add the other witnesses with `witnessctl witness invite`. " +
 		"Give each a name that no witness has used before."
 	if state.CA() == nil {
-		addWitnessesHint = "Start each additional witness with `join: true` and an empty data directory, " +
-			"and add it with `witnessctl witness add NAME ADDRESS`."
+		addWitnessesHint = "Start each additional witness with `join: true` and an empty data directory. " +
+			"Then add it with `witnessctl witness add NAME ADDRESS`."
 	}
 	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+addWitnessesHint)
 	return nil

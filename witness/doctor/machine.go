@@ -158,8 +158,9 @@ func checkDiskWrites(ctx context.Context, m *Machine) []api.Condition {
 	}
 	f, err := os.CreateTemp(m.DataDir, ".doctor-*")
 	if err != nil {
-		return newFinding(true, "depending on the error, free up disk space, correct the directory's owner, "+
-			"remount the disk read-write, or replace the disk", "the data directory is not writable: %v", err)
+		return newFinding(true, "depending on the error, free up disk space or correct the directory's owner. For a "+
+			"disk problem, remount the disk read-write, "+
+			"or replace the disk", "the data directory is not writable: %v", err)
 	}
 	defer func() { _ = errors.Join(f.Close(), os.Remove(f.Name())) }()
 	var took []time.Duration
@@ -343,7 +344,8 @@ func CheckVMGeneration(c supervise.Config) []api.Condition {
 	switch id, err := root.VMGenerationID(); {
 	case c.IgnoreVMGenerationID:
 	case err != nil:
-		return newFinding(false, "start the witness with the packaged systemd unit, or make "+hw.VMGenerationIDFile+
+		return newFinding(false, "start the witness with the packaged systemd unit. "+
+			"Alternatively, make "+hw.VMGenerationIDFile+
 			" readable for the witness user before each start",
 			"cannot read the VM generation ID (%v). %s", err, risk)
 	case id == "" && root.Board().Virtual:

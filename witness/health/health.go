@@ -116,8 +116,9 @@ type CauseInfo struct {
 var Causes = []CauseInfo{
 	{
 		CauseReady, Protected,
-		"failover is automatic and safe if the primary's host fails, even if its BMC or its whole site fails too. " +
-			"For the witness cluster, this status means that one more witness can fail without a loss of quorum",
+		"failover is automatic and safe if the primary's host fails. This is true even if the host's BMC or its " +
+			"whole site fails too. For the witness cluster, " +
+			"this status means that one more witness can fail without a loss of quorum",
 		"",
 	},
 	{
@@ -138,7 +139,7 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseAssumed, Partial,
-		"if fencing fails, failover relies only on lease expiry or software self-fencing, which risks split-brain",
+		"if fencing fails, failover relies only on lease expiry or software self-fencing. This risks split-brain",
 		"set up synchronous replication or a hardware watchdog",
 	},
 	{
@@ -149,7 +150,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseUnknownFencing, Partial,
-		"a corosync node has no fence device in Quorate, so the witnesses do not know whether Pacemaker can fence it",
+		"a corosync node has no fence device in Quorate. " +
+			"The witnesses therefore do not know whether Pacemaker can fence the node",
 		"configure a fence device or SBD",
 	},
 	{
@@ -173,8 +175,8 @@ var Causes = []CauseInfo{
 	{
 		CauseApplyLag,
 		Partial,
-		"all replicas have a backlog of changes that they have received but not yet applied, " +
-			"so a failover would be delayed",
+		"a failover would be delayed. " +
+			"All replicas have a backlog of changes that they have received but not yet applied",
 		"find out what slows down or blocks replication",
 	},
 	{
@@ -186,8 +188,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseUnfenced, Unfenced,
-		"fencing is disabled, so failover relies only on lease expiry (`fencing: none`) " +
-			"or, in a corosync cluster, only on Pacemaker (`fencing: off`)",
+		"fencing is disabled, so failover relies only on lease expiry (`fencing: none`). " +
+			"In a corosync cluster with `fencing: off`, failover relies only on Pacemaker",
 		"",
 	},
 	{
@@ -208,27 +210,25 @@ var Causes = []CauseInfo{
 	{
 		CauseNoDevice,
 		Unprotected,
-		"the primary's host has no fence device, " +
-			"and nothing else (such as a watchdog) can show that a failed primary has stopped",
+		"the primary's host has no fence device. " +
+			"Nothing else (such as a watchdog) can show that a failed primary has stopped",
 		"configure a fence device",
 	},
 	{
 		CauseDeviceUnreachable, Unprotected,
-		"no witness can fence the primary's host, because its fence devices are unreachable, " +
-			"deny access to the witnesses, or failed during the last fencing attempt",
+		"no witness can fence the primary's host. Its fence devices are unreachable, deny access to the witnesses, " +
+			"or failed during the last fencing attempt",
 		"run `witnessctl fence test HOST` to find the cause",
 	},
 	{
 		CauseWrongDevice, Unprotected,
-		"a fence device reports Off while the primary's host is running, " +
-			"so the device probably controls another machine",
+		"a fence device reports Off while the primary's host is running. The device probably controls another machine",
 		"configure the correct PDU outlet or BMC",
 	},
 	{
 		CauseWrongHost, Unprotected,
 		"fencing would power off the wrong host, because the primary connects from another host's address",
-		"correct whichever is wrong in the configuration: the member's name, the member's `host`, " +
-			"or the `addresses` of the hosts",
+		"correct the configuration. Check the member's name, the member's `host`, and the `addresses` of the hosts",
 	},
 	{
 		CauseDeviceUnchecked, Unprotected, "no witness has checked the fence devices of the primary's host yet",
@@ -236,14 +236,14 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseFenceLimit, Unprotected,
-		"a safety limit would block fencing of the primary's host, " +
-			"because the host was fenced too often recently or too many hosts are off",
+		"a safety limit would block fencing of the primary's host. Either the host was fenced too often recently, " +
+			"or too many hosts are off",
 		"if too many hosts are off, power one on with `witnessctl fence on HOST`. If the host was fenced too often, " +
 			"wait until `fence_window` has passed",
 	},
 	{
 		CauseNoVote, Unprotected,
-		"a corosync cluster does not have the quorum device's vote, or would lose quorum if one more node failed",
+		"a corosync cluster lacks the quorum device's vote, or would lose quorum if one more node failed",
 		"start the missing node and its corosync-qdevice",
 	},
 	{
@@ -275,7 +275,7 @@ var Causes = []CauseInfo{
 	{
 		CauseSelfFencing,
 		Failover,
-		"a corosync node has lost quorum, and Pacemaker is waiting until the node is powered off or reset by SBD",
+		"a corosync node has lost quorum. Pacemaker is waiting until the node is powered off or reset by SBD",
 		"",
 	},
 	{CauseElecting, Failover, "the old primary has lost its role, and a replica is being promoted", ""},

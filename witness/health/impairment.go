@@ -171,8 +171,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedDiverged:
 		return []api.Remedy{
 			{
-				Text: "keep a copy of its data directory for a bug report, test its memory and disk, " +
-					"and remove the witness:",
+				Text: "keep a copy of the witness's data directory for a bug report. " +
+					"Test the machine's memory and disk. Then remove the witness:",
 				Command: "witnessctl witness remove " + name + " --reason 'its state has diverged'",
 			},
 			{
@@ -186,8 +186,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			{Text: "start the witnesses that are down. " +
 				"The witnesses then compare their data. " +
 				"Each witness whose data matches the majority resumes automatically"},
-			{Text: "if those witnesses are permanently lost, choose the witness whose data you trust, " +
-				"and recover from it (docs/guides/replace-witness.md)"},
+			{Text: "if those witnesses are permanently lost, choose the witness whose data you trust. " +
+				"Then recover from that witness (docs/guides/replace-witness.md)"},
 		}
 	case ImpairedSkippingEntry:
 		return []api.Remedy{{Text: "skip the same Raft log entry on the other witnesses with `witnessd skip-entry`. " +

@@ -91,19 +91,18 @@ const (
 var applianceAlternatives = []struct{ match, text, command string }{
 	{
 		"witnessd recover",
-		"TEXT put a recover.yaml file on its QUORATE partition (docs/guides/backup.md), and start the appliance", "",
+		"TEXT put a recover.yaml file on its QUORATE partition (docs/guides/backup.md). Then start the appliance", "",
 	},
 	{
 		"witnessd confirm-move",
-		"TEXT put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition, " +
-			"and start the appliance",
+		"TEXT put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition. " +
+			"Then start the appliance",
 		"",
 	},
 	{
 		"witnessd.yaml",
-		"TEXT put the edited witnessd.yaml in the `quorate` directory on the QUORATE partition of NAME " +
-			"(docs/guides/appliance.md), " +
-			"and start the appliance",
+		"TEXT put the edited witnessd.yaml in the `quorate` directory on the QUORATE partition of NAME. " +
+			"Then start the appliance (docs/guides/appliance.md)",
 		"",
 	},
 	{
@@ -127,8 +126,8 @@ var applianceAlternatives = []struct{ match, text, command string }{
 	},
 	{"ss -tn", "block the sources of the unauthenticated connections with a firewall in front of NAME", ""},
 	{"ss -l", "NAME is an appliance and runs no other service, so look for the cause on the other witnesses", ""},
-	{"nft ", "NAME is an appliance and opens only the ports that the witness needs, " +
-		"so check the firewall rules of the other witnesses instead", ""},
+	{"nft ", "NAME is an appliance and opens only the ports that the witness needs. " +
+		"Check the firewall rules of the other witnesses instead", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 

@@ -106,9 +106,9 @@ func (h *Host) FenceHypervisors(cfg Config) (names []string) {
 // DescribeHypervisorPowerOff returns the warning for an operator who is about to power off a VM that
 // has fencing levels for the given hypervisors.
 func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
-	return fmt.Sprintf("If the hypervisor of %s is unreachable, "+
-		"Quorate may fence the host by powering off the whole hypervisor (%s) "+
-		"with all of its guests", hostName, strings.Join(hypervisors, " or "))
+	return fmt.Sprintf("If the hypervisor of %s is unreachable, Quorate may power off the whole hypervisor (%s). "+
+		"That fences the host, "+
+		"but also stops all other guests of the hypervisor", hostName, strings.Join(hypervisors, " or "))
 }
 
 // checkHypervisorDevice rejects a device that names a hypervisor but cannot switch one.

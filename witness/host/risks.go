@@ -144,7 +144,7 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 	case len(switching) == 1 && devices[switching[0]].IsVMDriver():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
 			"%s may be impossible to fence if its hypervisor fails. %s is its only fence device. "+
-				"Automatic failover then relies on other evidence, such as synchronous replication",
+				"Automatic failover then relies on another safeguard, such as synchronous replication",
 			h.Name, switching[0])})
 	case len(switching) == 1 && devices[switching[0]].FencesStorage():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(

@@ -117,8 +117,9 @@ func (v *Validator) checkStorageLevel(path string, h *Host) {
 			return other != step && (other.Level == step.Level || isLater)
 		}
 		if slices.ContainsFunc(h.Fence, isMisplaced) {
-			v.Add(at+".level", "Ceph device %q needs a fencing level of its own, after the other devices of %q. "+
-				"It leaves the host running, so a power-off is tried first. A host can have only one Ceph device",
+			v.Add(at+".level", "Ceph device %q needs a fencing level of its own, after the other devices of %q. Ceph "+
+				"fencing leaves the host running, so a power-off must be tried first. "+
+				"A host can have only one Ceph device",
 				d.Name, h.Name)
 		}
 	}
@@ -142,8 +143,9 @@ func (v *Validator) checkBlockedAddresses(list []Host) {
 		for _, text := range d.blockedAddresses() {
 			address := CanonicalAddress(text)
 			if owner := ownerOf[address]; address != "" && owner != "" && owner != h.Name {
-				v.Add(fmt.Sprintf("hosts[%d].fence", i), "fencing %q would block %s, which belongs to host %q. "+
-					"Give each host its own Ceph device, with only the addresses of that host", h.Name, text, owner)
+				v.Add(fmt.Sprintf("hosts[%d].fence", i), "fencing %q would block %s in Ceph, but that address "+
+					"belongs to host %q. Give each host its own Ceph device, "+
+					"with only the addresses of that host", h.Name, text, owner)
 				continue
 			}
 			ownerOf[address] = h.Name

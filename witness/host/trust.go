@@ -288,8 +288,8 @@ func WrongDeviceSteps(host string, wrong ...DeviceTrust) []api.Remedy {
 	var out []api.Remedy
 	for i := range wrong {
 		out = append(out, api.Remedy{
-			Text: fmt.Sprintf("find out which PDU outlet or BMC belongs to %s, correct the settings of device %s, "+
-				"and apply the configuration:",
+			Text: fmt.Sprintf("find out which PDU outlet or BMC belongs to %s. "+
+				"Then correct the settings of device %s, and apply the configuration:",
 				host, wrong[i].Device),
 			Command: "witnessctl apply -f quorate.yaml",
 		})

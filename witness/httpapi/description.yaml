@@ -109,7 +109,7 @@ document:
     schemas:
       Action:
         properties:
-          evidence: {$ref: "#/components/schemas/Evidence", description: "the commands sent to the fence devices and the power states that they reported; absent until the action has ended"}
+          evidence: {$ref: "#/components/schemas/Evidence", description: "the commands sent to the fence devices, and the power states that the devices reported; absent until the action has ended"}
           executor: {description: "the witness that was assigned to run the action; absent if the Raft leader runs it"}
           outcome: {description: "result of the action. Only `confirmed` means success. The value `refused` means that no command was sent to a device. If the value is `unknown`, treat the host as running"}
           grade: {description: "how the result was confirmed, such as `observed-off`"}
@@ -242,7 +242,7 @@ operations:
     responses:
       "424": {$ref: "#/components/responses/NotKnown"}
   add-note:
-    description: A note that accepts the report's result requires the approve permission. Any other note requires the switchover permission.
+    description: Adding a note of the kind `accepted`, which signs off the report's result, requires the approve permission. Any other note requires the switchover permission.
     x-permission: null
     x-roles: [admin, approver, operator]
   create-backup:
@@ -359,7 +359,8 @@ descriptions:
     the shortest round-trip time (in seconds) between each pair of witnesses during the last 30 seconds. The outer key
     is the source witness, and the inner key is the destination witness
   adminapi.ServiceSummary.LastDrill: >-
-    the most recent drill. If it passed but did not measure RTO or RPO, the last measured drill is shown instead
+    the most recent drill. If that drill passed without measuring RTO or RPO, this field shows the latest drill that has
+    a measurement
   adminapi.SessionBody.CSRF: >-
     the CSRF token. A browser must send it in the Quorate-CSRF header of every request whose method is not GET
   adminapi.SessionBody.Permissions: >-
@@ -399,8 +400,8 @@ descriptions:
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    other problems that may have caused this problem, root cause first. If any of them is active, this problem is
-    included in the alert for the first active one instead of getting its own alert
+    other problems that may have caused this problem, root cause first. While one of these causes is active, this
+    problem gets no alert of its own. It appears in the alert for the first active cause instead
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
@@ -419,12 +420,12 @@ descriptions:
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    the maximum number of seconds that the primary may still run. A standby sends this field after it stops renewing its
-    failsafe promise not to take over. The value is the time left on that promise plus the time that the primary needs
-    to stop
+    the maximum number of seconds that the primary may still run. In failsafe mode, each standby keeps renewing a
+    short-lived promise not to take over. A standby sends this field once it stops renewing. The value is the time left
+    on its last promise, plus the time that the primary needs to stop
   api.FailsafeReport.Stopped: >-
-    a standby's confirmation that it has stopped renewing its failsafe promise (the promise not to take over from the
-    primary). Set this field to the `generation` value from the response that told the standby to stop
+    confirms that this standby has obeyed a `stop` response, and no longer helps the primary keep running in failsafe
+    mode. Set this field to the `generation` value from that response
   api.FailsafeResponse.Key: >-
     the secret with which a standby authenticates the primary's failsafe requests. If this field is absent, the standby
     must reject those requests
@@ -432,8 +433,9 @@ descriptions:
     the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
     while all of these standbys promise not to take over. Only the primary receives this field
   api.FailsafeResponse.Stop: >-
-    true if the primary's lease has expired. The standby must then stop renewing its failsafe promise not to take over,
-    and confirm this with `stopped` in its report
+    true if the primary's lease has expired. In failsafe mode, the primary keeps running while each standby promises not
+    to take over. If this field is true, the standby must make no more promises, and must confirm that by sending the
+    field `stopped`
   api.FencePathView.Status: >-
     the status of the host's fence device. The value `passive` means that the device is a manual procedure or a
     watchdog, so the witnesses cannot operate it. The value `wrong` means that the device reported the host as off while
@@ -461,11 +463,11 @@ descriptions:
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
-    a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required
-    to release the lease
+    a random session ID that identifies one run of the client process. Keep it secret and store it on disk, because it
+    is required to release the lease
   api.LeaseRequest.Uptime: >-
-    the uptime of the caller's machine in seconds. A call is refused as out of order if its uptime is lower than in the
-    session's previous call
+    the uptime of the caller's machine in seconds. If a call reports a lower uptime than the session's previous call, it
+    has arrived out of order and is refused
   api.LeaseResponse.Action: >-
     what the client must do. If the value is `serve`, run as the primary. If it is `release`, stop accepting writes and
     then release the lease. If it is `follow`, replicate from the lease holder. If it is `acquire`, try to acquire the
@@ -479,8 +481,8 @@ descriptions:
     the member's approximate apply lag in seconds, rounded down. Omit this field if the lag is small, because any
     reported lag blocks a switchover to this member
   api.MemberReport.CurrentHistory: >-
-    the member's current replication ID, which is one of the IDs in `position`. Set this field if each new ID succeeds
-    the previous one, as in Redis. Omit it if the IDs are independent, as GTID domains are
+    the member's current replication ID, which is one of the IDs in `position`. Set this field if the service uses one
+    ID at a time, as Redis does. Omit it if the service uses several independent IDs, such as GTID domains
   api.MemberReport.Failure: >-
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
     release was planned
@@ -491,12 +493,12 @@ descriptions:
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member might be accepting writes without holding the lease. In a new cluster, this prevents any other
-    member from becoming the first primary
+    true if the member might be accepting writes without holding the lease. While a member of a new cluster reports
+    true, no other member can become the first primary
   api.MemberReport.Mode: >-
     the primary's replication mode; omit it for asynchronous replication. With `sync`, every acknowledged write is also
-    on a replica. With `alone`, the primary commits without replicas, so no replica may be promoted. Before committing
-    without replicas, report `alone` and wait for a response that confirms this mode
+    on a replica. With `alone`, the primary commits without replicas, so no replica may be promoted. Before the primary
+    commits without replicas, it must report `alone` and wait until the witnesses confirm this mode
   api.MemberReport.Position: >-
     the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
     that the member has received but not yet applied. Omit this field for a service without data
@@ -530,8 +532,8 @@ descriptions:
     seconds until the lease expires unless it is renewed; 0 if it has expired or was revoked. Only the Raft leader
     reports values above 0
   api.ReleaseRequest.Epoch: >-
-    the epoch (promotion number) of the lease to release. To release the session's lease regardless of its epoch, omit
-    this field and set the field `leave` to true
+    the epoch (promotion number) of the lease to release. To release whichever lease the session has, omit this field
+    and set the field `leave` to true
   api.ReportNoteRequest.Kind: >-
     the kind of note. A note of the kind `done` records the result of an action item. A note of the kind `accepted`
     records that its author accepts the result of the report
@@ -552,8 +554,8 @@ descriptions:
   api.SettingsRequest.Settings: >-
     the settings to change; omitted settings keep their values, and an empty string restores the default
   api.StartExecutionRequest.Hash: >-
-    the hash that a dry run returned. If you send it, the execution is refused if the plan, the current primaries or the
-    targets have changed since that dry run
+    the hash that a dry run returned. Send it to make sure that you run what you previewed. The execution is then
+    refused if the plan, the current primaries or the targets have changed since that dry run
   api.StartExecutionRequest.Mode: >-
     how the plan moves the primaries. If the value is `failover`, the plan powers off each primary that is not already
     at the target (the site or member in the field `to`). Writes that have not reached a replica are then lost
@@ -602,7 +604,7 @@ descriptions:
     whether the failover needs an operator. The value is `unknown` if sites are not configured, or while a failover or
     switchover is running
   health.Health.Status: >-
-    the health status, which says how well the cluster is protected now
+    the health status, which reports how well the cluster is currently protected against failures
   health.ScenarioOutcomes.Host: >-
     how the cluster would fail over if the primary's host failed, such as `automatic` or `manual`. `untested` means
     automatic, but with an untested fence device. `assumed` means automatic, but with a risk of split-brain
@@ -617,8 +619,8 @@ descriptions:
     the rules that the witnesses evaluated for their last decision in this failover or switchover. Empty if the
     witnesses made no decision. The rules are kept only for the last 10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
-    up to 20 clusters that are affected, directly or through a dependency, if this component fails. Empty if the effect
-    is a loss of witness quorum, because all clusters are then affected
+    up to 20 clusters that are affected, directly or through a dependency, if this component fails. If the witnesses
+    would lose their quorum, all clusters are affected, and this list is left empty
   topology.SinglePoint.Stops: >-
     the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
     means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

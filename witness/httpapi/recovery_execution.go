@@ -42,7 +42,7 @@ func (a *API) findAuthorizedExecution(
 		return e, err
 	}
 	return nil, errorf(entry.CodeNotFound,
-		"execution %d does not exist or is no longer stored. Older executions appear in `witnessctl events`", id)
+		"plan execution %d does not exist or is no longer stored. Older executions appear in `witnessctl events`", id)
 }
 
 type executionInput struct {

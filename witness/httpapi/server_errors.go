@@ -49,8 +49,8 @@ var problems = map[entry.Code]struct {
 	entry.CodeRefused: {
 		http.StatusUnprocessableEntity,
 		"Rejected by a rule",
-		"The `rule` field names the rule that rejected the request, and the `explain` field has a command that " +
-			"shows the details.",
+		"The `rule` field names the rule that rejected the request. " +
+			"The `explain` field has a command that shows the details.",
 	},
 	entry.CodeForbidden: {
 		http.StatusForbidden,

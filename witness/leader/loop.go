@@ -147,8 +147,8 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 	if decisionCmd, ok := cmd.(cluster.DecisionCmd); ok {
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
 	}
-	l.Log.Warn("the Raft leader could not commit a decision, and will try again if the decision is still needed. If "+
-		"this warning keeps appearing, run `witnessctl doctor`",
+	l.Log.Warn("the Raft leader could not commit a change to the Raft log. "+
+		"It will try again if the change is still needed. If this warning keeps appearing, run `witnessctl doctor`",
 		"about", about,
 		"command", witness.CommandName(cmd), "err", err)
 	return false

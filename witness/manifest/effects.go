@@ -13,8 +13,8 @@ var changeEffects = map[string]string{
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
 
-	"+devices": "the witnesses check this fence device regularly, and use it to fence the hosts whose `fence` " +
-		"setting lists it",
+	"+devices": "the witnesses check this fence device regularly. " +
+		"They use it for each host that lists it under `fence`",
 	"-devices":           "this device is no longer used to fence any host",
 	"devices.driver":     "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
 	"devices.settings":   "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
@@ -25,8 +25,8 @@ var changeEffects = map[string]string{
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
-	"hosts.site": "the host's site affects location-based DNS responses, user roles that are limited to a site, and " +
-		"the predicted impact of a site failure",
+	"hosts.site": "the host's site affects location-based DNS responses and user roles that are limited to a site. " +
+		"It also affects the predicted impact of a site failure",
 	"hosts.addresses":     "the DNS names of services on this host return the new addresses immediately",
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "the witnesses treat requests from these NAT addresses as requests from this host",
@@ -38,8 +38,8 @@ var changeEffects = map[string]string{
 		"Test them with `witnessctl fence test HOST`",
 
 	"+clusters": "the witnesses manage this cluster from now on",
-	"-clusters": "the witnesses stop managing this cluster, but keep its failover history and its promotion counter " +
-		"(epoch)",
+	"-clusters": "the witnesses stop managing this cluster. " +
+		"They keep its failover history and its promotion counter (epoch)",
 	"clusters.kind": "the kind of a cluster cannot be changed. " +
 		"Configure a cluster with a new name instead",
 	"clusters.namespace": "this setting determines the path of the cluster's etcd keys, so it cannot be changed. " +
@@ -63,8 +63,8 @@ var changeEffects = map[string]string{
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
 		"has no primary",
-	"clusters.max_stale": "after a witness loses quorum, it keeps reporting the last known primary to DNS clients " +
-		"and load balancers for at most this long",
+	"clusters.max_stale": "a witness without a quorum keeps reporting the last known primary for at most this long. " +
+		"This applies to DNS clients and load balancers",
 	"clusters.tier": "the tier sets the approval policy, RTO, RPO and permitted roles of the cluster",
 	"clusters.approval": "`approval` controls which requests for the cluster need approval from a " +
 		"second user",
@@ -74,14 +74,14 @@ var changeEffects = map[string]string{
 	"clusters.power_on": "`power_on` controls whether a fenced host is powered on automatically after " +
 		"a failover",
 	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
-	"clusters.data_on_ceph": "a Ceph blocklist entry can replace the power-off of a failed primary only if all " +
-		"its data is on this Ceph cluster",
+	"clusters.data_on_ceph": "a Ceph blocklist entry can replace the power-off of a failed primary. " +
+		"This requires that all of the primary's data is on this Ceph cluster",
 	"clusters.wait_for_all": "`wait_for_all` must match corosync.conf. " +
 		"Otherwise the wrong partition can get the quorum device's vote at startup",
 	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
-		"corosync-qnetd, including the known defects of corosync-qnetd",
-	"clusters.ttl": "the primary's lease lasts this long without a renewal. Each member keeps the old value until " +
-		"its next lease session",
+		"corosync-qnetd. That includes the known defects of corosync-qnetd",
+	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
+		"Each member keeps the old value until it starts a new session with the witnesses",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
 	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. If the cluster " +
 		"has `fencing: self`, only members that use this method can be promoted",
@@ -97,8 +97,8 @@ var changeEffects = map[string]string{
 		"If the address is a virtual IP, you must also configure it in agent.yaml",
 	"clusters.depends_on": "in a recovery plan, the clusters in `depends_on` switch over or fail over before this " +
 		"cluster does",
-	"clusters.drift": "this setting controls the alerts about configuration differences between the members, and " +
-		"does not affect failovers",
+	"clusters.drift": "this setting controls the alerts about configuration differences between the members. " +
+		"It does not affect failovers",
 	"clusters.primary_dns_policy": "this setting controls the TTL of the primary's DNS name, " +
 		"and the DNS response during an outage",
 	"clusters.replica_dns_policy": "this setting controls the TTL of the replicas' DNS name, " +
@@ -128,8 +128,8 @@ var changeEffects = map[string]string{
 	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
 		"A check's own `max_age` takes precedence",
 	"tiers.backup_retention": "the backups of the clusters in this tier must cover at least this period",
-	"tiers.max_commit_delay": "`witnessctl risk` reports a risk if the round trip between a primary and its " +
-		"synchronous standby takes longer than this",
+	"tiers.max_commit_delay": "this is the longest acceptable round trip between a primary and its synchronous " +
+		"standby. `witnessctl risk` reports a longer round trip as a risk",
 
 	"+third_parties":      "services and hosts can depend on this third party",
 	"-third_parties":      "services and hosts can no longer depend on this third party",
@@ -174,8 +174,8 @@ var changeEffects = map[string]string{
 	"pools.hold_down": "a failed target stays out of DNS responses for at least this long",
 	"pools.initial_state": "`initial_state` controls whether a target is returned in DNS responses before its first " +
 		"health check",
-	"pools.min_up": "an operator cannot take a target out of service if the pool would then have fewer healthy " +
-		"targets than this",
+	"pools.min_up": "an operator can take a target out of service only if at least this many healthy " +
+		"targets remain",
 	"pools.below_min_up": "`below_min_up` controls the DNS response when fewer than `min_up` targets are healthy",
 	"pools.check":        "the witnesses check the health of the pool's targets with the new settings",
 	"pools.dns_policy": "this setting controls the TTL of the pool's DNS name. It also controls the DNS response " +
@@ -214,12 +214,12 @@ var changeEffects = map[string]string{
 	"routers.site": "the router's site is used to find single points of failure. It also determines which witnesses " +
 		"must be able to reach the service addresses. The BGP sessions do not change",
 
-	"+witnesses": "these settings of the witness are used only to find single points of failure and to predict the " +
-		"impact of a site failure",
+	"+witnesses": "these settings of the witness are used only for analysis. " +
+		"They help to find single points of failure and to predict the impact of a site failure",
 	"-witnesses": "the witness stays in the witness cluster. Only its placement details, such as its site, are " +
 		"removed from the risk analysis",
-	"witnesses": "these settings of the witness are used only to find single points of failure and to predict the " +
-		"impact of a site failure",
+	"witnesses": "these settings of the witness are used only for analysis. " +
+		"They help to find single points of failure and to predict the impact of a site failure",
 
 	"backup": "the scheduled backups of the witnesses use the new settings",
 
@@ -227,8 +227,8 @@ var changeEffects = map[string]string{
 	"hardware_health": "the witnesses read the hardware health from each BMC at this interval. The value 0s turns " +
 		"this off",
 
-	"+contracts": "the contract appears in `witnessctl hardware lifecycle`, " +
-		"and an alert is raised before the contract ends",
+	"+contracts": "the contract appears in `witnessctl hardware lifecycle`. " +
+		"An alert is raised before the contract ends",
 	"-contracts": "the end date of this contract is no longer tracked",
 	"contracts":  "`witnessctl hardware lifecycle` and the alerts about the contract use the new settings",
 

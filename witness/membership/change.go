@@ -172,8 +172,8 @@ func (j *changeEvaluator) addCheckedStep(before QuorumStatus, transient bool, fo
 			"Start or replace the other witnesses first", after.Alive, after.Voters, after.Majority)
 	case after.Voters > MaxVoters && after.Voters > before.Voters && !transient:
 		j.recordViolation("witness.count", true,
-			"there would be %d voting witnesses. Having more than %d slows down every decision and adds little fault "+
-				"tolerance",
+			"there would be %d voting witnesses. Having more than %d slows down every Raft commit and adds little "+
+				"fault tolerance",
 			after.Voters, MaxVoters)
 	case after.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.recordViolation("witness.spare", true,

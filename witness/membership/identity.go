@@ -189,8 +189,8 @@ func (tx Tx) applyCA(c CA) {
 	switch {
 	case !isValidSize || !isKeySealed || hasPlaintextGossipKey:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot store the certificate authority (CA) of the witnesses. "+
-				"Its certificate or key is missing or too large, or a key is not encrypted")
+			"cannot store the certificate authority (CA) of the witnesses. Either its certificate or key is missing "+
+				"or too large, or a key is not encrypted")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
 		tx.Err = entry.Errorf(entry.CodeConflict,

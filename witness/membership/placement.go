@@ -153,7 +153,7 @@ func latencyRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) 
 			case heartbeat > 0 && roundTrip*roundTripsPerHeartbeat > heartbeat:
 				risk.Kind = "slow"
 				risk.Text = fmt.Sprintf("one lost packet between %s and %s can cause a Raft election. "+
-					"The round trip takes %s, which is too slow for the heartbeat timeout of %s. "+
+					"The round trip takes %s, which is too long for the heartbeat timeout of %s. "+
 					"Set `timing.heartbeat` to %s or more on all witnesses",
 					a.Name, b.Name, roundTrip.Round(time.Millisecond), heartbeat,
 					(roundTripsPerHeartbeat*roundTrip).Round(100*time.Millisecond)+100*time.Millisecond)

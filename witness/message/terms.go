@@ -59,7 +59,7 @@ func describeSignal(kind, subject string, down bool) string {
 	case known:
 		return fmt.Sprintf(clauses.up, subject)
 	case down:
-		return fmt.Sprintf("the %s signal of %s is down", kind, subject)
+		return fmt.Sprintf("the %s check of %s fails", kind, subject)
 	}
-	return fmt.Sprintf("the %s signal of %s is up", kind, subject)
+	return fmt.Sprintf("the %s check of %s passes", kind, subject)
 }

@@ -11,8 +11,8 @@ import (
 // report.
 func NewAvailabilityCollector(state func() *witness.State) prometheus.Collector {
 	return newTableCollector("quorate_service_", map[string]metric{
-		"month_seconds": newGauge("Time in the current month (UTC) that the service has spent in each state: "+
-			"available, down or unobserved (not measured).", "service", "state"),
+		"month_seconds": newGauge("Time that the service has spent in each state in the current month (UTC). "+
+			"The states are available, down and unobserved (not measured).", "service", "state"),
 		"month_incidents": newGauge("Number of outages of the service in the current month (UTC).", "service"),
 		"availability_recorded_timestamp_seconds": newGauge("Time up to which service availability has been " +
 			"recorded, as a Unix timestamp. Absent until a service is configured."),

@@ -32,8 +32,9 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"Time at which the newest backup of the cluster finished, as a Unix timestamp.",
 			"check", "driver", "cluster",
 		),
-		"check_storage_state": newGauge("1 for the current state of a GlusterFS volume or Ceph cluster: "+
-			"healthy, degraded, unknown, suspect, split-brain or down.", "check", "driver", "state"),
+		"check_storage_state": newGauge("1 for the current state of a GlusterFS volume or Ceph cluster. "+
+			"The 'state' label is healthy, degraded, unknown, suspect, split-brain "+
+			"or down.", "check", "driver", "state"),
 		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
 			"The real lag may be higher. For clusters of kind 'lease', the unit depends on the service.",
 			"cluster", "member"),

@@ -25,8 +25,9 @@ func NewAuditCollector(
 			"witness"),
 		"forwarded_sequence": newGauge("Sequence number of the newest audit event that the log collector has accepted.",
 			"collector"),
-		"forward_status": newGauge("Status of audit log forwarding to the collector: 0 working, 1 stalled, "+
-			"2 events are about to be dropped, 3 events are being dropped.", "collector"),
+		"forward_status": newGauge("Status of audit log forwarding to the collector. "+
+			"The values are 0 (working), 1 (stalled), 2 (events are about to be dropped) and 3 (events are being "+
+			"dropped).", "collector"),
 		"warnings": newGauge(
 			"Number of problems with this witness's audit archive or with other witnesses' audit log signatures.",
 		),
@@ -71,8 +72,8 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 // connections of each limiter. The key of limiters is the name of the port.
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"quota_used_ratio": newGauge("Usage of the fullest quota (per-client or total) for this resource, from 0 to "+
-			"1 (exhausted).", "port", "resource"),
+		"quota_used_ratio": newGauge("Highest quota usage for this resource, from 0 to 1 (exhausted). "+
+			"Both the per-client quotas and the total quota are considered.", "port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
 		"connections_authenticated": newGauge("Number of open connections whose client has been identified.", "port"),
@@ -96,8 +97,8 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of problems found across all witnesses: differences between them, and "+
-			"expiring certificates.", "id"),
+		"drift_findings": newGauge("Number of problems found across all witnesses. "+
+			"A problem is a difference between witnesses or an expiring certificate.", "id"),
 	}, func(put sink) {
 		count := map[string]float64{}
 		for _, f := range found() {

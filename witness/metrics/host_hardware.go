@@ -11,19 +11,19 @@ import (
 )
 
 var hostHardwareMetrics = map[string]metric{
-	"host_hardware_health": newGauge("Health of the host's power supplies or storage. The label health is ok, "+
-		"degraded or unknown, and the value is 1 for the current state. Absent if the host is not "+
-		"monitored.", "host", "area", "health"),
+	"host_hardware_health": newGauge("Health of the host's power supplies or storage. "+
+		"The 'health' label is ok, degraded or unknown. The value is 1 for the current state. "+
+		"Absent if the host is not monitored.", "host", "area", "health"),
 	"host_hardware_redundant": newGauge("1 if the host's power supplies or storage are redundant, and 0 if not. "+
 		"Absent if the redundancy is unknown.", "host", "area"),
 	"host_hardware_read_timestamp_seconds": newGauge(
 		"Time of the last attempt to read the host's BMC, as a Unix timestamp.", "host"),
 	"contract_end_timestamp_seconds": newGauge(
-		"Expiry time of the warranty, license or support contract (the end of its last valid day), "+
-			"as a Unix timestamp.",
+		"Expiry time of the warranty, license or support contract, as a Unix timestamp. "+
+			"It expires at the end of its last valid day.",
 		"contract", "kind"),
 	"contract_cost": newGauge(
-		"Cost of renewing a warranty, license or support contract, in the currency given by the currency label. "+
+		"Cost of renewing a warranty, license or support contract. The 'currency' label gives the currency. "+
 			"Absent if the cost is unknown.", "contract", "currency"),
 }
 

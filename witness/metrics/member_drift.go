@@ -26,8 +26,9 @@ func NewMemberDriftCollector(state func() *witness.State, reports MemberReports)
 			"1 if the configuration drift check could run all its comparisons on every member. "+
 				"Absent unless the cluster sets drift.enabled.", "cluster",
 		),
-		"logical_slots": newGauge("Number of logical replication slots on the primary, by whether they would "+
-			"survive a failover (yes, no or unknown). Absent if the slots have not been reported recently.",
+		"logical_slots": newGauge("Number of logical replication slots on the primary. "+
+			"The 'survives' label shows whether they would survive a failover (yes, no or unknown). "+
+			"Absent if the slots have not been reported recently.",
 			"cluster", "survives"),
 	}, func(put sink) {
 		s := state()
@@ -66,8 +67,9 @@ func NewTrafficCollector(state func() *witness.State, meter TrafficMeter) promet
 			"have received from another site. "+
 			"Every witness measures the same traffic, so do not sum the values of several witnesses.",
 			"cluster", "from_site", "to_site"),
-		"egress_cost": newGauge("Cost of the replication traffic since this witness started, at the current "+
-			"egress price of the sending site. Absent if that site has no egress price.",
+		"egress_cost": newGauge("Cost of the replication traffic since this witness started. "+
+			"The cost is based on the current egress price of the sending site. "+
+			"Absent if that site has no egress price.",
 			"cluster", "from_site", "to_site", "currency"),
 	}, func(put sink) {
 		for _, link := range meter.Report(state(), time.Now(), func(string) bool { return true }).Links {

@@ -12,20 +12,20 @@ import (
 )
 
 var serviceMetrics = map[string]metric{
-	"service_status": newGauge("Current status of the business service. "+
-		"The series with the value 1 has the current status in its label. "+
-		"A service has the worst status of its dependencies.", "service", "tier", "environment", "status"),
+	"service_status": newGauge("Current status of the business service. The value is 1 for the current status, which "+
+		"is in the 'status' label. A service has the worst status of its "+
+		"dependencies.", "service", "tier", "environment", "status"),
 	"service_rto_seconds": newGauge("Recovery time objective of the service. Absent if it has none.", "service"),
 	"service_rpo_seconds": newGauge("Recovery point objective of the service. Absent if it has none.", "service"),
-	"service_drill_overdue": newGauge("1 if a cluster of the service has had no drill within the "+
-		"drill interval of the service's tier. Absent if no drill is required.", "service"),
+	"service_drill_overdue": newGauge("1 if a cluster of the service is overdue for a drill. "+
+		"The service's tier sets how often drills are required. Absent if no drill is required.", "service"),
 	"service_runbook_status": newGauge("Sign-off status of the service's runbook. "+
-		"The series with the value 1 has the status in its label: unsigned, current, "+
-		"or changed (since the last sign-off).", "service", "status"),
+		"The value is 1 for the current status. The 'status' label is unsigned, current, or changed (since the last "+
+		"sign-off).", "service", "status"),
 	"service_runbook_sign_off_timestamp_seconds": newGauge("Time of the last sign-off of the service's runbook, "+
 		"as a Unix timestamp. Absent if the runbook was never signed off.", "service"),
 	"third_party_status": newGauge("Current status of the third party (an external dependency). "+
-		"The value is 1 if the label status (up, unknown, suspect or down) is the current status.",
+		"The value is 1 for the current status. The 'status' label is up, unknown, suspect or down.",
 		"third_party", "status"),
 }
 

@@ -21,15 +21,15 @@ var stateMetrics = map[string]metric{
 	),
 	"witness_healthy": newGauge("1 if the witness named in the label responds to this witness and stores the Raft "+
 		"log. If the value is 0, the cause label gives the reason.", "witness", "cause"),
-	"cluster_health": newGauge("Health status of the cluster: 0 protected, 1 partial, "+
-		"2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
+	"cluster_health": newGauge("Health status of the cluster. The values are 0 protected, 1 partial, 2 unfenced, 3 "+
+		"unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
 	"cluster_quota_used_ratio": newGauge(
 		"Highest usage of any of the cluster's etcd key quotas, from 0 to 1.", "cluster",
 	),
 	"cluster_epoch": newGauge("Epoch of the cluster. It increases by one with every promotion.",
 		"cluster"),
-	"cluster_fencing_pending": newGauge("1 while no replica can be promoted, because the primary has lost its lease "+
-		"but is not yet known to have stopped.", "cluster"),
+	"cluster_fencing_pending": newGauge("1 while the primary has lost its lease but is not yet known to have "+
+		"stopped. No replica can be promoted during that time.", "cluster"),
 	"cluster_no_primary": newGauge("1 while the cluster has no primary.", "cluster"),
 	"cluster_primary": newGauge("1 for the member that is the primary of the cluster.",
 		"cluster", "member"),
@@ -37,15 +37,17 @@ var stateMetrics = map[string]metric{
 		"on the other node. They either failed certification or were aborted before their commit.",
 		"cluster", "member", "outcome"),
 	"cluster_last_outage_seconds": newGauge(
-		"Time for which clients could not write during the most recent measured failover, switchover or interruption.",
+		"Duration of the most recent measured outage. An outage is the time in which clients cannot write during a "+
+			"failover, switchover or interruption.",
 		"cluster",
 	),
 	"qnetd_voting": newGauge("1 while the quorum device is voting normally for the corosync "+
 		"cluster. 0 while it is not voting for some or all nodes.", "cluster"),
-	"qnetd_vote_moving": newGauge("1 while the quorum vote of a corosync cluster has been "+
-		"withdrawn from one partition and not yet given to another.", "cluster"),
+	"qnetd_vote_moving": newGauge("1 while the quorum device is moving its vote between partitions of a corosync "+
+		"cluster. No partition has the vote during that time.", "cluster"),
 	"host_fenced": newGauge(
-		"1 if the host was confirmed off and has not been seen running since, or was fenced from Ceph.", "host",
+		"1 if the host is fenced. Either it was confirmed off and has not been seen running since, or it was fenced "+
+			"from Ceph.", "host",
 	),
 	"approvals_pending": newGauge(
 		"Number of requests that are waiting for approval by a second user.",
@@ -58,7 +60,7 @@ var stateMetrics = map[string]metric{
 		"1 if the witness could use the fence device of the host at its last check.", "host", "device", "witness",
 	),
 	"fence_device_wrong": newGauge(
-		"1 while the fence device is not trusted, because it reported the host as off while the host was running.",
+		"1 while the fence device is not trusted. The device reported the host as off while the host was running.",
 		"host", "device",
 	),
 	"fence_device_tested": newGauge("1 if the fence device was seen to power the host off. "+
@@ -97,7 +99,7 @@ var stateMetrics = map[string]metric{
 		"outcome label is 'manual' or 'unknown'.",
 		"cluster", "scenario", "outcome"),
 	"cluster_failover_estimated_seconds": newGauge("Estimated duration of an automatic failover, by failure "+
-		"scenario. The evidence label shows how Quorate would confirm that the old primary has stopped.",
+		"scenario. The 'evidence' label shows how Quorate would confirm that the old primary has stopped.",
 		"cluster", "scenario", "evidence"),
 	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in bytes of WAL, by "+
 		"failure scenario. With asynchronous replication, the real loss can be higher. For clusters of kind 'lease', "+
@@ -105,7 +107,7 @@ var stateMetrics = map[string]metric{
 	"cluster_residency_violations": newGauge("Number of members located where data residency rules do not allow them. "+
 		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),
 	"cluster_evidence_lost": newGauge("1 if a settings change has disabled one of the cluster's protections against "+
-		"split-brain. The evidence label names that protection.", "cluster", "evidence"),
+		"split-brain. The 'evidence' label names that protection.", "cluster", "evidence"),
 	"cluster_sync_at_one_site": newGauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.",
 		"cluster"),
 }

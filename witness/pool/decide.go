@@ -212,11 +212,11 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
-		return best, fmt.Sprintf(" (priority %d). This is the best priority among the healthy targets", best)
+		return best, fmt.Sprintf(" (priority %d). No healthy target has a better priority", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:
-		return current, fmt.Sprintf(" (priority %d). A target with the preferred priority %d is healthy again, but "+
+		return current, fmt.Sprintf(" (priority %d). A target with the preferred priority %d is healthy again. "+
 			"DNS does not switch back automatically, because failback is manual",
 			current, best)
 	case FailbackDelayed:
@@ -235,7 +235,8 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 			)
 		}
 	}
-	return best, fmt.Sprintf(". This is a failback to priority %d, which has a healthy target again", best)
+	return best, fmt.Sprintf(". This is a failback, because a target with the preferred priority %d is "+
+		"healthy again", best)
 }
 
 // Two rules take precedence over the health checks of a pool. With "below_min_up: all", DNS keeps

@@ -224,8 +224,8 @@ func (b *State) checkEnoughApprovers(step *StepSpec, execution *Execution) []hea
 	}
 	return []health.Finding{
 		execution.ApplyOverride(newRefusal("approval.no-approver",
-			"step %s cannot be approved, because there are too few approvers. The step needs %s from %s. For %s, "+
-				"Quorate found %s%s. See `witnessctl access list`",
+			"step %s cannot be approved, because there are too few approvers. The step needs %s from %s. "+
+				"The affected clusters (%s) have %s%s. See `witnessctl access list`",
 			step.ID, textutil.FormatCount(required, "approval"), listed,
 			textutil.JoinFirst(b.ClustersAffectedBy(execution), 5), textutil.FormatCount(len(users),
 				"eligible approver"),

@@ -102,7 +102,7 @@ func (c checker) checkEndpoint(path string, endpoint *EndpointSpec) {
 	}
 	job := "" // A cluster has at most one endpoint for each job.
 	if slices.Contains(clientDrivers, endpoint.Driver) {
-		job = "synthetic client"
+		job = "test client"
 	} else if endpoint.Driver == DriverBackup {
 		job = "backup"
 	}
@@ -158,8 +158,8 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 	c.checkChoice(path+key, condition, allowed...)
 	c.checkStorageRule(path, rule)
 	if count := len(rule.evaluatedClusters()); rule.AtLeast < 0 || rule.AtLeast > count {
-		c.Add(path+".at_least", "rule %q checks %s, so at_least cannot be %d. "+
-			"The setting `at_least` specifies how many of these clusters must meet the rule",
+		c.Add(path+".at_least", "rule %q checks %s, so at_least cannot be %d. Set `at_least` to the number of these "+
+			"clusters that must meet the rule",
 			rule.Name, textutil.FormatCount(count, "cluster"), rule.AtLeast)
 	}
 	switch {

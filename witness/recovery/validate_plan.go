@@ -188,8 +188,8 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
-			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting, because it uses the check "+
-				"`agent`")
+			c.addRequirement(path, step, "a corosync cluster, because it uses the check `agent`. "+
+				"With that check, the step must not set `endpoint`")
 		}
 	case StepVerify:
 		c.checkVerifyStep(path, step, spec)
@@ -221,7 +221,8 @@ func (c checker) checkHookStep(path string, s *StepSpec) {
 	}
 	c.OneOf(path+".action", s.Action, "", HookPrepareTarget)
 	if s.Action == HookPrepareTarget && s.Host == "" {
-		c.addRequirement(path, s, "the target's `host`, because it has the action "+HookPrepareTarget)
+		c.addRequirement(path, s, "`host` (the host of the target member), because the step has the "+
+			"action "+HookPrepareTarget)
 	}
 }
 

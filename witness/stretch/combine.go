@@ -111,9 +111,10 @@ func decideState(hosts []host.Host, recent []Report, layout api.StorageLayout) (
 	case splitBrain != nil:
 		return api.StorageSplitBrain, splitBrain.describe()
 	case unexplained != nil && newest == nil:
-		return api.StorageSuspect, "no reporting host reaches a quorum: " + unexplained.describe()
+		return api.StorageSuspect, "none of the reporting hosts can reach the storage quorum: " + unexplained.describe()
 	case unexplained != nil:
-		return api.StorageUnknown, unexplained.Host + " has lost the quorum, and no other host has confirmed it since"
+		return api.StorageUnknown, unexplained.Host + " has lost the storage quorum. " +
+			"Since then, no other host has reported a working quorum"
 	case newest == nil:
 		return api.StorageUnknown, recent[0].describe()
 	}

@@ -241,12 +241,11 @@ func (a *app) grantRole(c *cobra.Command) action {
 	var certificates, logins []string
 	var shared bool
 	addScopeFlags(c, &grant)
-	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. "+
-		"The default is service-account if you pass --as or --owner, or if the role is cluster:NAME or etcd-reader. "+
-		"Otherwise, the default is user")
+	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. The default is normally user. "+
+		"It is service-account with --as or --owner, and for the roles cluster:NAME and etcd-reader")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"let all nodes of the cluster use this account, even if it is named after one node (only for the role "+
-			"cluster:NAME)")
+		"let all nodes of the cluster use this account, even if it is named after one node. "+
+			"Only for the role cluster:NAME")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
 		"user who is responsible for this service account (this user cannot approve the account's requests)")
@@ -322,10 +321,10 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"host that sends requests with this account. The account then cannot impersonate another host (only "+
-			"for the roles fencer and storage-agent)")
+		"name of the host that uses this account. The account then cannot impersonate another host. "+
+			"Only for the roles fencer and storage-agent")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
-		"cannot act as another node (only for the role cluster:NAME)")
+		"cannot act as another node. Only for the role cluster:NAME")
 }
 
 // revokeRole defines the flags of `access revoke` and returns its action, which removes the grant

@@ -41,8 +41,8 @@ func (a *app) reviewAccess(c *cobra.Command) action {
 		"report accounts and tokens that have been unused for this long")
 	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "report tokens that expire within this time")
 	c.Flags().BoolVar(&certify, "certify", false,
-		"record in the audit log that you have reviewed and approved the access of the listed accounts (needs "+
-			"--reason)")
+		"record in the audit log that you have reviewed and approved the access of the listed accounts. "+
+			"Requires --reason")
 	c.Flags().BoolVar(&markdown, "markdown", false, "print the table as Markdown")
 	return func(ctx context.Context, args []string) error {
 		if certify && strings.TrimSpace(a.reason) == "" {

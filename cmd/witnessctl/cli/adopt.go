@@ -52,13 +52,14 @@ func (a *app) adoptCluster(c *cobra.Command) action {
 	a.addEmergencyFlag(c)
 	o := &adoptOptions{}
 	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil,
-		"BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS (if omitted, "+
-			"the command prompts for it)")
+		"BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS. "+
+			"If you omit this flag, the command prompts for the BMC")
 	c.Flags().StringToStringVar(&o.sites, "site", nil,
 		"site of a host, as HOST=SITE (if omitted, the command prompts for it when run in a terminal)")
 	c.Flags().StringVar(&o.siteFailover, "site-failover", "",
-		"how a Patroni cluster prevents split-brain when the primary's site fails: 'sync' (synchronous replication), "+
-			"'watchdog', 'lease-expiry' (assume that the primary has stepped down) or 'manual' (wait for an operator)")
+		"how a Patroni cluster prevents split-brain when the primary's site fails. "+
+			"Use 'sync' (synchronous replication), 'watchdog', 'lease-expiry' (assume that the primary has stepped "+
+			"down) or 'manual' (wait for an operator)")
 	c.Flags().StringVar(&o.fencing, "fencing", "",
 		"how a failed primary is stopped. With 'required' (the default), the witnesses power it off. With 'self', "+
 			"the primary must stop itself. Use 'self' for hosts without a BMC. Not allowed with --corosync")

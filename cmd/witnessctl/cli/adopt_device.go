@@ -46,8 +46,8 @@ func (a *app) previewDevices(ctx context.Context, found *adopt.Cluster, o *adopt
 		device := bmcDevice(name, u, manifest.SecretMask)
 		if u.Scheme == "https" {
 			found.Notes = append(found.Notes,
-				fmt.Sprintf("the fence device %s has no `cert_sha256` (certificate fingerprint), because a dry run "+
-					"does not contact the BMC", device.Name))
+				fmt.Sprintf("the fence device %s has no `cert_sha256` (certificate fingerprint). "+
+					"A dry run does not contact the BMC to read the fingerprint", device.Name))
 		}
 		found.Config.Devices = append(found.Config.Devices, device)
 		found.Host(name).Fence = []host.FenceStep{{Level: 1, Device: device.Name}}

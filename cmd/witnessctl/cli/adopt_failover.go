@@ -43,8 +43,8 @@ var siteFailoverOutcomes = map[adopt.SiteFailover]string{
 	adopt.FailoverLeaseExpiry: "automatic, but Quorate ASSUMES that Patroni demotes the old primary when the leader " +
 		"key expires.\nIf Patroni hangs while PostgreSQL keeps running, a failover can cause split-brain.\nTo avoid " +
 		"that risk, use --site-failover sync or watchdog",
-	adopt.FailoverManual: "manual: an operator must verify that the old primary is off and run `witnessctl " +
-		"fence confirm-off HOST`",
+	adopt.FailoverManual: "manual. An operator must verify that the old primary is off and run `witnessctl fence " +
+		"confirm-off HOST`",
 }
 
 // checkPatroniFlags rejects invalid flags before any file is read or any prompt is shown.
@@ -130,8 +130,9 @@ func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
 	}
 	if spec.FastFailover == cluster.FastFailoverOff || spec.FastFailover == cluster.FastFailoverObserve {
 		found.Notes = append(found.Notes,
-			fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`, so a failover waits for Patroni's leader "+
-				"key to expire. For a faster failover, set `fast_failover: on` with `witnessctl apply`",
+			fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`. "+
+				"A failover therefore waits for Patroni's leader key to expire. "+
+				"For a faster failover, set `fast_failover: on` with `witnessctl apply`",
 				spec.Name, spec.FastFailover))
 	}
 	change := &witness.Config{Clusters: []cluster.ClusterSpec{*spec}}

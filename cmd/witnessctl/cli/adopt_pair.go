@@ -59,7 +59,8 @@ func (o *pairOptions) addFlags(c *cobra.Command) {
 	f.StringSliceVar(&o.valkey, "valkey", nil, "the two hosts of a Valkey pair, as [USER@]HOST (USER needs sudo)")
 	f.StringVar(&o.name, "name", "", "name of the new cluster (only for MariaDB, Redis and Valkey)")
 	f.StringVar(&o.unit, "unit", "",
-		"systemd unit of the MariaDB, Redis or Valkey server, if you do not use the unit from the server's package")
+		"systemd unit of the MariaDB, Redis or Valkey server. Set this flag if you do not use the unit from the "+
+			"server's package")
 	f.StringVar(&o.ssh, "ssh", "ssh", "ssh command and options for reaching the MariaDB, Redis or Valkey hosts")
 	f.StringVar(&o.login, "login", "", "user with which the agent logs in to MariaDB, "+
 		"Redis or Valkey (prompts for the password)")

@@ -57,9 +57,8 @@ func (o *adoptOptions) checkVMFlags() error {
 	}
 	needsPassword := len(o.bmcs) > 0 || o.pair.login != "" || o.pair.sentinelLogin != ""
 	if o.vm.platformFile == stdinName && (o.corosync == stdinName || needsPassword) {
-		errs = append(errs, errors.New("--vm-platform cannot read standard input. "+
-			"That input is needed for a password or for --corosync. "+
-			"Pass the name of a file instead"))
+		errs = append(errs, errors.New("--vm-platform cannot read standard input. Standard input is already needed "+
+			"for a password or for --corosync. Pass the name of a file instead"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.vm.selectors)) {
 		if o.bmcs[name] != "" {

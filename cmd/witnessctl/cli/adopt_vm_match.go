@@ -110,9 +110,9 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	vm := candidates[0]
 	switch {
 	case method == matchedByName && hasIPAddressLike(vm, h.addresses):
-		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s. However, it does not have the host's IP "+
-			"address (%s). That VM might be a different machine. "+
-			"%s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
+		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s. However, that VM does not have the host's IP "+
+			"address (%s). It might be a different "+
+			"machine. %s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
 	case method != matchedBySelector && vm.State != string(fencing.PowerOn):
 		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. "+
 			"That VM may be a copy of the host's real VM. %s%s",

@@ -143,7 +143,7 @@ func (a *app) printAPIError(err error, e *api.Error) {
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
 		fmt.Fprintf(a.err,
 			"  It is unknown whether the request was accepted. It could still start at any time before %s.\n  To "+
-				"retry safely, so that the request runs only once, repeat the command with --key %s\n",
+				"retry without the risk of running the request twice, repeat the command with --key %s\n",
 			formatTime(e.Deadline), escape.Line(e.Key))
 	}
 	if e.Explain != "" && !strings.Contains(e.Message, "`"+e.Explain+"`") {

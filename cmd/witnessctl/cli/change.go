@@ -57,9 +57,9 @@ of applying it. A change that was applied with --emergency must be reviewed afte
 				run:      a.decideChange("approve"),
 				short:    "Approve another user's change, and apply it",
 				long: `Apply exactly the change that "witnessctl change show ID" prints. You cannot approve your
-own change. To prevent self-approval through a second account, approval is also refused if
-you issued the author's credentials, or the author issued yours. You cannot approve a change
-during a change freeze.`,
+own change. Approval is also refused if you issued the author's credentials, or if the
+author issued yours. This prevents self-approval through a second account. You cannot
+approve a change during a change freeze.`,
 				example: "  witnessctl change approve 4711 --reason 'matches the ticket'",
 			},
 			{
@@ -209,7 +209,8 @@ func writeFreezes(w io.Writer, needs *api.ChangeRequirements) {
 // addEmergencyFlag defines --emergency for a command that changes the configuration.
 func (a *app) addEmergencyFlag(c *cobra.Command) {
 	c.Flags().BoolVar(&a.emergency, "emergency", false,
-		"apply now without a ticket or approval, even in a change freeze; a second user must review it afterwards")
+		"apply now without a ticket or approval, even in a change freeze. "+
+			"A second user must review the change afterwards")
 }
 
 // markEmergency adds the parameter for --emergency to the query of a configuration change.

@@ -37,7 +37,8 @@ func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
 		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
-		"file in which this command remembers each cluster's latest promotion, so that it can reject former primaries")
+		"file in which this command remembers each cluster's latest promotion. "+
+			"The command uses the file to reject former primaries")
 }
 
 // tokenPath returns the path of the token file for a cluster.
@@ -83,7 +84,7 @@ func (a *app) epochCommand() command {
 				short: "Fetch a signed token as proof that this member is the primary",
 				long: `Asks a witness for a signed token, which states that the cluster member on this machine
 (--member) is the current primary. The command verifies the token and writes it to a file.
-A primary whose lease has expired, or whose host is being fenced, gets no token. The token
+A primary gets no token if its lease has expired or its host is being fenced. The token
 is valid only on this machine. It expires after a few seconds, or when the machine
 reboots.`,
 				example: "  witnessctl epoch get demo --member pg1\n" +

@@ -102,7 +102,7 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 		if len(changed) < len(p.Findings) {
 			note = ". Only new or changed results are listed"
 		}
-		writeLinesf(w, "Safety rules checked in the %q phase. The rule %q determined the outcome%s:\n",
+		writeLinesf(w, "These safety rules were checked in the %q phase. The rule %q determined the outcome%s:\n",
 			p.Name, p.Rule, note)
 		writeFindings(w, changed, p.Rule)
 		for _, f := range changed {

@@ -156,8 +156,8 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text: "to preview a failover that powers off the active node, run the following command (TARGET is the " +
-				"member or site that should take over):",
+			Text: "to preview a failover that powers off the active node, run the following command. " +
+				"Replace TARGET with the member or site that should take over:",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
 		return failoverRefusal("cannot fail over %s. It is a corosync cluster, "+
@@ -242,8 +242,9 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 			"`fencing: %s`, so Quorate cannot power off the primary's host",
 			c.Name, c.Policy.Fencing)
 	case !canFence && slices.ContainsFunc(paths, func(p api.FencePathView) bool { return p.Status == "storage" }):
-		return switchover, failoverRefusal("cannot fail over %s with this command, because no device can power "+
-			"off %s. Its Ceph device is used only after the primary has lost its lease", c.Name, c.PrimaryHost)
+		return switchover, failoverRefusal("cannot fail over %s with this command, because no device can power off "+
+			"%s. A failover blocks the host's access to Ceph (storage fencing) only after the primary has lost "+
+			"its lease", c.Name, c.PrimaryHost)
 	case !canFence:
 		check := api.Remedy{
 			Text:    "to see the fence devices and their errors:",

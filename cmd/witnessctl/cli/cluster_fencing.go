@@ -89,8 +89,8 @@ func (a *app) testFencing(c *cobra.Command) action {
 	c.Flags().BoolVar(&test.switchBack, "switch-back", true,
 		"switch back to the original primary after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"speed up the test by ignoring these safety rules: 'fence.blast-radius' (limits how many hosts are powered "+
-			"off) and 'fence.rate' (limits how often one host is powered off)")
+		"speed up the test by ignoring safety rules. You can ignore 'fence.blast-radius' (limits how many hosts are "+
+			"powered off) and 'fence.rate' (limits how often one host is powered off)")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")
@@ -194,7 +194,7 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 	report.Hosts = append(report.Hosts, last...)
 	if len(report.Hosts) == 0 && view.Cluster.Policy.DataOnCeph != "" {
 		return nil, fmt.Errorf("cannot test %s automatically, because no device can power its hosts off. "+
-			"To test a Ceph device, follow docs/guides/ceph-fencing.md", t.cluster)
+			"To test fencing through the Ceph blocklist, follow docs/guides/ceph-fencing.md", t.cluster)
 	}
 	if len(report.Hosts) == 0 {
 		return nil, fmt.Errorf("there is nothing to test, because no host of %s has a fence device", t.cluster)

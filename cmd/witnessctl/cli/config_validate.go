@@ -132,8 +132,8 @@ func (a *app) validateConfig(c *cobra.Command) action {
 	var online bool
 	addFileFlag(c, &files)
 	c.Flags().BoolVar(&online, "online", false,
-		"also check the files against the configuration on the witnesses, and test fence devices, receivers and "+
-			"health checks")
+		"also check the files against the configuration on the witnesses. "+
+			"This also tests fence devices, alert receivers and health checks")
 	return func(ctx context.Context, _ []string) error {
 		source, err := a.readManifest(files)
 		if err != nil {

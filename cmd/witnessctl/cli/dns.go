@@ -82,9 +82,9 @@ An override takes precedence over health checks until it expires or is cleared.
   release   End a hold.
   clear     Remove overrides.
 
-A pool's min_up setting is its minimum number of healthy targets. To go below that minimum
-with "down", add --force. DNS never returns a target whose host is confirmed off, even during
-a hold or another override.
+A pool's min_up setting is its minimum number of healthy targets. If "down" would leave
+fewer healthy targets, you must add --force. DNS never returns a target whose host is
+confirmed off, even during a hold or another override.
 
 ` + exitHelp,
 				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n" +

@@ -22,8 +22,8 @@ func (a *app) unblockCommand() command {
 automatically, and "witnessctl fence on" does not do it either.
 
 Reboot the host first. Otherwise its old connections to Ceph can write again and corrupt
-data. The request is refused until the former primary on the host has reported that it has
-stopped, unless the host is confirmed off.
+data. Before you can unblock the host, the former primary on it must report that it has
+stopped, or the host must be confirmed off.
 
 ` + exitHelp,
 		example: "  witnessctl fence unblock app1 --reason 'rebooted'",
@@ -33,9 +33,10 @@ stopped, unless the host is confirmed off.
 // confirmStorageRequest describes the effect of a request, and returns an error unless the operator
 // types the name of the host.
 func (a *app) confirmStorageRequest(op, hostName string) error {
-	impact := fmt.Sprintf("this command cuts the power of %s immediately, or else blocks its access to Ceph", hostName)
+	impact := fmt.Sprintf("this command cuts the power of %s immediately. If the host cannot be powered off, the "+
+		"command blocks its access to Ceph instead", hostName)
 	if op == api.OpUnblock {
-		impact = fmt.Sprintf("old connections from %s to Ceph can corrupt data unless the host was rebooted", hostName)
+		impact = fmt.Sprintf("if %s has not been rebooted, its old connections to Ceph can corrupt data", hostName)
 	}
 	if !isTerminal(a.stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)

@@ -55,7 +55,7 @@ func TestDryRunWarnsAboutThePowerOffOfAHypervisor(t *testing.T) {
 		line := "--server " + fx.urls["UP"] + " fence " + command + " --by anna --reason test --dry-run"
 		code, out, errs := runCLI(t, strings.Fields(line)...)
 		must.Equal(t, code, ExitOK, errs)
-		must.Equal(t, strings.Contains(out, "powering off the whole hypervisor (pve1)"), warns, out)
+		must.Equal(t, strings.Contains(out, "may power off the whole hypervisor (pve1)"), warns, out)
 	}
 }
 

@@ -161,8 +161,9 @@ func (a *app) waitForDrillResult(ctx context.Context, execution uint64) {
 		}
 		retry.Sleep(ctx, 100*time.Millisecond)
 	}
-	fmt.Fprintln(a.err, "The drill has ended, but its result may not be saved yet, so its report may not be "+
-		"ready.\nCheck the witnesses with `witnessctl status`, and the result with `witnessctl drill history`.")
+	fmt.Fprintln(a.err, "The drill has ended, but its result may not be saved yet. "+
+		"The report may therefore not be ready.\nCheck the witnesses with `witnessctl status`, and the result with "+
+		"`witnessctl drill history`.")
 }
 
 // skipDrill runs `drill skip`. It looks up the next scheduled run of a drill, and asks the
@@ -255,7 +256,7 @@ func writeDrillHistory(w io.Writer, body *api.DrillHistoryBody, limit int) {
 	t.write(w)
 	for _, text := range body.NotTested {
 		component, kinds, _ := strings.Cut(text, ": ")
-		fmt.Fprintf(w, "Drill kinds that have not passed in %d for %s: %s\n", body.Year, component, kinds)
+		fmt.Fprintf(w, "In %d, no drill of these kinds has passed for %s: %s\n", body.Year, component, kinds)
 	}
 }
 

@@ -270,7 +270,7 @@ func (a *app) respondToApprovalStep(verb string) func(*cobra.Command) action {
 func (a *app) abortExecution(c *cobra.Command) action {
 	o := &requestOptions{}
 	rollback := c.Flags().Bool("rollback", false,
-		"move the clusters back to their original primaries, and power on the hosts that this run has powered off")
+		"move the clusters back to their original primaries. Also power on the hosts that this run has powered off")
 	o.addWaitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
 		request := postCall(apiPath("executions", args[0], "abort"), api.AbortRequest{
@@ -314,9 +314,9 @@ func (a *app) controlExecution(ctx context.Context, options *requestOptions, req
 			_ = a.withServer(server).send(ctx, request, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			writeLinesf(w, "The abort is queued, because witness %s cannot reach the Raft leader. The execution will "+
-				"be aborted as soon as a leader is elected.\nIf the execution has paused client connections, %[1]s "+
-				"resumes them now.\n",
+			writeLinesf(w, "The abort is queued, because witness %s cannot reach the Raft leader. "+
+				"The plan or drill will be aborted as soon as a leader is elected.\nIf the plan or drill has paused "+
+				"client connections, %[1]s resumes them now.\n",
 				body.Node)
 		})
 	}
@@ -387,8 +387,9 @@ func (a *app) followExecution(
 		case err == nil:
 			*body = next
 		case ctx.Err() != nil:
-			return fmt.Errorf("the command was interrupted, but execution %d is still running. "+
-				"Check it with `witnessctl execution show %[1]d`, or stop it with `witnessctl execution abort %[1]d`",
+			return fmt.Errorf("the command was interrupted, but execution %d (a run of a plan or drill) is still "+
+				"running. Check it with `witnessctl execution show %[1]d`, or stop it with `witnessctl execution "+
+				"abort %[1]d`",
 				id)
 		case apiErrorCode(err) != "" && apiErrorCode(err) != api.CodeNoQuorum && apiErrorCode(err) != api.CodeExhausted:
 			return err

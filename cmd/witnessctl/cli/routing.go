@@ -76,7 +76,8 @@ func (a *app) checkRouting(ctx context.Context, args []string) error {
 		return err
 	}
 	if len(body.Addresses) == 0 {
-		return errors.New("there is no service address to check. See docs/guides/client-routing.md")
+		return errors.New("there is no service address to check. A service address is an IP address that leads to a " +
+			"cluster's primary. See docs/guides/client-routing.md")
 	}
 	if err := a.print(body, func(w io.Writer) { writeAddressChecks(w, &body) }); err != nil {
 		return err

@@ -147,8 +147,8 @@ func describeServiceDrill(d *status.Drill) string {
 	interval := textutil.FormatDays(d.Interval.Std())
 	switch d.Status {
 	case status.DrillOverdue:
-		return fmt.Sprintf("overdue (no drill in the last %s was completed for these clusters: "+
-			"%s)", interval, textutil.JoinFirst(d.Overdue, 5))
+		return fmt.Sprintf("overdue (these clusters have not completed a drill in the "+
+			"last %s: %s)", interval, textutil.JoinFirst(d.Overdue, 5))
 	case status.DrillCurrent:
 		return fmt.Sprintf("up to date (the next drill is due by %s)", formatTime(d.Last.Add(d.Interval.Std())))
 	}

@@ -120,7 +120,7 @@ func writeRiskChange(w io.Writer, change *risk.Change) {
 	if change == nil {
 		return
 	}
-	fmt.Fprintf(w, "risks: %d added, %d removed, %d newly unknown\n",
+	fmt.Fprintf(w, "risks: %d added, %d removed, %d newly unknown (cannot be assessed)\n",
 		len(change.Added), len(change.Removed), len(change.Unknown))
 	for _, item := range change.Added {
 		fmt.Fprintf(w, "  + %s\n    %s\n", escape.Line(item.Text), escape.Line(item.Remedy))

@@ -91,8 +91,8 @@ func (a *app) initCluster(c *cobra.Command) action {
 		"key file of an existing CA, saved earlier with --ca-key-out. Use it to rebuild the witness cluster after "+
 			"losing all witnesses")
 	f.StringSliceVar(&o.permitted, "permit", nil,
-		"DNS domains and IP ranges for which the CA may issue certificates "+
-			"(default: the domains of the given addresses, and all IP addresses)")
+		"DNS domains and IP ranges for which the CA may issue certificates. "+
+			"The default is the domains of the given addresses, and all IP addresses")
 	f.Var(&o.caLifetime, "ca-ttl", "lifetime of the CA certificate")
 	f.Var(&o.witnessLifetime, "node-ttl", "lifetime of each witness's certificate (the certificates are renewed "+
 		"automatically)")
@@ -343,8 +343,8 @@ func (o *initOptions) writeNextSteps(w io.Writer, report *initReport) {
 		return
 	}
 	fmt.Fprintln(w,
-		"Copy each directory listed below to /etc/quorate on that witness's machine, and delete the local copy.\nThen "+
-			"start witnessd on each machine:")
+		"Copy each directory listed below to /etc/quorate on that witness's machine. "+
+			"Delete the local copy afterward.\nThen start witnessd on each machine:")
 	fmt.Fprintln(w)
 	for _, n := range report.Witnesses {
 		fmt.Fprintf(w, "  %s → %s (%s)\n", n.Dir, n.Name, n.Address)

@@ -55,8 +55,8 @@ whenever a witness responds.`,
 func (a *app) showStatus(c *cobra.Command) action {
 	var useExitCode, strict bool
 	c.Flags().BoolVar(&strict, "strict", false,
-		"like --exit-code, but exit with 15 instead of 0 if a cluster is not fully protected (status 'partial' or "+
-			"'unfenced')")
+		"like --exit-code, but exit with 15 instead of 0 if a cluster is not fully protected. "+
+			"This applies to the statuses 'partial' and 'unfenced'")
 	c.Flags().BoolVar(&useExitCode, "exit-code", false, "report the health status in the exit code")
 	isWatching := c.Flags().BoolP("watch", "w", false, "show a live overview")
 	watch := a.watchStatus(c)

@@ -107,8 +107,8 @@ witnessd.yaml, the other witnesses learn it automatically.`,
 				long: `Removes a witness from the witness cluster. If that witness is the Raft leader, it first
 hands over the leadership. The name of a removed witness can never be used again.
 
-The removal is refused if it would break the quorum. If the witness cluster would lose its
-ability to survive one witness failure, you must add --override witness.spare.`,
+The removal is refused if it would break the quorum. If the witness cluster could no longer
+survive one witness failure, you must add --override witness.spare.`,
 				example: "  witnessctl witness remove w3 --reason 'moved to another site'",
 			},
 			{

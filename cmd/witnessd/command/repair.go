@@ -107,7 +107,7 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 		"skip the entry without waiting for these permanently lost witnesses. This is safe only if they always ran "+
 			"the same Quorate version as the other witnesses")
 	cancel := c.Flags().Bool("cancel", false,
-		"cancel an earlier skip-entry command (possible only until the witnesses have agreed to skip the entry)")
+		"cancel an earlier skip-entry command. This is possible only until the witnesses have agreed to skip the entry")
 	force := c.Flags().Bool("force", false,
 		"allow the command on a witness that has not crashed. That witness then stops serving clients until the "+
 			"entry is skipped")

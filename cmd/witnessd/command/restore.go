@@ -59,8 +59,8 @@ counters that must never decrease, such as etcd revisions and DNS serials.`,
 	c.Flags().StringVar(&backupPath, "backup", "", "path of the backup file")
 	c.Flags().StringVar(&keyPath, "key", "", "path of the file with the private key that decrypts the backup")
 	c.Flags().StringVar(&witnessKeysPath, "keys", "",
-		"file with the witnesses' public keys, used to verify the backup (create it with \"witnessctl "+
-			"audit keys -o json\")")
+		"file with the witnesses' public keys, used to verify the backup. "+
+			"Create the file with \"witnessctl audit keys -o json\"")
 	c.Flags().StringVar(&operatorName, "by", "", "name of the operator, for the audit log")
 	return c
 }

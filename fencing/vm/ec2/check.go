@@ -181,9 +181,9 @@ func (d *Device) checkStartPermission(ctx context.Context) error {
 func (d *Device) explainDryRun(action string, err error) error {
 	switch {
 	case err == nil:
-		return newPermanentError("the server may have executed %s, although the request was a dry run. This server "+
-			"does not handle dry runs as Amazon EC2 does. Set `url` to an endpoint of Amazon EC2, or remove "+
-			"`url`", action)
+		return newPermanentError("the API endpoint may have executed %s, although the request was a dry run. This "+
+			"endpoint does not handle dry runs as Amazon EC2 does. "+
+			"Set `url` to an endpoint of Amazon EC2, or remove `url`", action)
 	case errorCode(err) == "DryRunOperation":
 		return nil
 	}

@@ -176,7 +176,8 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 		}
 		if status.isActive() && !details[i].persistent {
 			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. Quorate then "+
-				"cannot restart the VM there, and may be unable to confirm an interrupted power-off. "+
+				"cannot restart the VM there. If fencing is interrupted, Quorate may also be unable to confirm that "+
+				"the VM is off. "+
 				"Make %s persistent on %s with `virsh define`, and use `--persistent` whenever you migrate it",
 				name, h.Label)
 		}

@@ -61,7 +61,8 @@ func Serve(in io.Reader, out io.Writer, release string, drivers map[string]Drive
 	for lines.Scan() {
 		var req request
 		if json.Unmarshal(lines.Bytes(), &req) != nil {
-			return errors.New("a request is not valid JSON") // The parser's error could quote a secret.
+			// The parser's error could quote a secret.
+			return errors.New("internal error: a request from witnessd is not valid JSON")
 		}
 		s.dispatchRequest(ctx, &req)
 	}
@@ -215,7 +216,8 @@ func callDevice(ctx context.Context, device vm.Device, req *request, resp *respo
 	case methodFind:
 		resp.VMs, err = device.FindVMs(ctx, req.Query)
 	default:
-		err = fmt.Errorf("%w: %s does not know the method %q", fencing.ErrPermanent, ProgramName, req.Method)
+		err = fmt.Errorf("%w: internal error. "+
+			"The program %s does not know the method %q", fencing.ErrPermanent, ProgramName, req.Method)
 	}
 	resp.Timing = new(device.TimingOverrides())
 	if tracker, ok := device.(fencing.StopTracker); ok {

@@ -22,14 +22,14 @@
   default: /var/lib/witness-agent
   example: /srv/witness-agent
 - key: watchdog
-  text: The watchdog device for self-fencing. No other process may use this device. A hardware watchdog allows a safe failover even if no fence device is reachable.
+  text: The watchdog device, which resets this host if it hangs while it is the primary (self-fencing). No other process may use this device. A hardware watchdog allows a safe failover even if no fence device is reachable.
   example: /dev/watchdog0
 - key: watchdog_timeout
   text: The timeout that the agent sets on the watchdog, from 1s to 10m. It must be at least `stop_timeout`. A failover that relies on the watchdog waits for twice this timeout.
   default_text: "`stop_timeout` plus 1s, but at least `4s`"
   example: 10s
 - key: stop_timeout
-  text: How long the service can take to stop after the lease is lost, from 1s to 10m.
+  text: How long the service may take to stop after this host loses its lease (its permission to be the primary), from 1s to 10m.
   default: 3s
   example: 5s
 - key: reset
@@ -43,7 +43,7 @@
   default: "on"
   example: "off"
 - key: failsafe_port
-  text: The UDP port for failsafe mode. Allow this port between the members in your firewall. If the port is in use, the agent picks a random port, which your firewall may block.
+  text: The UDP port on which the agents contact each other while the witnesses are unreachable (see `failsafe`). Allow this port between the members in your firewall. If the port is in use, the agent picks a random port, which your firewall may block.
   default: 7402
   example: 7412
 
@@ -97,12 +97,12 @@
   text: The option file, if the server is started with `--defaults-file`.
   example: /etc/mysql/shop.cnf
 - key: leases[].galera.start
-  text: A command, with its arguments, that starts the server so that it joins the other node. The command must exit when the server is ready. It requires `bootstrap`.
+  text: A command, with its arguments, that starts the server so that it joins the other node. The command must exit when the server is ready. If you set this key, also set `bootstrap`.
   typical: true
   default_text: starts the systemd unit `mariadb`
   example: [systemctl, start, mariadb@shop]
 - key: leases[].galera.bootstrap
-  text: A command, with its arguments, that recovers the server's position and starts the server as a new primary component. The command must exit when the server is ready. It requires `start`.
+  text: A command, with its arguments, that bootstraps the Galera cluster from this server, after recovering the server's last committed position. The command must exit when the server is ready. If you set this key, also set `start`.
   typical: true
   default_text: "`galera_new_cluster`"
   example: [galera_new_cluster, mariadb@shop]
@@ -136,7 +136,7 @@
   text: Makes each commit wait for a replica. Without it, a failover can lose acknowledged commits. Use the same value on all members.
   example: true
 - key: leases[].mariadb.synchronous_timeout
-  text: How long commits wait for an unresponsive replica. The primary then asks the witnesses for permission to commit alone. The minimum is 100ms.
+  text: How long commits wait for an unresponsive replica. The primary then asks the witnesses for permission to commit without a replica. The minimum is 100ms.
   default: 3s
   example: 10s
 - key: leases[].mariadb.event_scheduler
@@ -190,7 +190,7 @@
   text: The new name of each command that you renamed with `rename-command`. Use the same names on all members.
   example: {CONFIG: ADMINCONFIG}
 - key: leases[].valkey.synchronous
-  text: Makes the primary temporarily refuse writes when its last replica disconnects. Writes resume once the witnesses know that the primary is running alone.
+  text: Makes the primary temporarily refuse writes when its last replica disconnects. Writes resume once the witnesses have recorded that the primary has no replica.
   example: true
 - key: leases[].valkey.discard_diverged_data
   text: Lets a former primary rejoin as a replica without saving its unreplicated writes. Those writes are lost, so use this setting only for caches.
@@ -222,7 +222,7 @@
   typical: true
   example: shop
 - key: leases[].ctdb
-  text: The driver for a node of a Samba CTDB cluster. The lease holder becomes the CTDB leader, and the agents keep each public address on at most one node. Only one lease on a host can use this driver.
+  text: The driver for a node of a Samba CTDB cluster. The node that gets the lease from the witnesses becomes the CTDB leader. The agents make sure that no two nodes have the same public address. On each host, only one entry in `leases` can use this driver.
 - key: leases[].ctdb.start
   text: A command, with its arguments, that starts ctdbd and then exits.
   default_text: "`[systemctl, start, ctdb]`"
@@ -239,12 +239,12 @@
 - key: leases[].script
   text: The driver for a custom service that your own program controls.
 - key: leases[].script.command
-  text: The absolute path of your program, and its first arguments. The agent appends an action such as `monitor`, `promote` or `stop`. For `stop`, report success only if the service can no longer write.
+  text: The absolute path of your program, and its first arguments. The agent appends an action such as `monitor`, `promote` or `stop`. For the action `stop`, your program must report success only if the service can no longer write.
   required: true
   example: [/usr/local/bin/shop-service]
 
 - key: virtual_ips
-  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. The cluster must be an entry of `leases`, a Patroni cluster or a corosync cluster. If this file has no `leases`, the agent needs only the role `viewer` and no watchdog.
+  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. The cluster must be an entry of `leases`, a Patroni cluster or a corosync cluster. If this file has no `leases`, the agent needs no watchdog, and its account needs only the role `viewer`.
 - key: virtual_ips[].cluster
   text: The name of the cluster.
   required: true
@@ -318,11 +318,11 @@
   default_text: the host name up to the first dot
   example: db1
 - key: tasks[].commands
-  text: The commands that a recovery plan's `hook` steps can run. Each entry maps a name to an absolute path and arguments. A command named `backup` replaces the built-in pgBackRest backup, and one named `restore` replaces the restore test.
+  text: The commands that a recovery plan's `hook` steps can run. Each entry maps a name to an absolute path and arguments. If you name a command `backup`, the agent runs it instead of the built-in pgBackRest backup. Likewise, a command named `restore` replaces the built-in restore test.
   typical: true
   example: {flush-cache: [/usr/local/bin/flush-cache, --all]}
 - key: tasks[].confirm
-  text: Programs that verify the result of a command. Give each program the same name as its entry in `commands`. The program runs after the command has succeeded, and the step fails if the program fails.
+  text: Programs that verify the result of a command. List each program under the name of the command (from `commands`) that it verifies. The program runs after the command has succeeded, and the step fails if the program fails.
   example: {flush-cache: [/usr/local/bin/cache-is-empty]}
 - key: tasks[].network_drills
   text: Allows `partition` and `delay` drills to drop or delay this host's traffic to the witnesses and to the other members of its clusters. Set it only on non-production hosts.
@@ -367,7 +367,7 @@
   text: An SQL query that must return true in the restored database for a restore test to pass.
   example: select count(*) > 0 from orders
 - key: tasks[].pgbackrest.settings
-  text: PostgreSQL settings for the database copy in a restore test. The copy does not inherit the production settings. Settings that could connect it to production are rejected.
+  text: PostgreSQL settings for the database copy in a restore test. The copy does not inherit the production settings. Settings that could connect the copy to production are rejected.
   example: {shared_buffers: 1GB}
 - key: tasks[].barman
   text: Reports the age of Barman's backups. The agent does not take or restore backups with Barman.
@@ -451,7 +451,7 @@
   required: true
   example: /etc/patroni/config.yml
 - key: tasks[].drift.files[].name
-  text: The name under which the file is compared. Set it if the path differs between members.
+  text: A label that identifies the same file on all members. Set it if the file's path differs between members.
   default_text: the path
   example: patroni.yml
 - key: tasks[].drift.files[].ignore_lines

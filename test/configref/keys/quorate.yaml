@@ -14,7 +14,7 @@
   text: A label for the region of the site. It is informational only.
   example: eu-west
 - key: sites[].jurisdiction
-  text: "The legal jurisdiction of the site. The `residency` setting of a service refers to this label. If a client's site has no healthy server, DNS pools with `routing_policy: network` fall back to sites in the same jurisdiction."
+  text: "The legal jurisdiction of the site. The `residency` setting of a service refers to this label. DNS pools with `routing_policy: network` use the label too. If a client's site has no healthy server, they send the client to another site in the same jurisdiction."
   example: EU
 - key: sites[].egress_price
   text: The price of the data that this site sends to other sites. `witnessctl cluster traffic` uses it to show the cost of replication.
@@ -81,7 +81,7 @@
   text: Labels for the redundant network links of the host. Quorate uses these labels only to find single points of failure.
   example: [switch-a, switch-b]
 - key: hosts[].hypervisor
-  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure. Use the same label for a witness on that machine. If the host's fence device reports a hypervisor name, Quorate uses that name instead. Failovers ignore a VM's watchdog unless the cluster sets `guest_watchdog` to `assume`.
+  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure. If a witness runs on the same machine, give that witness the same label. If the host's fence device reports a hypervisor name, Quorate uses that name instead. This key also marks the host as a VM, so failovers do not rely on its watchdog unless the cluster sets `guest_watchdog` to `assume`.
   example: esx1
 - key: hosts[].depends_on
   text: What the host needs in order to work, such as a DNS resolver. Each entry is `third-party:NAME`, `service:NAME` or `cluster:NAME`.
@@ -109,11 +109,11 @@
   required: true
   example: redfish
 - key: devices[].site
-  text: The site through whose network the device is reached. Quorate uses this key only to predict the effect of a site failure.
+  text: The site whose network the witnesses need in order to reach the device. Quorate uses this key only to predict the effect of a site failure.
   default_text: the site of the host
   example: north
 - key: devices[].hypervisor
-  text: The hypervisor that this device powers off, with all its VMs. Use the name that libvirt or Proxmox VE reports. Each of those VMs can list this device as a fallback, at a fencing level after its own `libvirt` or `proxmox` device. The device is used only if the hypervisor is unreachable.
+  text: The hypervisor that this device powers off, with all its VMs. Use the name that libvirt or Proxmox VE reports. To use this device as a fallback for a VM, add it to the VM's `fence` list with a higher `level` than the VM's `libvirt` or `proxmox` device. The device is used only if the hypervisor is unreachable.
   example: pve1
 - key: devices[].power_feed
   text: A label for the power feed of the device itself. It is used only to warn about single points of failure.
@@ -206,7 +206,7 @@
   text: The ID or path of an outlet group with fewer than 8 outlets.
   example: db1
 - key: devices[].settings(redfish-outlet).pdu
-  text: The ID or path of the PDU. It is required if the URL serves several PDUs, unless the outlets are given as paths.
+  text: The ID or path of the PDU. It is required only if the URL serves several PDUs and you specify the outlets by ID instead of by path.
   default_text: the only rack PDU
   example: rack4
 - key: devices[].settings(redfish-outlet).serial
@@ -289,7 +289,7 @@
   typical: true
   example: kvm1.example.org ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g
 - key: devices[].settings(libvirt).client_key
-  text: The private key in PEM format, without a passphrase. It is the SSH key of `user`, or the key of `client_cert`.
+  text: The private key in PEM format, without a passphrase. With SSH, this is the key of `user`. With TLS, it is the key of `client_cert`.
   example: "-----BEGIN OPENSSH PRIVATE KEY----- …"
 - key: devices[].settings(libvirt).client_cert
   text: The TLS client certificate in PEM format. It is required for `qemu+tls`.
@@ -511,7 +511,7 @@
   default: 30s
   example: 1m
 - key: devices[].settings(agent).attempt_timeout
-  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. One attempt is limited to 75 s, or to 50 s if a later fencing level can also power the host off. For a slower device, set a value between `2m` and `10m`. The witnesses then keep retrying an operator's power-off request for that long.
+  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. Even with a higher value, one attempt ends after 75 s (50 s if a later fencing level can also power the host off). If the device needs longer, set a value between `2m` and `10m`. When an operator requests a power-off, the witnesses then repeat the attempt until this time has passed.
   default: 45s
   example: 55s
 - key: devices[].settings(agent).name
@@ -637,11 +637,11 @@
   required: true
   example: 10.0.1.21
 - key: devices[].settings(ceph).clients
-  text: The cephx users with which the host accesses its data, separated by commas. No other host may use them. Fencing is refused if one of them is connected from an address that is not in `addresses`.
+  text: The cephx users with which the host accesses its data, separated by commas. No other host may use them. Fencing is refused if one of these users is connected from an address that is not in `addresses`.
   required: true
   example: client.db1
 - key: devices[].settings(ceph).pools
-  text: Every pool to which the host can write, separated by commas. If it is set, an outage of other pools and their file systems does not delay fencing. Otherwise all pools count.
+  text: Every Ceph pool to which the host can write, separated by commas. An outage of an unlisted pool or its file system then does not delay fencing. Without this setting, an outage of any pool can delay fencing.
   example: rbd
 - key: devices[].settings(ceph).ssh_hosts
   text: The admin hosts on which the Ceph client runs, as `HOST` or `HOST:PORT`, separated by commas. One working host is enough. Without this setting, the Ceph client runs on the witness.
@@ -681,13 +681,13 @@
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
-  text: Records that a host has a watchdog, for information only. Quorate never uses this entry to confirm that the host is off, and the watchdog works without it.
+  text: Records that a host has a watchdog, for information only. Quorate never uses this entry to confirm that the host is off, and the watchdog also works if you omit the entry.
 - key: devices[].settings(watchdog).timeout
   text: "The timeout of the watchdog, as shown by `wdctl`, from 1s to 10m. With `on_unconfirmed_fencing: lease-expiry`, the cluster's `self_fencing_margin` must be at least this long."
   required: true
   example: 15s
 - key: devices[].settings(watchdog).feed_interval
-  text: The longest time from the host's last lease renewal until it stops feeding its watchdog.
+  text: How long, at most, the host keeps restarting its watchdog timer after its last lease renewal.
   default: 0s
   example: 5s
 - key: devices[].settings(watchdog).margin
@@ -750,7 +750,7 @@
   required: true
   example: db2 has less memory
 - key: clusters[].fencing
-  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as the quorum device chooses a partition without that node. With `off`, Quorate fences no node.
+  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as the quorum device votes for the other side of a network partition. With `off`, Quorate fences no node.
   values: [required, self, none, on-request, proactive, "off"]
   default_text: "`required`, or `on-request` for corosync"
   example: required
@@ -770,7 +770,7 @@
   default: block
   example: lease-expiry
 - key: clusters[].self_fencing_margin
-  text: For Patroni and lease clusters, an extra wait before a failover that relies on a watchdog or on lease expiry. The maximum is 1h.
+  text: For Patroni and lease clusters, extra time that the witnesses give the old primary to stop itself. It applies to failovers that rely on a watchdog or on lease expiry. The maximum is 1h.
   default_text: "`0s` for Patroni, `1s` for a lease"
   example: 5s
 - key: clusters[].guest_watchdog
@@ -779,7 +779,7 @@
   default: ignore
   example: assume
 - key: clusters[].data_on_ceph
-  text: For Patroni and lease clusters, the `fsid` of the Ceph cluster that holds all data of this cluster. Every cluster on a host with a `ceph` fence device needs this setting. Quorate cannot verify it. If the service also writes elsewhere, a failover can cause split-brain.
+  text: For Patroni and lease clusters, the `fsid` of the Ceph cluster that holds all data of this cluster. Every cluster on a host with a `ceph` fence device needs this setting. Quorate cannot verify that all data is on Ceph. If the service also writes elsewhere, a failover can cause split-brain.
   example: 5f1c0a52-7d3e-4b86-9a41-c2e8d60b7f13
 - key: clusters[].power_on
   text: Whether a fenced host is powered on again after the failover. With `auto`, Quorate powers the host on, provided that none of its services would start as a primary. With `manual`, the host stays off until an operator powers it on. Corosync clusters do not accept `auto`.
@@ -825,7 +825,7 @@
   default_text: the cluster's `name`
   example: hacluster
 - key: clusters[].wait_for_all
-  text: For corosync clusters with the quorum device algorithm `lms`, whether `wait_for_all` is on in `corosync.conf`. Set `no` only if the corosync option is off. Otherwise, two partitions can both get quorum, which causes split-brain.
+  text: For corosync clusters with the quorum device algorithm `lms`, whether `wait_for_all` is on in `corosync.conf`. Set `no` only if the corosync option is off. If you set `no` while the option is on, two partitions can both get quorum, which causes split-brain.
   values: ["yes", "no"]
   default: "yes"
   example: "no"
@@ -842,7 +842,7 @@
   default: 0s
   example: 10s
 - key: clusters[].self_fencing
-  text: "For lease clusters, the kind of self-fencing that a failover may rely on instead of a power-off. `watchdog` accepts only a hardware watchdog. `software` also accepts `witness-agent` without a watchdog, and risks split-brain if the primary's kernel hangs. With `fencing: self`, only members with an accepted kind of self-fencing are promoted."
+  text: "For lease clusters, what the witnesses trust to stop a failed primary without a power-off (self-fencing). With `watchdog`, they trust only a hardware watchdog. With `software`, they also trust `witness-agent` alone, which risks split-brain if the primary's kernel hangs. With `fencing: self`, a member is promoted only if it has a trusted way to stop itself."
   values: [watchdog, software]
   default: watchdog
   example: software
@@ -868,7 +868,7 @@
   text: For lease clusters, the service name in SRV records. It requires `zone`, and a `port` for every member.
   example: mysql
 - key: clusters[].sentinel_name
-  text: For lease clusters, the master name under which Sentinel clients find the cluster. The name must be unique, and every member needs a `port`. Without this key, the Sentinel port does not publish the cluster.
+  text: For lease clusters, the master name under which Sentinel clients find the cluster. The name must be unique, and every member needs a `port`. Without this key, Sentinel clients cannot find the cluster through the witnesses.
   example: mymaster
 - key: clusters[].service_addresses
   text: Up to 8 IP addresses at which clients reach the primary. An address must not appear elsewhere in the configuration, for example as a host's address.
@@ -877,7 +877,7 @@
   required: true
   example: 192.0.2.10
 - key: clusters[].service_addresses[].method
-  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The next hop is the primary host's first address of the same IP version. Link-local addresses are skipped. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` adds the address to the primary's host, and you must also list the address in `agent.yaml`.
+  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The route's next hop is the primary's host. Quorate uses that host's first address of the matching IP version, and skips link-local addresses. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` adds the address to the primary's host, and you must also list the address in `agent.yaml`.
   required: true
   values: [bgp, vip]
   example: bgp
@@ -965,11 +965,11 @@
   typical: true
   example: 0s
 - key: tiers[].approval
-  text: The `approval` policy for clusters that do not set their own.
+  text: Which requests need a second user's approval. This is the default for the `approval` key of the tier's clusters.
   values: [none, overrides, two-person]
   example: two-person
 - key: tiers[].approval_timeout
-  text: The `approval_timeout` for clusters that do not set their own.
+  text: How long a request waits for approval. This is the default for the `approval_timeout` key of the tier's clusters.
   example: 30m
 - key: tiers[].alert_severity
   text: The severity of the alerts about the tier's clusters. It does not apply to alerts whose default severity is `info`. A rule in `alerts.severities` takes precedence.
@@ -977,7 +977,7 @@
   default_text: the severity of each kind of alert
   example: critical
 - key: tiers[].drill_interval
-  text: How often each service in the tier must be drilled. A service is shown as overdue if one of its clusters has not completed a switchover drill within this time. This key does not schedule a drill.
+  text: How often each service in the tier must be tested with a drill. A service is shown as overdue if one of its clusters has not completed a switchover drill within this time. This key does not schedule a drill.
   default_text: no requirement
   example: 90d
 - key: tiers[].max_backup_age
@@ -1068,10 +1068,10 @@
   text: A description of the legal or contractual consequences.
   example: A major incident must be reported to the regulator.
 - key: services[].outage_declared_by
-  text: The people or teams who may declare an outage. This list is a record, and grants no permission in Quorate.
+  text: The people or teams who may declare an outage. This list is only documentation, and grants no permission in Quorate.
   example: [alice, bob]
 - key: services[].escalation
-  text: Who must be informed during an outage, in that order. This list is a record. To send notifications, configure `receivers`.
+  text: Who must be informed during an outage, in the order in which to contact them. This list is only documentation. To send notifications, configure `receivers`.
 - key: services[].escalation[].contact
   text: The person or team, and how to reach them.
   required: true
@@ -1334,7 +1334,7 @@
   default_text: "`30s`, or `9s` with `dns_anycast`"
   example: 15s
 - key: bgp.graceful_restart
-  text: Whether routers are asked to keep a witness's routes after a session is lost (RFC 4724). Graceful restart is always off for any IP version that `dns_anycast` uses.
+  text: Whether routers are asked to keep a witness's routes after a session is lost (RFC 4724). If `dns_anycast` has an IPv4 address, graceful restart is always off for IPv4 routes. The same applies to IPv6.
   values: ["on", "off"]
   default_text: "`on`"
   example: "off"
@@ -1369,7 +1369,7 @@
   required: true
   example: 65000
 - key: routers[].witnesses
-  text: The witnesses that connect to the router. Each must be in the top-level list `witnesses`. If all of them are cut off from the quorum during a failover, the router does not learn the new route.
+  text: The witnesses that connect to the router. Each must be in the top-level list `witnesses`. If all of these witnesses are without a quorum during a failover, the router does not learn the new route.
   default_text: all witnesses
   example: [w1, w2]
 - key: routers[].settings
@@ -1916,7 +1916,7 @@
   example: 170h
 
 - key: endpoints
-  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one endpoint that measures downtime (its synthetic client).
+  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one endpoint that measures downtime. That endpoint defines the cluster's test client.
 - key: endpoints[].name
   text: The name of the endpoint.
   required: true
@@ -1926,7 +1926,7 @@
   required: true
   example: postgres
 - key: endpoints[].cluster
-  text: The cluster to which the endpoint belongs. Quorate adds the endpoint's steps, such as draining a load balancer, to the recovery plan that it generates for that cluster. Every driver except `webhook` requires this key.
+  text: The cluster to which the endpoint belongs. Quorate generates a recovery plan for that cluster, and includes steps for this endpoint, such as draining a load balancer. Every driver except `webhook` requires this key.
   typical: true
   example: shop
 - key: endpoints[].settings
@@ -2101,7 +2101,7 @@
   default: abort
   example: terminate
 - key: endpoints[].settings(pgbouncer).dns_wait
-  text: How long PgBouncer's DNS resolver can keep returning the old primary's address. Use the `degraded_ttl` of the primary's DNS name plus 1 second.
+  text: How long PgBouncer's DNS resolver can keep returning the old primary's address. Use 1 second more than the TTL that the primary's DNS name has during a switchover (`degraded_ttl`).
   default: 6s
   example: 3s
 - key: endpoints[].settings(pgbouncer).reload
@@ -2194,7 +2194,7 @@
   default_text: all modes
   example: [failover]
 - key: plans[].steps[].timeout
-  text: The time limit of the step, up to 168h. By default, a `wait` step gets its `duration` as extra time.
+  text: The time limit of the step, up to 168h. For a `wait` step, the default limit is extended by the step's `duration`.
   example: 5m
 - key: plans[].steps[].on_failure
   text: What the plan does if the step fails. An `approve` step cannot use `continue`.
@@ -2216,7 +2216,7 @@
   text: For `check`, `drain`, `hook`, `verify` and `notify` steps, the entry in `endpoints` to use.
   example: shop-pool
 - key: plans[].steps[].action
-  text: A `drain` step requires `begin` to hold clients at the proxy, or `end` to release them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`. A `hook` step can have `prepare-target` if its command makes the member on `host` eligible for promotion. The plan can then start while that member is not eligible.
+  text: The operation that the step performs. A `drain` step requires `begin` to pause clients at the proxy, or `end` to resume them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`. For a `hook` step, set `prepare-target` if the step's command prepares the replica on `host` for promotion. The plan can then start even though that replica cannot be promoted yet.
   values: [begin, end, lower-ttl, restore-ttl, "off", "on", prepare-target]
   example: begin
 - key: plans[].steps[].command
@@ -2290,7 +2290,7 @@
   text: For the precondition `storage-healthy`, the name of a `gluster` or `ceph` check.
   example: files
 - key: rules[].condition_clusters
-  text: The clusters that must meet the condition, if they differ from `clusters`.
+  text: The clusters on which the condition is checked. Set this key if steps on one cluster must depend on the state of other clusters.
   default_text: "`clusters`"
   example: [billing]
 - key: rules[].at_least
@@ -2355,7 +2355,7 @@
   default_text: only on request
   example: 30d
 - key: drills[].windows
-  text: The time windows in which the whole drill must fit. This key requires `interval`.
+  text: The time windows for scheduled runs. A run must be able to start and finish within a window. This key requires `interval`.
   default_text: any time
   example: ["Sat 22:00-04:00 Europe/Dublin"]
 - key: drills[].blackout_windows
@@ -2366,7 +2366,7 @@
   default_text: for disruptive kinds, `24h` or a quarter of `interval`, whichever is shorter
   example: 2h
 - key: drills[].timeout
-  text: The time limit of the drill, up to 24h. A drill that exceeds the limit is stopped and fails. The drill's `duration` is added to the default timeout.
+  text: The time limit of the drill, up to 24h. A drill that exceeds the limit is stopped and fails. If you omit this key, the default limit is extended by the drill's `duration`.
   example: 45m
 - key: drills[].scenario
   text: A description of the scenario, for the report.

@@ -134,17 +134,17 @@
   default_text: "`listen`, with the host of `http.advertise` or `peer.advertise` in place of a wildcard address"
   example: w1.example.org:26379
 - key: sentinel.anonymous
-  text: Lets clients without credentials see all clusters that have a `sentinel_name`, even if users or service accounts are configured.
+  text: Lets clients without credentials see all clusters that have a `sentinel_name`. This applies even if access control is enabled.
   example: true
 - key: sentinel.password_file
   text: A file with a shared password, such as the `requirepass` value of your former Sentinels. A client with this password sees all clusters that have a `sentinel_name`. The file is read when the witness starts.
   example: /etc/quorate/sentinel.password
 - key: sentinel.user
-  text: The user name that belongs to `password_file`.
+  text: The user name that clients send together with the password from `password_file`.
   default_text: "`default`"
   example: app
 - key: sentinel.max_connections
-  text: The maximum number of authenticated connections. If anonymous clients are allowed, they count too.
+  text: The maximum number of authenticated connections. If anonymous clients are allowed, their connections also count toward this limit.
   default_text: derived from the open file limit and the memory, at most 10,000
   example: 5000
 - key: sentinel.tls

@@ -58,7 +58,7 @@ func TestReplaceGarbd(t *testing.T) {
 
 	a.StartAgent(t)
 	b.StartAgent(t)
-	p.waitShown(t, "is unsafe: the witnesses cannot be the tiebreaker")
+	p.waitShown(t, "is unsafe: the Galera cluster has more than two nodes")
 	garbd.Stop(t)
 	holder := p.healBoth(t)
 	must.NoError(t, lab.CheckContains(a.Host.Run(t, append(check, "-o", "json")...), `"passed":true`))
@@ -148,7 +148,7 @@ func TestForcedBootstrap(t *testing.T) {
 	p.CutPower(t, newest)
 	lostAt := time.Now()
 	p.Lab.Heal(t, stale.Host)
-	p.waitShown(t, "may be committing writes alone")
+	p.waitShown(t, "may be committing writes without the other member")
 	p.runAsOperator(t, "fence", "confirm-off", newest.Host.Name())
 	lab.Sleep(t, p.TTL)
 	must.NoError(t, lab.ErrorUnless(p.Client.CheckAckedSince(lostAt, "") != nil, "a write on the stale node"))

@@ -92,8 +92,9 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
-				"Timed out waiting for witness-agent to write its approval to %[1]s. If I/O stays frozen, check that "+
-				"PARTS in the service's .conf file includes drbd (see docs/guides/storage.md)", markerPath, h.Resource)
+				"witness-agent did not record its approval in the file %[1]s in time. If I/O stays frozen, check "+
+				"that the variable PARTS in the service's .conf file includes drbd (see "+
+				"docs/guides/storage.md)", markerPath, h.Resource)
 		}
 	}
 }

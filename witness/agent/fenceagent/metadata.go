@@ -127,7 +127,8 @@ func actionNames() []string {
 
 const (
 	shortDescription = "Fence agent that powers off nodes through the Quorate witnesses"
-	longDescription  = `fence_witness asks the Quorate witnesses to power off a node, and succeeds when the node is confirmed off.
+	longDescription  = `fence_witness asks the Quorate witnesses to power off a node.
+It succeeds when the node is confirmed off.
 The witnesses control the node's fence devices and also act as the quorum device. They refuse requests from
 a partition that has lost the quorum vote. The agent tries every witness. Until its time limit, it waits for
 a Raft leader election and retries after temporary errors, such as a busy device. Repeating a request does
@@ -198,8 +199,8 @@ func formatHelp() string {
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("%s\n\n%s\n\nUsage:\n  fence_witness [options]\n", shortDescription, longDescription)
-	add("Without arguments, the options are read from standard input, one key=value per line, " +
-		"as Pacemaker sends them.\n\nOptions:")
+	add("Without arguments, the options are read from standard input. " +
+		"Write one key=value per line, as Pacemaker does.\n\nOptions:")
 	for _, p := range parameters {
 		text := p.text
 		if p.defaultValue != "" {

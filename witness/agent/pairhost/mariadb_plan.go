@@ -232,8 +232,8 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 		return
 	}
 	if s.request.Peer.Synchronous {
-		p.Warnf("While the replica restarts, commits on the primary can stall for as long as " +
-			"rpl_semi_sync_master_timeout.")
+		p.Warnf("While the replica restarts, commits on the primary can stall. " +
+			"The stall can last as long as rpl_semi_sync_master_timeout.")
 	}
 	restart := func(ctx context.Context) error {
 		if err := systemctl(ctx, "restart", s.unit.name); err != nil {

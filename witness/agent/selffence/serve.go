@@ -242,8 +242,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	}
 	switch {
 	case request.Term != term.Term:
-		w.sendReply(request.ID, "the self-fencing process rejected a request that does not belong to the current "+
-			"promotion")
+		w.sendReply(request.ID, "the self-fencing process rejected the agent's request. "+
+			"The request refers to a different promotion of this member than the one that the process is monitoring")
 		return
 	case request.Disarm:
 		term.ended = true

@@ -18,7 +18,7 @@ import (
 // and for trying monitors that are unreachable.
 const cephScript = `printf 'osd tree\nquorum_status\nosd dump\nstatus\n' | ceph --format=json --connect-timeout=25 "$@"`
 
-var errNoMonitor = errors.New("no monitor has accepted a connection within 25 s")
+var errNoMonitor = errors.New("no Ceph monitor has accepted a connection within 25 s")
 
 // Ceph selects a Ceph cluster. An empty field selects the default of the ceph program.
 type Ceph struct {
@@ -182,7 +182,8 @@ func (s *cephState) decideState(pgs pgCounts) (state, text string) {
 		return api.StorageDown, describe("writes are blocked, because an OSD is full")
 	case !s.status.MgrMap.Available || pgs.total == 0:
 		// Without a manager, the monitors keep returning the last states of the placement groups.
-		return api.StorageUnknown, describe("no manager reports the state of the placement groups")
+		return api.StorageUnknown, describe("the state of the placement groups is unknown, because no manager " +
+			"reports it")
 	case pgs.inactive > 0:
 		return api.StorageDown, describePGs(pgs.inactive, "unavailable")
 	case pgs.undecided > 0:

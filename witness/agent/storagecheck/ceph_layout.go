@@ -80,7 +80,7 @@ func (s *cephState) warnAboutMonitors(layout *api.StorageLayout) {
 		sharesHost := func(o api.StorageMember) bool { return !o.Tiebreaker && o.Address == m.Address }
 		if m.Tiebreaker && slices.ContainsFunc(slices.Concat(monitors.Members, layout.OSDs), sharesHost) {
 			addWarning(layout, "monitor-placement", "A site failure can stop the cluster, because the tiebreaker "+
-				"runs on a host of a data site.", remedy)
+				"monitor runs at a data site.", remedy)
 			return
 		}
 		if m.Zone != "" && !monitors.HasQuorum(func(o api.StorageMember) bool { return o.Zone != m.Zone }) {

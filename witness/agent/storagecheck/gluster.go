@@ -127,8 +127,8 @@ func (g *Gluster) readLayout(ctx context.Context, run runFunc, layout *api.Stora
 		}
 		if strings.Contains(text, "Thin-arbiter-path:") {
 			layout.ID = volume.ID
-			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. "+
-				"An outdated brick that runs alone can create files, although the client gets an error.",
+			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. If only an "+
+				"outdated brick is running, files can still be created on it, even though the client gets an error.",
 				"Move the data to a volume with `replica 3 arbiter 1`.")
 			return volume, errors.New("the volume cannot be checked, because it has a thin arbiter")
 		}
@@ -173,8 +173,8 @@ func warnAboutGluster(layout *api.StorageLayout, options map[string]string) {
 			"Use `replica 3 arbiter 1`, with the arbiter brick at a third site.")
 	}
 	if 2*set.Quorum <= len(set.Members) {
-		addWarning(layout, "no-client-quorum", "A partition can cause split-brain, because clients do not need a "+
-			"majority of the bricks. cluster.quorum-type is "+options["cluster.quorum-type"]+".",
+		addWarning(layout, "no-client-quorum", "A partition can cause split-brain, because clients can write without "+
+			"a majority of the bricks. cluster.quorum-type is "+options["cluster.quorum-type"]+".",
 			"Set cluster.quorum-type to auto.")
 	}
 	warnAboutSingleHost(layout)
@@ -187,7 +187,8 @@ func warnAboutGluster(layout *api.StorageLayout, options map[string]string) {
 			"automatically.", "Set cluster.favorite-child-policy to none.")
 	}
 	if isOn("cluster.halo-enabled") {
-		addWarning(layout, "halo", "A site failure can lose writes, because distant bricks are updated later.",
+		addWarning(layout, "halo", "A site failure can lose writes, because halo replication updates distant bricks "+
+			"asynchronously.",
 			"Set cluster.halo-enabled to no.")
 	}
 }
@@ -244,7 +245,7 @@ func evaluateHeals(volume glusterVolume, heals []brickHeal, r *api.StorageReport
 	case splitBrain > 0:
 		r.State, r.Text = api.StorageSplitBrain, fmt.Sprint("files in split-brain: ", splitBrain)
 	case lacksCurrentCopy:
-		r.State, r.Text = api.StorageDown, "some files have no reachable current copy; "+r.Text
+		r.State, r.Text = api.StorageDown, "no reachable brick has an up-to-date copy of some files; "+r.Text
 	case len(problems) > 0:
 		r.State = api.StorageDegraded
 	default:

@@ -191,7 +191,8 @@ func (c *Config) runCommand(ctx context.Context, task api.Task) (api.TaskOutcome
 	if result := resultLine(out); result != "" {
 		text += ". The command reports: " + result
 	} else if c.Confirm[name] == nil {
-		text += ". Its effect was not checked, because agent.yaml has no check for this command under `confirm`"
+		text += ". Its effect was not checked, " +
+			"because the `confirm` section of agent.yaml has no entry for this command"
 	}
 	return api.TaskOutcome{Text: text}, nil
 }

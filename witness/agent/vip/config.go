@@ -70,8 +70,8 @@ func (c *Config) checkSettings(leaseMembers map[string]string) (problems []strin
 		problems = append(problems,
 			"the setting `member` is missing. Set it to this host's member name from the Quorate configuration")
 	} else if isLease && c.Member != leaseMember {
-		problems = append(problems, fmt.Sprintf("member: the value must be %q. That is the member name that "+
-			"`leases` sets for the cluster %s", leaseMember, c.Cluster))
+		problems = append(problems, fmt.Sprintf("member: the value must be %q. It must match the member name in the "+
+			"`leases` entry for the cluster %s", leaseMember, c.Cluster))
 	}
 	if len(c.Interface) > maxInterfaceName || strings.ContainsAny(c.Interface, "/: \t") {
 		problems = append(problems,

@@ -126,8 +126,9 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 		s.seesLeaderKey = seesLeaderKey
 		if err != nil {
 			s.answeredAt = 0 // The lease must be known before a restarted Patroni responds again.
-			s.patroniProblem = newProblem("the agent cannot query Patroni's REST API, so it cannot keep the virtual "+
-				"IP during a witness outage. Check that Patroni is running, and check `patroni` in agent.yaml", err)
+			s.patroniProblem = newProblem("the agent cannot query Patroni's REST API. "+
+				"The agent needs this API to keep the virtual IP during a witness outage. "+
+				"Check that Patroni is running, and check `patroni` in agent.yaml", err)
 			return
 		}
 		s.patroniProblem = Problem{}

@@ -57,7 +57,7 @@ type TTLCandidate struct {
 	TTL           float64 `json:"ttl" doc:"lease TTL in seconds"`
 	RenewInterval float64 `json:"pause" doc:"lease renewal interval to use with this TTL, in seconds (loop_wait in Patroni)"`
 	IsCurrent     bool    `json:"present,omitempty"`
-	Failovers     int     `json:"failovers" doc:"number of unnecessary failovers that this TTL would have caused, because a working primary renewed its lease too late"`
+	Failovers     int     `json:"failovers" doc:"number of unnecessary failovers that this TTL would have caused. Such a failover happens when a working primary renews its lease too late"`
 	IsLowerBound  bool    `json:"more,omitempty" doc:"true if the real number of failovers may be higher, because only a limited history is kept"`
 }
 
@@ -114,7 +114,7 @@ func AnalyzeTTLs(
 // Report holds the baselines of one witness, and the TTL analyses that combine the data of all
 // witnesses.
 type Report struct {
-	Series      []SeriesSummary `json:"series" doc:"usual values (baselines) of each measurement, as recorded by the witness that sent this response; measurements that are currently abnormal come first"`
+	Series      []SeriesSummary `json:"series" doc:"usual values (baselines) of each measurement on this witness. Measurements that are currently abnormal come first"`
 	Omitted     int             `json:"omitted,omitempty" doc:"number of measurements that were left out because the list is too long; request a measurement by name to see it"`
 	TTLAnalyses []TTLAnalysis   `json:"timeouts" doc:"candidate lease TTLs for each cluster that uses a lease, with the number of unnecessary failovers that each TTL would have caused"`
 	// UnreachableWitnesses lists witnesses that did not respond; the TTL analysis lacks the periods

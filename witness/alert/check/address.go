@@ -183,11 +183,11 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 				"`endpoints`, add an entry with `driver: redis`, `cluster: %s` and the password (see "+
 				"docs/guides/measuring.md)", p.port, p.cluster.Name)
 	}
-	fix := "To let the witness identify the server, configure an endpoint or a health check with the database's " +
-		"credentials"
+	fix := "Configure an endpoint or a health check with the database's credentials. " +
+		"The witness needs them to identify the server"
 	if p.cluster.Traits().PatroniAPI {
-		fix = "To let the witness identify the server, make Patroni's REST API listen on this address, or configure " +
-			"a PostgreSQL endpoint or health check"
+		fix = "To let the witness identify the server, make Patroni's REST API listen on this address. " +
+			"Alternatively, configure a PostgreSQL endpoint or health check"
 	}
 	return newAddressResult(api.AddressNotVerified, lastErr,
 		"port %s accepts connections, but the server could not be identified. %s", p.port, fix)

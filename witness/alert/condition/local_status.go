@@ -215,8 +215,7 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "unauthenticated":
-			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections (%s allowed connections are in "+
-				"use). "+
+			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections. They use %s allowed connections. "+
 				"Configured hosts and known clients are not affected, because they have a separate limit",
 				u.Port, amount)
 			c.NextSteps = []api.Remedy{
@@ -241,9 +240,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				"because more clients connect to this witness when another witness fails"
 			c.NextSteps = []api.Remedy{
 				{
-					Text: "give the witness more memory and a higher open-file limit, " +
-						"or raise `etcd.max_connections` in witnessd.yaml. " +
-						"Then restart the witness:",
+					Text: "give the witness more memory and a higher open-file limit. " +
+						"Alternatively, raise `etcd.max_connections` in witnessd.yaml. Then restart the witness:",
 					Host:    node,
 					Command: "systemctl restart witnessd",
 				},
@@ -252,9 +250,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 			c.Text += " used by all clients together"
 			c.NextSteps = []api.Remedy{
 				{
-					Text: "give each cluster its own service account, " +
-						"so that it has a separate quota (see docs/reference/limits.md). " +
-						"To list the existing accounts, run:",
+					Text: "give each cluster its own service account, so that it has a separate quota. " +
+						"See docs/reference/limits.md. To list the existing accounts, run:",
 					Command: "witnessctl access list",
 				},
 			}

@@ -38,7 +38,8 @@ func dataLossConditions(v witness.View, c *cluster.Cluster) (out []alert.Conditi
 			"%s", loss.Text)
 		condition.Host = m.Host
 		out = append(out, withSteps(condition, api.Remedy{
-			Text:    "compare the old data of " + m.Name + " with the primary. For the steps, run:",
+			Text: "to find lost writes, compare " +
+				"the old data of " + m.Name + " with the primary. For the steps, run:",
 			Command: "witnessctl explain " + kind,
 		}))
 	}

@@ -106,7 +106,8 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 		}
 		record := ev.HashInput()
 		if entry.ChainHash(next.head, record) != ev.Hash {
-			return nil, false, fmt.Errorf("%w. The two differ in the hash of event %d", errHistoryMismatch, seq)
+			return nil, false, fmt.Errorf("%w. The archive and the log have different "+
+				"hashes for event %d", errHistoryMismatch, seq)
 		}
 		lines = append(lines, encodeEventLine(record, ev.Hash)...)
 		next.seq = seq

@@ -37,8 +37,8 @@ type patroniFile struct {
 	Watchdog watchdogSection `yaml:"watchdog"`
 }
 
-const environmentAdvice = "If this setting comes from a PATRONI_* environment variable, " +
-	"pass the URL of Patroni's REST API instead of files"
+const environmentAdvice = "This setting may come from a PATRONI_* environment variable. " +
+	"If so, pass the URL of Patroni's REST API instead of files"
 
 // memberName returns the top-level name, or postgresql.name if the top-level name is not set.
 func (p *patroniFile) memberName() string { return cmp.Or(p.Name, p.PostgreSQL.Name) }

@@ -57,7 +57,7 @@ func (Kind) Traits() cluster.Traits { return cluster.Traits{} }
 
 // RemovalEffect implements [cluster.Reporter].
 func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
-	return "the cluster's nodes will lose the quorum device's vote, because the witnesses will refuse their connections"
+	return "the cluster's nodes will lose the quorum device's vote. The witnesses will refuse their connections"
 }
 
 // Commands returns the handlers for this kind's Raft commands: qdevice messages, the expiries and

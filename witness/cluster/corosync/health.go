@@ -240,9 +240,9 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		}
 	}
 	if disconnectedHost != "" {
-		builder.AddStep("if corosync-qdevice stops again, check every node for `two_node: 1`, "+
-			"which disables the quorum device. "+
-			"Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To look for the line, run:",
+		builder.AddStep("if corosync-qdevice stops again, check every node for `two_node: 1`. "+
+			"That line disables the quorum device. "+
+			"Remove the line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To look for the line, run:",
 			disconnectedHost, "grep two_node /etc/corosync/corosync.conf")
 	}
 }

@@ -19,7 +19,8 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	quorum := QuorumOf(c)
 	if (c.Primary != "") != (len(quorum.Partition) > 0) {
 		out = append(out,
-			fmt.Sprintf("%s records the vote for %q, but its partition is %v", c.Name, c.Primary, quorum.Partition))
+			fmt.Sprintf("the quorum device of %s is recorded as voting for %q, "+
+				"but the partition with the vote is %v", c.Name, c.Primary, quorum.Partition))
 	}
 	for i := range quorum.Nodes {
 		node := &quorum.Nodes[i]
@@ -29,19 +30,22 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 			if node.MayCountACK != (node.SessionEnd != nil) {
 				out = append(out,
 					fmt.Sprintf(
-						"node %d of %s is disconnected (may count an ACK: %t), but its expiry record does not match",
+						"node %d of %s is disconnected, and the expiry record of its vote is inconsistent. "+
+							"The node may still use the vote: %t",
 						node.ID, c.Name, node.MayCountACK,
 					))
 			}
 			continue
 		}
 		if node.Session.Vote == vote.ACK && !node.MayCountACK {
-			out = append(out, fmt.Sprintf("node %d of %s has an ACK that is not tracked", node.ID, c.Name))
+			out = append(out, fmt.Sprintf("node %d of %s has an ACK (the quorum device's vote) that the witnesses "+
+				"are not tracking", node.ID, c.Name))
 		}
 		wasGivenACK := quorum.Phase == PhaseACK && node.Session.WantedVote == vote.ACK
 		if wasGivenACK && !slices.Contains(quorum.Partition, node.ID) {
 			out = append(out,
-				fmt.Sprintf("node %d of %s has an ACK outside the partition %v", node.ID, c.Name, quorum.Partition))
+				fmt.Sprintf("node %d of %s has an ACK (the quorum device's vote), "+
+					"but is outside the partition %v", node.ID, c.Name, quorum.Partition))
 		}
 	}
 	return out

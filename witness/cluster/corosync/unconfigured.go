@@ -43,9 +43,9 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 		c.Name, textutil.JoinFirst(names, 5))
 	h.NextSteps = []api.Remedy{{
 		Text: fmt.Sprintf(
-			"for each node, add a host and a member such as {name: NAME, host: HOST, "+
-				"node_id: %d} to the configuration of %s. If a node is retired, "+
-				"remove it from corosync.conf instead. Then apply the file:",
+			"add each node to the configuration of %[2]s, as a host and as a member. A member looks like {name: "+
+				"NAME, host: HOST, node_id: %[1]d}. If a node is retired, remove it from corosync.conf instead. "+
+				"Then apply the file:",
 			ids[0], c.Name,
 		),
 		Command: "witnessctl apply -f FILE",

@@ -203,7 +203,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 		}
 	case f.Lag == nil:
 		f.addFinding("forecast.loss", "",
-			"the data loss is unknown, because the replication lag is not known for any replica that could be promoted")
+			"the data loss is unknown, because no eligible replica has a known replication lag")
 		return "An unknown amount of data would be lost. "
 	case *f.Lag > 0 && c.Traits().WALPositions:
 		amount = baseline.FormatValue("bytes", float64(*f.Lag)) + " of WAL"

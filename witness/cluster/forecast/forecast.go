@@ -274,8 +274,8 @@ func (t *trial) describeWait() string {
 	case !t.original.Traits().SinglePrimary:
 		return "Host " + t.host + " would be fenced first" + unchecked
 	case t.waitsForDeviceTest():
-		return "The failover would wait for " + lease + " to expire, because the fence device of " + t.host +
-			" is untested and fast failover requires a tested device"
+		return "The failover would wait for " + lease + " to expire. The fence device of " + t.host +
+			" is untested, and fast failover requires a tested device"
 	}
 	return "Host " + t.host + " would be fenced when " + lease + " has expired" + unchecked
 }

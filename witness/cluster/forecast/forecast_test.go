@@ -92,7 +92,7 @@ func TestSummaries(t *testing.T) {
 		"about 7 s. About 2.0 kB of WAL would be lost. Host h1 would be fenced as soon as its failure is detected. " +
 			"The time is estimated": newDemo(t, enableFastFailover, deviceTested),
 
-		"would wait for the 30 s lease to expire, because the fence device of h1 is untested": newDemo(t,
+		"would wait for the 30 s lease to expire. The fence device of h1 is untested": newDemo(t,
 			enableFastFailover),
 		"about 28 s. About 2.0 kB of WAL would be lost. The failover would wait for the 30 s lease": newDemo(t,
 			unfenced),

@@ -83,7 +83,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false, health.Finding{
 			Rule:    "lease.self-fencing",
 			Verdict: health.No,
-			Text:    c.Primary + " has lost its lease, and may be committing writes alone",
+			Text:    c.Primary + " has lost its lease, but may be committing writes without the other member",
 		})
 		recordBlockingRule(eval)
 	case s.HasEvidence(c):

@@ -218,7 +218,8 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 		return nil
 	case len(f.Required) == 0:
 		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. In failsafe mode, %[1]s keeps "+
-			"running while it can reach its replicas, even though they were removed from the configuration",
+			"running while it can reach its replicas. "+
+			"This still applies to the replicas that were removed from the configuration",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+

@@ -182,7 +182,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		env.testDevice("a")
 		env.expectRenewal("two/b", lease.MemberReport{}, api.LeaseActionFollow)
 		env.reportHostDown("a")
-		env.expectNoPowerOff("one", "to the same host (colocation group)")
+		env.expectNoPowerOff("one", "colocation group, so they must fail over to the same host")
 	})
 }
 

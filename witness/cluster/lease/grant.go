@@ -250,7 +250,8 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 	// Rule 4: In ModeAlone, an acknowledged write may exist only on the latest primary. Any other
 	// member must therefore have reached that primary's final position.
 	if latest.Mode == api.ModeAlone && !isLatestPrimary && !state.hasFinalPosition(candidate) {
-		return errors.New(latest.Member + " acknowledged writes without waiting for a replica")
+		return errors.New(latest.Member + " acknowledged writes without waiting for a replica, " +
+			"so this member may be missing them")
 	}
 
 	// Rule 5: If max_lag is set, the member is at most that far behind the latest primary.
@@ -587,8 +588,8 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 	host := c.Spec.Member(member).Host
 	for _, grouped := range s.ColocationGroup(c) {
 		if grouped.Primary != "" && grouped.PrimaryHost != host {
-			return fmt.Errorf("the primary of %s is on %s, "+
-				"and clusters in the same colocation group must have their primaries on one host",
+			return fmt.Errorf("the primary of %s is on %s. "+
+				"Clusters in the same colocation group must have their primaries on one host",
 				grouped.Name, grouped.PrimaryHost)
 		}
 	}
@@ -617,8 +618,8 @@ func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string)
 			return err
 		}
 		return errors.New(
-			"it cannot take over " + grouped.Name + " too, although both clusters must fail over to the same host " +
-				"(colocation group). In that cluster, " + err.Error(),
+			"it cannot take over " + grouped.Name + " too. Both clusters are in one colocation group, " +
+				"so they must fail over to the same host. In " + grouped.Name + ", " + err.Error(),
 		)
 	}
 	return nil

@@ -63,7 +63,7 @@ func checkInPrimaryComponent(c *cluster.Cluster, member string) error {
 	case !state.IsPrimary():
 		return errors.New("it is not in the primary component")
 	case state == api.ComponentAlone && peer.liveComponent().State == api.ComponentAlone:
-		return fmt.Errorf("it and %s report separate primary components (split-brain)", peer.Member)
+		return fmt.Errorf("this member and %s report separate primary components (split-brain)", peer.Member)
 	case state == api.ComponentAlone && !isCoPrimary(c, replica):
 		return errors.New("it lacks the cluster's newest data, and may have been bootstrapped without the " +
 			"witnesses. Stop its server")
@@ -98,7 +98,7 @@ func multiPrimaryEvidence(c *cluster.Cluster) []cluster.EvidenceStatus {
 		Reason:    fmt.Sprintf("%s cannot commit without %s", c.Primary, peer.Member),
 	}
 	if !status.Available {
-		status.Reason = c.Primary + " may be committing writes alone"
+		status.Reason = c.Primary + " may be committing writes without the other member"
 	}
 	return []cluster.EvidenceStatus{status}
 }

@@ -173,7 +173,8 @@ func checkMayContinueAlone(c *cluster.Cluster, replica *Replica) error {
 	case peer.Member == "":
 		return errors.New("a multi-primary cluster must have exactly two members")
 	case vote.Owner != "" && vote.Owner != replica.Member:
-		return fmt.Errorf("%s has the deciding vote, and may have committed writes alone", vote.Owner)
+		return fmt.Errorf("%s has the witnesses' deciding vote, "+
+			"so it may have committed writes without this member", vote.Owner)
 	case !vote.Verified:
 		return errors.New("the members have not yet reported that they form one primary component")
 	case !vote.isCurrent(replica.Report.Component):
@@ -217,7 +218,8 @@ func checkBootstrap(c *cluster.Cluster, replica *Replica) error {
 		return fmt.Errorf("it has lost data. The cluster had already reached %s:%d", vote.History, vote.Seqno)
 	case own.Seqno == other.Seqno && vote.Owner == peer.Member:
 		// A bootstrap command of that member's previous agent may still be running.
-		return fmt.Errorf("%s has the same data and the deciding vote", peer.Member)
+		return fmt.Errorf("%s takes precedence, "+
+			"because it has the same data and the witnesses' deciding vote", peer.Member)
 	}
 	return nil
 }

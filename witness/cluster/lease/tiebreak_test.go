@@ -49,7 +49,7 @@ func TestVoteIsExclusiveAndNeverExpires(t *testing.T) {
 	env.expireAndFence("db/a")
 	env.advanceTime(time.Hour)
 	env.expectVote("b", component(api.ComponentWaiting, 10, "b1", ""), "a")
-	env.expectPrimary("db", "a", "may be committing writes alone")
+	env.expectPrimary("db", "a", "may be committing writes without the other member")
 }
 
 func TestLeaseFollowsVoteWithoutFencing(t *testing.T) {

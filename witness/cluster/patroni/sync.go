@@ -70,11 +70,11 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
 		status.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
-		status.Reason = "the `quorum` value in Patroni's /sync key is out of range for the number of standbys, " +
-			"so a commit may not have reached any standby"
+		status.Reason = "a commit may not have reached any standby. " +
+			"The `quorum` value in Patroni's /sync key is out of range for the number of standbys"
 	case key.ModRevision <= StateOf(c).StaleSyncRevision:
-		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change, " +
-			"so its list of synchronous standbys may be outdated"
+		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change. " +
+			"The list of synchronous standbys in that key may be outdated"
 	case !canPromoteAny(registry, c, keys.Sync.Standbys):
 		status.Reason = "no synchronous standby can be promoted at the moment"
 	default:

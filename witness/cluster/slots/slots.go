@@ -136,14 +136,14 @@ func (e *evaluator) evaluateSlot(slot api.ReportedSlot) api.LogicalSlot {
 	case slot.Failover || e.isPermanent(slot):
 		e.evaluateCopies(slot, &out)
 	case e.isPatroni:
-		out.Reason = slot.Name + " is not copied to the replicas, " +
-			"because it is neither a permanent slot in Patroni's configuration nor a PostgreSQL failover slot"
-		out.Remedy = fmt.Sprintf("Run `patronictl edit-config`, keep `postgresql.use_slots` on, and add "+
-			"`%s: {type: logical, database: %s, plugin: %s}` under `slots`", slot.Name, slot.Database, slot.Plugin)
+		out.Reason = slot.Name + " is not copied to the replicas. " +
+			"It is neither a permanent slot in Patroni's configuration nor a PostgreSQL failover slot"
+		out.Remedy = fmt.Sprintf("Run `patronictl edit-config`, and keep `postgresql.use_slots` on. "+
+			"Add `%s: {type: logical, database: %s, plugin: %s}` under `slots`", slot.Name, slot.Database, slot.Plugin)
 	default:
 		out.Reason = slot.Name + " is not copied to the replicas, because it is not a failover slot"
-		out.Remedy = "Use PostgreSQL 17 or later, turn on sync_replication_slots, " +
-			"and create the slot with the option `failover`"
+		out.Remedy = "Use PostgreSQL 17 or later, and turn on sync_replication_slots. " +
+			"Then create the slot with the option `failover`"
 	}
 	return out
 }

@@ -15,7 +15,8 @@ func describeOutage(transition *api.Transition) string {
 		return ""
 	case transition.Blackout:
 		return fmt.Sprintf(
-			"clients could not write for about %s. This is estimated from wall clocks, because all witnesses were down",
+			"clients could not write for about %s. This is estimated from wall clocks, "+
+				"because all witnesses were down and could not measure the outage",
 			formatSeconds(transition.Outage),
 		)
 	case transition.OutageUncertainty.Seconds() < 0.1:

@@ -89,8 +89,8 @@ func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 			v.Self(), hypervisor)
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
-		return fmt.Errorf("hypervisor %s was not powered off. Witness %s may still be able to stop only the "+
-			"VM %s",
+		return fmt.Errorf("hypervisor %s was not powered off. "+
+			"Witness %s may still be able to reach the hypervisor and stop only the VM %s",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}
 	return nil

@@ -38,7 +38,8 @@ func describeSkippedStorage(cfg *witness.Config, action *cluster.Action) string 
 	case action.AllowStorage || cfg.Host(action.Host).StorageDevice(cfg) == nil:
 		return ""
 	case action.Request != 0:
-		return " The Ceph device was not used. It requires `--allow-storage`, and a host without an active primary."
+		return " The Ceph device was not used. Ceph fencing requires `--allow-storage`, " +
+			"and the host must not run an active primary."
 	}
 	return " The Ceph device will be used when the lease of every primary on the host has run out."
 }

@@ -213,7 +213,8 @@ func (f *FailoverProber) probeMember(ctx context.Context, name, member string, w
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	if _, err := f.Node.Propose(ctx, result); err != nil {
-		f.Log.Debug("cannot record a probe result", "cluster", name, "member", member, "err", err)
+		f.Log.Debug("cannot record the result of a member check in the "+
+			"Raft log", "cluster", name, "member", member, "err", err)
 		return
 	}
 	watch.reportedAt = time.Now()

@@ -108,7 +108,8 @@ const maxLivenessWindow = 5 * time.Second
 func (l *LivenessProber) HandleLiveness(ctx context.Context, _ string, req []byte) ([]byte, error) {
 	var request livenessRequest
 	if err := json.Unmarshal(req, &request); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the liveness request"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed request to check " +
+			"whether a host is running"}
 	}
 	after := time.Now().Add(-max(request.Ago, 0))
 	window := min(request.Window, maxLivenessWindow)

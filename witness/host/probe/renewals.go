@@ -80,7 +80,7 @@ type renewalResponse struct {
 func (l *LivenessProber) HandleRenewal(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var host string
 	if err := json.Unmarshal(req, &host); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the host name"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed host name"}
 	}
 	last := l.Renewals.lastRenewal(host)
 	if last.at.IsZero() {

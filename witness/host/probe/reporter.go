@@ -186,7 +186,7 @@ func (r *Reporter) reportChanges(ctx context.Context) {
 	proposeCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	if _, err := r.Node.Propose(proposeCtx, host.Observe{Witness: r.Node.Name(), Items: items}); err != nil {
-		r.Log.Debug("cannot record host observations", "items", len(items), "err", err)
+		r.Log.Debug("cannot record this witness's latest host checks in the Raft log", "items", len(items), "err", err)
 		return
 	}
 	for _, item := range items {

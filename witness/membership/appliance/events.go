@@ -91,7 +91,7 @@ func (v *EventReporter) reportEvents(ctx context.Context) bool {
 			}
 		}
 		if err := errors.Join(os.Remove(file), atomicfile.SyncDir(v.Dir)); err != nil {
-			v.Log.Error("cannot delete the report of an upgrade or settings change, so its event may be logged twice",
+			v.Log.Error("cannot delete the report of an upgrade or settings change, so the change may be logged twice",
 				"err", err)
 			return false
 		}

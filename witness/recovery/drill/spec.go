@@ -89,31 +89,31 @@ type Kind struct {
 var Kinds = []Kind{
 	{
 		KindDryRun,
-		"the plan's preconditions are met, " +
-			"and its clusters and endpoints pass their readiness checks (nothing is changed)",
+		"the plan's preconditions are met, and its clusters and endpoints pass their readiness checks. " +
+			"The drill changes nothing",
 		5 * time.Minute,
 		false,
 		[]string{"cluster", "plan", "to"},
 	},
 	{
 		KindSwitchover,
-		"at least one cluster switches over, each switchover meets the RTO and RPO, " +
-			"and all clusters have the health status \"protected\" afterwards",
+		"at least one cluster switches over, and each switchover meets the RTO and RPO. " +
+			"Afterwards, all clusters have the health status \"protected\"",
 		30 * time.Minute,
 		true,
 		[]string{"cluster", "plan", "to"},
 	},
 	{
 		KindFenceTest,
-		"a replica host is fenced and then rejoins, the primary does not change, " +
-			"and the cluster has the health status \"protected\" afterwards",
+		"a replica host is fenced and then rejoins, and the primary does not change. " +
+			"Afterwards, the cluster has the health status \"protected\"",
 		15 * time.Minute,
 		true,
 		[]string{"cluster", "host", "duration"},
 	},
-	{KindWitnessLoss, "the other witnesses keep their quorum while one witness is offline, " +
-		"every cluster keeps its primary, " +
-		"and the witness rejoins automatically", 3 * time.Minute, true, []string{"witness", "duration"}},
+	{KindWitnessLoss, "the other witnesses keep their quorum while one witness is offline. " +
+		"Every cluster keeps its primary, and the offline witness rejoins " +
+		"automatically", 3 * time.Minute, true, []string{"witness", "duration"}},
 	{
 		KindRestore,
 		"the newest backup can be restored to a scratch directory and read",
@@ -124,16 +124,16 @@ var Kinds = []Kind{
 	{KindAlert, "an operator acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
 	{
 		KindPartition,
-		"the witnesses detect the partition, each isolated primary is replaced within the RTO and RPO, " +
-			"the other clusters keep their primaries, and the isolated members rejoin",
+		"the witnesses detect the partition. Each isolated primary is replaced within the RTO and RPO. " +
+			"The other clusters keep their primaries, and the isolated members rejoin",
 		15 * time.Minute,
 		true,
 		[]string{"cluster", "site", "duration"},
 	},
 	{
 		KindDelay,
-		"the added latency is measured, every cluster keeps its primary, " +
-			"and all clusters can still survive a host failure afterwards",
+		"the added latency is measured, and every cluster keeps its primary. Afterwards, all clusters can still " +
+			"survive a host failure",
 		15 * time.Minute,
 		true,
 		[]string{"cluster", "site", "duration", "delay"},

@@ -288,7 +288,7 @@ func (j *job) waitForSessions(ctx context.Context, servers []server) (string, er
 		}
 		isOver := open == 0 || time.Since(changed) > idle || time.Now().After(deadline)
 		if isOver || !retry.Sleep(ctx, drain.PollInterval) {
-			return fmt.Sprintf("sends no new sessions to %s, which still has %s",
+			return fmt.Sprintf("sends no new sessions to %s. That member still has %s",
 				j.step.Primary.Member, textutil.FormatCount(open, "open session")), nil
 		}
 	}

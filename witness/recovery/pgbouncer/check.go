@@ -50,7 +50,7 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	}
 	text := "is ready to pause clients"
 	if !hasPausable {
-		text = "does not need to be paused, because it serves only " + j.ownerOf(j.processes[0]).Member
+		text = "does not need to be paused, because it serves only the local member " + j.ownerOf(j.processes[0]).Member
 	}
 	if n := len(j.processes); n > 1 {
 		text += fmt.Sprintf(" (%d processes)", n)

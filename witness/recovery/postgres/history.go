@@ -76,7 +76,7 @@ func checkNotDiverged(s, primary *server) error {
 	}
 	extraBytes := max(replayed.Position, at.Position) - at.Position
 	return fmt.Errorf("it diverged from %s at WAL position %s on timeline %d. It has %d bytes of WAL that %[1]s "+
-		"lacks, and is now at %[5]s on its current timeline %[6]d",
+		"lacks. It is now at WAL position %[5]s on its current timeline %[6]d",
 		primary.Member, formatLSN(at.Position), at.Timeline, extraBytes, formatLSN(replayed.Position), s.Timeline)
 }
 

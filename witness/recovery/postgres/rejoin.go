@@ -77,8 +77,8 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 	for _, name := range textutil.SortedKeys(pending) {
 		advice := "Check the member's Patroni log. If the member is stopped, start it"
 		if divergences[name] != nil {
-			advice = fmt.Sprintf("Save any data that exists only on this member, "+
-				"then run `patronictl -c /etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name)
+			advice = fmt.Sprintf("Save any data that exists only on this member. Then run `patronictl -c "+
+				"/etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name)
 		}
 		j.addSummaryFinding(ruleRejoin, health.No, "%s has not rejoined: %s. %s", name, pending[name], advice)
 	}

@@ -156,7 +156,7 @@ func (j *job) compareWithStandby(
 	if err != nil || rereadErr != nil || reread != first {
 		cause := "the table changed during the check"
 		if err != nil || rereadErr != nil {
-			cause = "a further read failed"
+			cause = "a second read for the comparison failed"
 		}
 		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s on the primary, but %s. Run the "+
 			"verify step while clients are drained", first.Name, formatTableStats(first), cause)

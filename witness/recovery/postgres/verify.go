@@ -89,7 +89,7 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 			current.Member, old.Member, old.Timeline, current.Timeline)
 		return
 	}
-	j.addSummaryFinding(ruleTimeline, health.Yes, "timeline %d continues timeline %d at %s",
+	j.addSummaryFinding(ruleTimeline, health.Yes, "timeline %d continues timeline %d at WAL position %s",
 		current.Timeline, old.Timeline, formatLSN(forkPosition))
 	oldPosition := old.Position // The previous primary had written at least up to here.
 	if lastConfirmed.Timeline == old.Timeline {

@@ -30,25 +30,25 @@ var methods = []Method{
 	},
 	{
 		Figure: "Unobserved time",
-		Method: "Time counts as observed only while most witnesses are testing the service. Time before the service " +
-			"and its endpoints were configured is unobserved. Time in which the witnesses have no quorum does not " +
-			"count as available, even if writes succeed. To decide whether an availability target was met, all " +
-			"unobserved time is counted as downtime.",
+		Method: "A service is observed only while most witnesses are testing it. The time before the service and its " +
+			"endpoints were configured is unobserved. While the witnesses have no quorum, the service does not count " +
+			"as available, even if writes succeed. To decide whether an availability target was met, all unobserved " +
+			"time is counted as downtime.",
 		Resolution: "If an endpoint changes or most witnesses stop, up to 35 seconds of test results are lost.",
 	},
 	{
 		Figure: "Incidents and RTO",
-		Method: "An incident lasts from the last successful test write before an outage to the first successful test " +
-			"write after the outage. Outages that are at most 2 seconds apart form one incident. " +
-			"To decide whether the RTO was met, all unobserved time is counted as downtime.",
+		Method: "An incident starts at the last successful test write before an outage. " +
+			"It ends at the first successful test write after the outage. Outages that are at most 2 seconds apart " +
+			"form one incident. To decide whether the RTO was met, all unobserved time is counted as downtime.",
 		Resolution: "Each incident lists its own resolution (margin of error). " +
 			"The incident's start time and end time can each be off by that much.",
 	},
 	{
 		Figure: "Data loss and RPO",
-		Method: "After each change of primary, a witness counts how many of its committed test writes are missing " +
-			"on the new primary. After a failover without synchronous replication, " +
-			"the data loss is known only as a range from a minimum to a maximum.",
+		Method: "After each change of primary, a witness looks for its committed test writes on the new primary. " +
+			"The missing writes count as lost. After a failover without synchronous replication, the data loss is " +
+			"known only as a range from a minimum to a maximum.",
 		Resolution: "The time between two test writes. For example, with one test write per second, each lost test " +
 			"write represents up to one second of lost data.",
 	},

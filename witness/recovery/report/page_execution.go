@@ -244,8 +244,8 @@ func (p *page) addMeasurements(e *recovery.Execution) {
 		}
 	}
 	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Phases, measured from the last write", rows,
-		"RTO and RPO were not measured, "+
-			"because Quorate's test client did not observe a switchover or failover in this execution.")
+		"RTO and RPO were not measured. Quorate's test client did not observe a switchover or failover in this "+
+			"execution.")
 	p.addTable("Measured from witness|Resolution|Method", methods, "")
 }
 

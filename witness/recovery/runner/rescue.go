@@ -118,8 +118,8 @@ func (r *Runner) endDrainIfUnwanted(ctx context.Context, input recovery.StepInpu
 	isUpToDate := retryUntilSuccess(barrierCtx, r.Node.Barrier)
 	isWanted := isUpToDate && isDrainWanted(r.Node.State(), input.Step.Endpoint)
 	if !isWanted && ctx.Err() == nil {
-		r.endDrain(ctx, input, "ending a connection drain to unblock clients. The recovery plan may no longer need "+
-			"the drain")
+		r.endDrain(ctx, input, "ending a connection drain to unblock clients. This witness could not confirm that "+
+			"the recovery plan still needs the drain")
 	}
 }
 

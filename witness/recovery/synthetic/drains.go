@@ -44,7 +44,7 @@ func (c *Client) includeDrains(change PrimaryChange, o *Outage) {
 	}
 	o.RecoveryTime = until - from
 	if len(bypassed) > 0 {
-		o.Caveat = "Quorate's synthetic client did not connect through endpoint " + strings.Join(bypassed, " and ")
+		o.Caveat = "Quorate's test client did not connect through endpoint " + strings.Join(bypassed, " and ")
 	}
 	if len(included) > 0 {
 		o.Method += fmt.Sprintf(". The recovery time includes the period in which %s blocked clients",

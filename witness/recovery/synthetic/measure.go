@@ -51,7 +51,7 @@ const (
 // [Measure] returns these errors if the attempts allow no measurement.
 var (
 	ErrNotSteady    = errors.New("the new primary does not reliably accept test writes")
-	ErrNoPriorWrite = errors.New("this witness had no successful test write before the primary changed")
+	ErrNoPriorWrite = errors.New("no test write from this witness succeeded before the primary changed")
 )
 
 // Outage is a change of the primary as a client saw it.

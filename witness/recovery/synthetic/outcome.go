@@ -38,8 +38,8 @@ func (o *Outage) Describe() string {
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
 			l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf(". Lost %s written by %s (last acknowledged: %d, last surviving: %d), covering %s of "+
-			"writes",
+		text += fmt.Sprintf(". Lost %s written by %s. The old primary acknowledged up to number %d, but the new "+
+			"primary has only up to number %d. The gap covers %s of writes",
 			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived,
 			FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
@@ -117,8 +117,8 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		explanation = fmt.Sprintf("A synchronous standby had acknowledged %d of the lost transactions, so the wrong "+
-			"replica was promoted", o.LostSynchronous)
+		explanation = fmt.Sprintf("A synchronous standby had acknowledged %d of the lost transactions. "+
+			"This means that the wrong replica was promoted", o.LostSynchronous)
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
 		explanation = "A switchover must not lose data"

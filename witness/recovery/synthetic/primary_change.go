@@ -136,7 +136,7 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.Yes,
-				Text: fmt.Sprintf("the synthetic client on %s can use %s to measure the RTO and RPO",
+				Text: fmt.Sprintf("Quorate's test client on %s can use %s to measure the RTO and RPO",
 					c.Node.Name(), c.DescribeTarget()),
 			}
 		}
@@ -144,8 +144,8 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.No,
-				Text: fmt.Sprintf("RTO and RPO cannot be measured. "+
-					"Quorate's synthetic client on %s cannot use %s. Cause: %v",
+				Text: fmt.Sprintf("RTO and RPO cannot be measured. Quorate's test client on %s cannot use %s. "+
+					"Cause: %v",
 					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, errNotReady)),
 			}
 		}
@@ -181,9 +181,9 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 		switch {
 		case err == nil:
 			outage.Witness = c.Node.Name()
-			outage.Method = fmt.Sprintf("A synthetic client on %s %s through %s every %s while the primary changes. "+
-				"The recovery time starts at the client's last successful attempt before the outage. It ends at the "+
-				"first of %d consecutive successful attempts",
+			outage.Method = fmt.Sprintf("A test client on %s %s through %s every %s while the primary changes. "+
+				"The recovery time starts at the client's last successful attempt before the outage. "+
+				"It ends at the first of %d consecutive successful attempts",
 				outage.Witness, c.Description, c.DescribeTarget(), FastInterval, steadyWrites)
 			latest := LastPrimaryChange(c.Node.State(), recovery.StepInput{Execution: change.Execution.ID}, c.Cluster)
 			if latest.Transition != nil {

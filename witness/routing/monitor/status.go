@@ -278,7 +278,7 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 		add("Another host may be using the address %s. Run `ip address` on each host of the cluster, "+
 			"and stop any other program that manages the address.", a.Address)
 	case !isAnnounced:
-		add("No witness reports that it announces the route to the current primary. Restore the BGP sessions.")
+		add("No witness is known to announce the route to the current primary. Restore the BGP sessions.")
 	default:
 		// This cause comes first, because it is the likeliest one after a change of the primary.
 		if failure == api.FailureNoResponse {

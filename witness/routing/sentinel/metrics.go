@@ -32,8 +32,8 @@ func newMetrics() metrics {
 		}),
 		disconnects: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "quorate_sentinel_disconnects_total",
-			Help: "Number of Sentinel connections that the witness has closed, by reason: " +
-				"no_quorum, slow, revoked or protocol_error.",
+			Help: "Number of Sentinel connections that the witness has closed. The 'reason' label is no_quorum, " +
+				"slow, revoked or protocol_error.",
 		}, []string{"reason"}),
 	}
 }

@@ -30,7 +30,7 @@ const (
 )
 
 // errPreempted ends a periodic analysis when a user is waiting for one.
-var errPreempted = errors.New("a requested analysis has preempted the periodic analysis")
+var errPreempted = errors.New("the periodic risk analysis was interrupted to run an analysis that a user requested")
 
 // pace determines how fast an analysis runs. The zero value is as fast as possible.
 type pace struct {

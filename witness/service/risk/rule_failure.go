@@ -175,8 +175,8 @@ func describeStop(c *usedCluster, f *failure) finding {
 	case f.Cause == forecast.CauseNoFencing:
 		out.kind = KindNoFencing
 		effect = "stops {services}, because the primary of {clusters} cannot be fenced"
-		out.remedy = "Add a fence device that still works after this failure, " +
-			"or set up a watchdog or synchronous replication."
+		out.remedy = "Add a fence device that still works after this failure. Alternatively, set up a watchdog or " +
+			"synchronous replication."
 		if f.lost.Kind() == service.KindHypervisor {
 			out.remedy = "Set up synchronous replication. For alternatives, see docs/guides/virtual-machines.md."
 		}

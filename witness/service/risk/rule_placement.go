@@ -54,7 +54,7 @@ func (a *analyzer) assessSharedLocations(c *usedCluster, stops []failure) {
 			continue
 		}
 		f.component = service.KindHypervisor.Named(shared.Hypervisor)
-		f.text = "Losing " + f.component.Describe() + " stops several VMs that protect {clusters}."
+		f.text = "Losing " + f.component.Describe() + " stops a member of {clusters} and another member or a witness."
 		f.remedy = "Move one of the VMs to another hypervisor, and keep the VMs apart with an anti-affinity rule."
 		f.needsFullAccess = len(shared.Witnesses) > 0
 		f.isImplied = slices.ContainsFunc(stops, func(stop failure) bool {
@@ -178,8 +178,8 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			}
 			f.subject = "not-measured"
 			f.text = "It is unknown how long commits on {clusters} wait for a synchronous standby."
-			f.remedy = "Run a witness at the site of each member, so that the round-trip times between the sites can " +
-				"be measured."
+			f.remedy = "Run a witness at the site of each member. The witnesses can then measure the round-trip " +
+				"times between the sites."
 			a.addUnknown(f)
 		}
 	}

@@ -75,7 +75,8 @@ func (a *analyzer) assessStorageFailures(base finding, storage *whatif.Storage) 
 	}
 	unknown.subject = name
 	unknown.text = "It is unknown which failures stop storage " + name + ", and therefore {services}."
-	unknown.remedy = "Make sure that the storage is healthy and has no unsafe settings, and that its agents report."
+	unknown.remedy = "Make sure that the storage is healthy and has no unsafe settings. " +
+		"Check that the agents report its state."
 	if unplaced := storage.UnplacedAddresses(); len(unplaced) > 0 {
 		unknown.remedy = "Add these members to `hosts`, each with its `site`: " + textutil.JoinFirst(unplaced, 5) + "."
 	}

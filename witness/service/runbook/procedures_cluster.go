@@ -78,8 +78,8 @@ func (p *clusterProcedures) addBlockedFailover() {
 
 func (p *clusterProcedures) addConfirmOffSteps() {
 	p.addSharedHostWarnings()
-	p.addStep("Power the failed host off through its BMC, its hypervisor or its cloud console, " +
-		"or have someone unplug it. A host that does not respond is not necessarily off.")
+	p.addStep("Power the failed host off through its BMC, its hypervisor or its cloud console. " +
+		"Alternatively, have someone unplug it. A host that does not respond is not necessarily off.")
 	var commands []Command
 	for _, m := range p.spec.Members {
 		command := newCommand("fence confirm-off", m.Host, "--reason", "verified that it is off")

@@ -66,8 +66,8 @@ func (b *builder) addPlanStart(plan *recovery.PlanSpec) {
 	canFailOver := hasStep(recovery.ModeFailover, (*recovery.StepSpec).MayPowerOff)
 	if canFailOver || isGenerated && !slices.ContainsFunc(plan.Clusters, b.cannotBeFenced) {
 		b.addDangerousStep("If the primaries are unusable, start the plan in failover mode instead.",
-			"Continue only if a switchover is impossible or has failed, "+
-				"and the replicas that will take over are ready. "+powersOff,
+			"Continue only if a switchover is impossible or has failed. The replicas that will take over must also "+
+				"be ready. "+powersOff,
 			b.planCommands(plan, "--failover", "--reason", "the primaries are unusable")...)
 	}
 }

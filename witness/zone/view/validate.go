@@ -104,8 +104,8 @@ func findClusterConflicts(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfa
 				out = append(out, fmt.Sprintf("%s: all DNS names under %s are reserved for cluster %s. "+
 					"Use a different name for the record", rs.Name, origin, c.Name))
 			case rs.Delegates(origin):
-				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would redirect queries "+
-					"for the DNS names of cluster %s. The witnesses would no longer answer them. "+
+				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would redirect queries for the DNS names "+
+					"of cluster %s. The witnesses would no longer answer those queries. "+
 					"Use a different name for the record", rs.Name, c.Name))
 			}
 		}

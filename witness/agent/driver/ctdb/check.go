@@ -49,8 +49,8 @@ func CheckSettings(dir string) Findings {
 		f.addWarning("CTDB does not move public addresses. Remove `disabled` under [failover] in %s/ctdb.conf", dir)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "public_addresses")); err != nil {
-		f.addWarning("clients can keep using a node that is cut off, because it has no public addresses to give up. "+
-			"Create %s/public_addresses", dir)
+		f.addWarning("clients can keep using a node that is cut off from the cluster. "+
+			"CTDB has no public addresses that it could move to another node. Create %s/public_addresses", dir)
 	}
 	return f
 }
@@ -87,12 +87,13 @@ func (f *Findings) checkEventScripts(dir string) {
 	}
 	if !isExecutable(filepath.Join(dir, "10.quorate.script")) {
 		f.addError("the agent cannot manage the public addresses. "+
-			"Install 10.quorate.script from the CTDB guide in %s, and make it executable", dir)
+			"Copy 10.quorate.script from the CTDB guide to the directory %s, and make it executable", dir)
 	}
 	for _, name := range []string{"11.natgw", "91.lvs"} {
 		if isExecutable(filepath.Join(dir, name+".script")) {
-			f.addWarning("two nodes could have the address of %s after a partition. The agent does not manage it. "+
-				"Unless you need it, run `ctdb event script disable legacy %[1]s`", name)
+			f.addWarning("two nodes could have the same IP address after a partition. The event script %s assigns an "+
+				"address that the agent does not manage. "+
+				"Unless you need that script, run `ctdb event script disable legacy %[1]s`", name)
 		}
 	}
 }
@@ -111,17 +112,20 @@ func (f *Findings) checkTunables(path string) {
 		return byDefault
 	}
 	if get("KeepaliveInterval", 5)*get("KeepaliveLimit", 5) < permit.Reservation.Seconds() {
-		f.addError("CTDB could discard the file locks of a cut-off node that still serves clients. "+
-			"In %s, make KeepaliveInterval times KeepaliveLimit at least 8", path)
+		f.addError("CTDB could discard the file locks of an isolated node while that node still serves clients. "+
+			"In %s, raise KeepaliveInterval or KeepaliveLimit so that their product is at least 8", path)
 	}
 	if get("TakeoverTimeout", 9) <= takeTimeout.Seconds() {
-		f.addWarning("CTDB may ban a node that waits for a public address. Set TakeoverTimeout=30 in %s", path)
+		f.addWarning("CTDB may ban a node for waiting too long to take over a public address. "+
+			"Set TakeoverTimeout=30 in %s", path)
 	}
 	if get("EventScriptTimeout", 30) <= takeTimeout.Seconds() {
-		f.addWarning("CTDB may ban a node that waits for a public address. Set EventScriptTimeout=30 in %s", path)
+		f.addWarning("CTDB may ban a node for waiting too long to take over a public address. "+
+			"Set EventScriptTimeout=30 in %s", path)
 	}
 	if get("RecoveryBanPeriod", 300) > maxBanSeconds {
-		f.addWarning("a node that CTDB bans cannot take over for a long time. Set RecoveryBanPeriod=30 in %s", path)
+		f.addWarning("if CTDB bans a node, that node stays unavailable for failover for a long time. "+
+			"Set RecoveryBanPeriod=30 in %s", path)
 	}
 }
 

@@ -168,7 +168,8 @@ func (c *client) callControl(opcode uint32, topic uint64) (status uint32, data [
 		return 0, nil, err
 	}
 	if status = hostOrder.Uint32(reply); int32(status) < 0 {
-		return 0, nil, fmt.Errorf("ctdbd rejected the control %d with the status %d", opcode, int32(status))
+		return 0, nil, fmt.Errorf("ctdbd rejected the agent's request (control code %d, status "+
+			"%d)", opcode, int32(status))
 	}
 	data, err = extractData(reply, 4)
 	return status, data, err

@@ -150,7 +150,8 @@ func (g *gateway) Start(ctx context.Context) error {
 		return !isNotRunning(err)
 	}
 	if !pollUntil(ctx, pollInterval, isListening) {
-		return fmt.Errorf("ctdbd has not opened %s. Read CTDB's log, and check `socket` in agent.yaml", g.Socket)
+		return fmt.Errorf("ctdbd is not listening on the socket %s. "+
+			"Read CTDB's log, and check `socket` in agent.yaml", g.Socket)
 	}
 	return nil
 }
@@ -214,7 +215,8 @@ func (g *gateway) Demote(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
 	if !pollUntil(ctx, pollInterval/4, func() bool { return g.hasSteppedDown(ctx) }) {
-		return errors.New("the recovery daemon of CTDB has not reacted to the loss of the cluster lock")
+		return errors.New("this node may still act as the CTDB leader. " +
+			"Its recovery daemon has not reacted to the loss of the cluster lock")
 	}
 	return g.dir.removeFile(fileLeader)
 }

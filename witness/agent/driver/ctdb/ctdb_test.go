@@ -77,11 +77,11 @@ func TestAddressThatNoNodeHasIsAnOutage(t *testing.T) {
 	var request permitRequest
 	request.Wanted, request.Present = ips, ips[:1]
 	n.recordRequest(request, now)
-	expectText(t, n.buildStatus(now).WritesBlocked, "clients of 192.0.2.2.")
+	expectText(t, n.buildStatus(now).WritesBlocked, "addresses: 192.0.2.2.")
 	request.Present = ips
 	n.recordRequest(request, now)
 	expectText(t, n.buildStatus(now).WritesBlocked, "")
-	expectText(t, n.buildStatus(now+2*maxSilence).WritesBlocked, "clients of 192.0.2.1, 192.0.2.2.")
+	expectText(t, n.buildStatus(now+2*maxSilence).WritesBlocked, "addresses: 192.0.2.1, 192.0.2.2.")
 }
 
 func TestBrokenLinkBetweenActiveNodesIsAnOutage(t *testing.T) {

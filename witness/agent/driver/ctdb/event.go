@@ -92,7 +92,7 @@ func (d RunDir) closeOrphanedSessions() error {
 
 func (d RunDir) checkAgentRunning() error {
 	if at := d.readHeartbeat().At; at == 0 || selffence.Now() > at+maxSilence {
-		return errors.New("this node cannot serve public addresses, because witness-agent is stopped or hangs. " +
+		return errors.New("this node cannot serve public addresses, because witness-agent is stopped or hung. " +
 			"Restart the agent, and check that agent.yaml has a lease with a `ctdb` section")
 	}
 	return nil

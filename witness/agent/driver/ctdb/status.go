@@ -96,7 +96,8 @@ func (n nodeState) describeOutage(now time.Duration) string {
 		return ""
 	}
 	slices.Sort(unserved)
-	return "no node serves the clients of " + strings.Join(unserved, ", ") + ". Run `ctdb status` and `ctdb ip all`"
+	return "no node serves these public addresses: " +
+		strings.Join(unserved, ", ") + ". Run `ctdb status` and `ctdb ip all`"
 }
 
 // listBrokenLinkEnds returns the nodes that have lost each other, but not the leader. CTDB 4.17 keeps
@@ -127,7 +128,7 @@ func (n nodeState) checkEligible(now time.Duration) error {
 		return errors.New(n.findings.Errors[0])
 	case !isOwnLockHelper(n.clusterLock):
 		return errors.New("the running ctdbd does not use `witness-agent ctdb-lock` as its cluster lock. " +
-			"Stop CTDB on all nodes, so that it starts with the new ctdb.conf")
+			"Stop CTDB on all nodes. CTDB loads the new ctdb.conf when it starts again")
 	case n.heartbeatFailed:
 		return fmt.Errorf("the agent cannot write to %s. Check that /run has free space", DefaultRunDir)
 	case !n.canLead:
@@ -140,7 +141,7 @@ func (n nodeState) checkEligible(now time.Duration) error {
 		return errors.New(unhealthyText)
 	case n.isPrimary && now > announcementDue:
 		return errors.New("the node holds the lease, but does not act as the CTDB leader. " +
-			"Its recovery daemon may hang. Read CTDB's log")
+			"Its recovery daemon may be hung. Read CTDB's log")
 	}
 	return nil
 }
@@ -148,11 +149,11 @@ func (n nodeState) checkEligible(now time.Duration) error {
 func (n nodeState) listWarnings(now time.Duration) (warnings []string) {
 	if len(n.disconnected) > 0 {
 		warnings = append(warnings, "CTDB has no connection to "+strings.Join(n.disconnected, ", ")+
-			". Check ctdbd there, and the private network")
+			". Check the private network, and ctdbd on each disconnected node")
 	}
 	if now > n.repliedAt+maxSilence {
-		warnings = append(warnings, "this node cannot serve public addresses, because it cannot reach the "+
-			"primary's agent through CTDB. Run `ctdb nodestatus all`")
+		warnings = append(warnings, "this node cannot serve public addresses. It needs permission from the primary's "+
+			"agent, but cannot reach that agent through CTDB. Run `ctdb nodestatus all`")
 	}
 	if n.isPrimary && n.flags&(flagUnhealthy|flagDisabled) != 0 {
 		warnings = append(warnings, unhealthyText)

@@ -64,7 +64,7 @@ func New(config Config) (driver.Driver, error) {
 	config.DataDir = cmp.Or(config.DataDir, "/var/lib/mysql")
 	var errs []error
 	if (len(config.StartCommand) == 0) != (len(config.BootstrapCommand) == 0) {
-		errs = append(errs, errors.New("start and bootstrap must be set together"))
+		errs = append(errs, errors.New("the settings `start` and `bootstrap` must be set together"))
 	}
 	if len(config.StartCommand) == 0 {
 		// An interrupted galera_new_cluster leaves a variable that turns every start into a bootstrap.

@@ -163,7 +163,8 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 		return observation{}, err
 	}
 	if !after.ModTime().Equal(before.ModTime()) {
-		return observation{}, errors.New("the server was started while the agent was reading its position")
+		return observation{}, errors.New("the server's last committed position could not be read, because the server " +
+			"was started meanwhile")
 	}
 	seen.history, seen.committed = parsePosition(saved, recoveredPositionPattern.FindStringSubmatch(out))
 	return seen, nil
@@ -214,7 +215,8 @@ func parsePosition(saved, recovered []string) (history string, seqno uint64) {
 // A forced bootstrap begins a new history. The other node may have writes under the sequence numbers
 // that are now reused, and would otherwise rejoin incrementally and keep those writes.
 func (l *loop) bootstrapServer(ctx context.Context, seen observation, isForced bool) error {
-	l.log.Warn("bootstrapping the Galera cluster with the deciding vote", "seqno", seen.committed, "forced", isForced)
+	l.log.Warn("bootstrapping the Galera cluster from this node, because the witnesses gave it the deciding "+
+		"vote", "seqno", seen.committed, "forced", isForced)
 	l.nextCommandAt = time.Now().Add(commandPause)
 	switch {
 	case !seen.isStopped && isForced:

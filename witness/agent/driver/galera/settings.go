@@ -92,23 +92,23 @@ func checkOptionFiles(file values) (unsafe []string) {
 			"Remove wsrep_new_cluster and pc.bootstrap from the option files")
 	}
 	if isOn(cmp.Or(provider["pc.recovery"], "true")) {
-		unsafe = append(unsafe, "a fenced node could come back as its own primary component. "+
+		unsafe = append(unsafe, "a fenced node could restart and form its own primary component (split-brain). "+
 			"Add pc.recovery=false to wsrep_provider_options in the option files. No restart is needed")
 	}
 	if isOn(provider[ignoreSplitBrain]) {
-		unsafe = append(unsafe, "both nodes could continue after a partition. "+
+		unsafe = append(unsafe, "both nodes could keep accepting writes after a partition. "+
 			"Remove pc.ignore_sb from the option files")
 	}
 	if parsePeriod(configuredTimeout(file)) < minSuspectTimeout {
-		unsafe = append(unsafe, "both nodes could stop before the witnesses have chosen one. "+
-			"Set evs.suspect_timeout to at least PT3S in the option files")
+		unsafe = append(unsafe, "in a partition, both nodes could stop serving before the witnesses choose which one "+
+			"continues. Set evs.suspect_timeout to at least PT3S in the option files")
 	}
 	return append(unsafe, checkQuorumOptions(provider, "in the option files")...)
 }
 
 // checkQuorumOptions names the provider options that give one node a quorum.
 func checkQuorumOptions(provider values, where string) (unsafe []string) {
-	const impact = "a node could continue without the witnesses' decision. "
+	const impact = "after a partition, a node could keep accepting writes without the witnesses' approval. "
 	if cmp.Or(provider["pc.weight"], "1") != "1" {
 		unsafe = append(unsafe, impact+"Set pc.weight=1 "+where)
 	}
@@ -126,8 +126,8 @@ func checkRunningServer(server values) (unsafe, warnings []string) {
 		unsafe = append(unsafe, "writes are not replicated. Set wsrep_on = ON on the running server")
 	}
 	if server.parseNumber("wsrep_cluster_size") > 2 {
-		unsafe = append(unsafe, "the witnesses cannot be the tiebreaker of more than two nodes. "+
-			"Stop and disable garbd after both agents have started")
+		unsafe = append(unsafe, "the Galera cluster has more than two nodes, so the witnesses cannot act as its "+
+			"tiebreaker. garbd counts as a node. Stop and disable garbd after both agents have started")
 	}
 	if flush := server["innodb_flush_log_at_trx_commit"]; flush != "1" && flush != "3" {
 		warnings = append(warnings, "a power failure can lose acknowledged writes. "+
@@ -148,7 +148,7 @@ func (n *Node) checkTables(ctx context.Context) ([]string, error) {
 	if len(tables) == 0 {
 		return nil, err
 	}
-	return []string{"writes to tables of other engines than InnoDB can be lost. Convert " +
+	return []string{"writes to non-InnoDB tables can be lost. Convert " +
 		textutil.JoinFirst(textutil.SortedKeys(tables), 5) + " to InnoDB"}, nil
 }
 
@@ -166,7 +166,7 @@ func (n *Node) Preflight(ctx context.Context) (problems []string, err error) {
 	}
 	seen := interpretServer(server)
 	if isOn(seen.provider[ignoreSplitBrain]) && server["agent"] == "" { // An agent manages this option.
-		problems = append(problems, "both nodes could continue after a partition. "+
+		problems = append(problems, "both nodes could keep accepting writes after a partition. "+
 			"Set pc.ignore_sb=false on the running server")
 	}
 	if seen.reason != "" {

@@ -93,7 +93,8 @@ func (l *loop) readServer(ctx context.Context) (server values, err error) {
 			return nil, err
 		}
 		if !isOn(lock["locked"]) {
-			return nil, errors.New("another session holds the lock quorate-galera")
+			return nil, errors.New("another database session holds the lock quorate-galera (GET_LOCK), which the " +
+				"agent needs")
 		}
 	}
 	return queryValues(ctx, l.conn, variablesQuery, viewQuery, statusQuery)

@@ -353,8 +353,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. A gap in the primary's "+
-				"binary log requires a rebuild from a new backup. Querying the replica failed: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. The replica must be "+
+				"rebuilt from a new backup, because the primary's binary log has a gap. "+
+				"Querying the replica failed: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	startAdvice = "To make the server always start as a replica, add the placeholder `--replicaof 127.0.0.1 0` to " +
-		"its start command (see docs/guides/redis.md)"
+	startAdvice = "Make the server always start as a replica. " +
+		"To do so, add the placeholder `--replicaof 127.0.0.1 0` to its start command (see docs/guides/redis.md)"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.

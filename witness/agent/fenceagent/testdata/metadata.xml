@@ -1,6 +1,7 @@
 <?xml version="1.0" ?>
 <resource-agent name="fence_witness" shortdesc="Fence agent that powers off nodes through the Quorate witnesses">
-<longdesc>fence_witness asks the Quorate witnesses to power off a node, and succeeds when the node is confirmed off.
+<longdesc>fence_witness asks the Quorate witnesses to power off a node.
+It succeeds when the node is confirmed off.
 The witnesses control the node's fence devices and also act as the quorum device. They refuse requests from
 a partition that has lost the quorum vote. The agent tries every witness. Until its time limit, it waits for
 a Raft leader election and retries after temporary errors, such as a busy device. Repeating a request does

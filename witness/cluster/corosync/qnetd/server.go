@@ -179,8 +179,9 @@ func (s *Server) listenWhileInContact(ctx context.Context) error {
 			s.work.Loop(ctx, func() { s.acceptConns(opened) })
 		case !fresh && l != nil:
 			stop()
-			s.Log.Warn("this witness has stopped serving as a quorum device, because it cannot reach the leading "+
-				"witness. It disconnects all corosync-qdevice clients until contact is restored. "+
+			s.Log.Warn("this witness has stopped serving as a quorum device, "+
+				"because it cannot reach the Raft leader. "+
+				"It disconnects all corosync-qdevice clients until contact is restored. "+
 				"Check the network between the witnesses",
 				"limit", s.ContactTimeout)
 			// An ffsplit client then gives up its vote at once, instead of after up to two

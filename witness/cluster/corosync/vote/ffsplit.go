@@ -133,7 +133,7 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	bestScore, bestActive := b.partitionScore(best)
 	switch {
 	case score != bestScore:
-		return score > bestScore, "vote.score", fmt.Sprintf("%s has exactly half of the nodes, so the half with the "+
+		return score > bestScore, "vote.score", fmt.Sprintf("%s has exactly half of the nodes. The half with the "+
 			"higher score gets the vote. This half scores %d, and the other half scores %d. "+
 			"A connected node scores 2 if its qdevice heuristics pass, 0 if they fail, and 1 otherwise",
 			part, score, bestScore)
@@ -151,8 +151,7 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 		bestWasSelected := slices.Contains(b.Selected, b.Clients[best].ID)
 		if wasSelected != bestWasSelected {
 			return wasSelected, "vote.keep-active", fmt.Sprintf(
-				"%s is tied with the other half of the cluster, so the half that already has the vote (nodes %s) "+
-					"keeps it",
+				"%s is tied with the other half of the cluster. The half that already has the vote (nodes %s) keeps it",
 				part, formatNodeIDs(b.Selected),
 			)
 		}
@@ -161,8 +160,8 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	// connected nodes.
 	preferred := b.TieBreaker.preferredNode(client.ConfigNodes)
 	ok := slices.Contains(client.Members, preferred)
-	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half of the cluster, "+
-		"so the half that contains the tie breaker node %d wins",
+	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half of the cluster. "+
+		"The half that contains the tie breaker node %d wins",
 		part, preferred)
 }
 
