@@ -3,6 +3,7 @@ package daemon
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -33,6 +34,20 @@ hosts:
 `, bmc.URL(), cfg.User, cfg.Password, bmc.Fingerprint())
 }
 
+// requestPower requests a power operation for db1, and returns its outcome. It follows the retry
+// rules of the HTTP API. An attempt with an unknown effect is repeated with the same idempotency
+// key, and a request that expired during a loss of quorum is replaced by a new request.
+func (c *testCluster) requestPower(node int, operation string) (status int, raw []byte) {
+	c.Helper()
+	const format = `{"op":%q,"host":"db1","by":"anna","reason":"test","key":%q,"wait":"2m"}`
+	c.eventually("the request starts", func() error {
+		status, raw = c.callWithQuorum(node, "POST", "/v1/fences", fmt.Sprintf(format, operation, rand.Text()))
+		hasExpired := bytes.Contains(raw, []byte(`"rule":"request.late"`))
+		return errorUnless(!hasExpired || !bytes.Contains(raw, []byte("had no quorum")), string(raw))
+	})
+	return status, raw
+}
+
 // Each of three real witnesses can use a Redfish BMC, and none of them stores its password in
 // plaintext. A reboot completes on any witness.
 func TestFencingByThreeWitnesses(t *testing.T) {
@@ -57,8 +72,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 			return nil
 		})
 	}
-	status, raw := c.callAPI(2, "POST", "/v1/fences",
-		`{"op":"reboot","host":"db1","by":"anna","reason":"test","key":"k","wait":"2m"}`)
+	status, raw := c.requestPower(2, "reboot")
 	var done adminapi.RequestStatusBody
 	err := json.Unmarshal(raw, &done)
 	succeeded := err == nil && status == http.StatusOK
@@ -67,21 +81,30 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 	}
 	// Applying the same file again changes nothing, although the encryption of secrets is
 	// randomized.
-	if status, raw := c.callAPI(0, "PUT", "/v1/config?by=anna", config); status != http.StatusOK ||
+	if status, raw := c.callWithQuorum(0, "PUT", "/v1/config?by=anna", config); status != http.StatusOK ||
 		!bytes.Contains(raw, []byte(`"applied":false`)) {
 		t.Errorf("the same configuration again: %d %s", status, raw)
 	}
-	if status, raw := c.callAPI(0, "POST", "/v1/secrets/rotate", `{"by":"anna","reason":"test"}`); status !=
-		http.StatusOK {
-		t.Errorf("rotate: %d %s", status, raw)
-	}
+	c.eventually("the key is rotated once", func() error {
+		// An attempt that failed for lack of a quorum may still have rotated the key.
+		if err := c.nodes[0].node.Barrier(c.ctx); err != nil {
+			return err
+		}
+		if getJSON[api.SecretsBody](t, c.nodes[0], "/v1/secrets").Version > 1 {
+			return nil
+		}
+		status, raw := c.callAPI(0, "POST", "/v1/secrets/rotate", `{"by":"anna","reason":"test"}`)
+		if status != http.StatusOK && status != http.StatusServiceUnavailable {
+			t.Fatalf("rotate: %d %s", status, raw)
+		}
+		return errorUnless(status == http.StatusOK, string(raw))
+	})
 	c.eventually("the secret is sealed again", func() error {
 		body := getJSON[api.SecretsBody](t, c.nodes[1], "/v1/secrets")
 		usesOnlyNewKey := body.Encrypted == 1 && body.EncryptedWithOldKey == 0 && body.Unencrypted == 0
 		return errorUnless(body.Version == 2 && usesOnlyNewKey, body)
 	})
-	status, raw = c.callAPI(0, "POST", "/v1/fences",
-		`{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`)
+	status, raw = c.requestPower(0, "off")
 	if status != http.StatusOK {
 		t.Errorf("off after the rotation: %d %s", status, raw)
 	}
@@ -191,8 +214,7 @@ func TestWrongDeviceDoesNotConfirmPowerOff(t *testing.T) {
 			string(raw),
 		)
 	})
-	status, raw := c.callAPI(0, "POST", "/v1/fences",
-		`{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`)
+	status, raw := c.requestPower(0, "off")
 	if status == http.StatusOK || !bytes.Contains(raw, []byte("db1 still responds to w2")) {
 		t.Errorf("off by the BMC of another machine: %d %s", status, raw)
 	}

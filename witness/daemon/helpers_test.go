@@ -173,7 +173,8 @@ func startTestCluster(t *testing.T) *testCluster {
 	for i := range 3 {
 		cfg := plaintextConfig(t, witnessName(i), peers)
 		cfg.Etcd.Listen = ports.Addr(t)
-		cfg.Qnetd = QnetdConfig{Listen: "127.0.0.1:0", TLS: "off"}
+		// The port is closed while there is no quorum, so another server could take an unreserved port.
+		cfg.Qnetd = QnetdConfig{Listen: ports.Addr(t), TLS: "off"}
 		cfg.DNS.Listen = ports.Addr(t)
 		cfg.DNS.RateLimit = new(uint32)
 		c.nodes[i], c.stop[i] = startWitness(t, cfg, discardLog)
@@ -205,6 +206,17 @@ func (c *testCluster) waitForLeader() (at int) {
 func (c *testCluster) callAPI(node int, method, path, body string) (int, []byte) {
 	c.Helper()
 	return sendRequest(c.T, method, c.nodes[node].HTTPAddr+path, "", body)
+}
+
+// callWithQuorum repeats a request while the witness reports that it has no quorum, and returns the
+// first other response. A pause of the test machine interrupts the quorum at any time.
+func (c *testCluster) callWithQuorum(node int, method, path, body string) (status int, raw []byte) {
+	c.Helper()
+	c.eventually(method+" "+path, func() error {
+		status, raw = c.callAPI(node, method, path, body)
+		return errorUnless(!bytes.Contains(raw, []byte(`"code":"no-quorum"`)), status, string(raw))
+	})
+	return status, raw
 }
 
 // callUntilStatus repeats a request until the response has the status want.

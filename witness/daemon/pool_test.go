@@ -91,7 +91,7 @@ pools:
 	c.waitForAddresses("www.web.test.", "127.0.0.21")
 	force := func(request string) {
 		t.Helper()
-		if code, body := c.callAPI(1, http.MethodPost, "/v1/pools/app", request); code != http.StatusOK {
+		if code, body := c.callWithQuorum(1, http.MethodPost, "/v1/pools/app", request); code != http.StatusOK {
 			t.Fatalf("%d %s", code, body)
 		}
 	}

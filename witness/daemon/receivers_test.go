@@ -33,7 +33,7 @@ func TestReceiverTestUsesSecretURLWithoutRevealingIt(t *testing.T) {
 	_, tested := c.callAPI(2, "POST", "/v1/receivers/typo/test", "")
 	must.Equal(t, bytes.Count(tested, []byte("returned 404")), 3, string(tested))
 	_, shown := c.callAPI(0, "GET", "/v1/config", "")
-	_, checked := c.callAPI(0, "POST", "/v1/config/validate?receivers=true",
+	_, checked := c.callWithQuorum(0, "POST", "/v1/config/validate?receivers=true",
 		strings.Replace(fmt.Sprintf(config, "X", untrusted.URL), "X/hush", `"********"`, 1))
 	must.Contain(t, string(checked), `"valid":false`, `"line":3`, "is not trusted")
 	must.Contain(t, string(checked), `"receiver_tests":{"chat":true,"typo":false}`)
