@@ -172,6 +172,7 @@ func startTestCluster(t *testing.T) *testCluster {
 	peers := map[string]string{"w1": ports.Addr(t), "w2": ports.Addr(t), "w3": ports.Addr(t)}
 	for i := range 3 {
 		cfg := plaintextConfig(t, witnessName(i), peers)
+		cfg.HTTP.Listen = ports.Addr(t)
 		cfg.Etcd.Listen = ports.Addr(t)
 		// The port is closed while there is no quorum, so another server could take an unreserved port.
 		cfg.Qnetd = QnetdConfig{Listen: ports.Addr(t), TLS: "off"}

@@ -36,7 +36,7 @@ var readOnlyCommands = []string{
 	"risk", "risk history",
 	"routing", "routing check", "routing status",
 	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
-	"whatif",
+	"support-bundle", "whatif",
 }
 
 // Every command that is not in readOnlyCommands must have --by, --reason and --ticket, so that a

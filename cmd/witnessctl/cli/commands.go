@@ -38,7 +38,7 @@ func commandGroups(a *app) []commandGroup {
 		{"security", "Security:", []command{
 			a.accessCommand(), a.certCommand(), a.secretsCommand(), a.auditCommand(), a.epochCommand(),
 		}},
-		{otherGroup, "Other commands:", []command{a.versionCommand(), completionCommand()}},
+		{otherGroup, "Other commands:", []command{a.versionCommand(), a.supportBundleCommand(), completionCommand()}},
 	}
 }
 
