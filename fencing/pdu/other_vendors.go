@@ -83,7 +83,7 @@ var otherVendorModels = []model{
 	// The sources are the MIBs GUDEADS-EPC1202, 1292, 8221, 8226, 8316, ESB7214, EPC1104, 1105 and
 	// ENC2302. The product number is part of every OID.
 	{
-		name: "gude-snmp", title: "GUDE Expert Power Control, Expert Switch Board, Expert Net Control",
+		name: "gude-snmp", title: "GUDE Expert Power Control, Expert Switch Board or Expert Net Control",
 		objectIDs: []string{
 			"28507.43", "28507.50", "28507.56", "28507.58", "28507.64", "28507.67", "28507.68", "28507.69", "28507.70",
 		},

@@ -84,7 +84,7 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 		return "", err
 	}
 	if kind := o.getString("@odata.type"); !strings.HasPrefix(kind, "#Chassis.") {
-		return "", fmt.Errorf("%w: %s is not a chassis. Correct the setting `chassis`",
+		return "", fmt.Errorf("%w: %s is not a chassis. Set `chassis` to a path below /redfish/v1/Chassis",
 			fencing.ErrPermanent, d.config.Chassis)
 	}
 	var systems []string

@@ -99,12 +99,10 @@ var changeEffects = map[string]string{
 		"cluster does",
 	"clusters.drift": "this setting controls the alerts about configuration differences between the members. " +
 		"It does not affect failovers",
-	"clusters.primary_dns_policy": "this setting controls the TTL of the primary's DNS name, " +
-		"and the DNS response during an outage",
-	"clusters.replica_dns_policy": "this setting controls the TTL of the replicas' DNS name, " +
-		"and the DNS response during an outage",
-	"+clusters.members": "this member can become primary",
-	"-clusters.members": "this member can no longer become primary, and is removed from DNS",
+	"clusters.primary_dns_policy": "the witnesses answer DNS queries for the primary with the new policy",
+	"clusters.replica_dns_policy": "the witnesses answer DNS queries for the replicas with the new policy",
+	"+clusters.members":           "this member can become primary",
+	"-clusters.members":           "this member can no longer become primary, and is removed from DNS",
 	"clusters.members.host": "the member's DNS names point to the new host. " +
 		"If the member has to be fenced, the new host is powered off",
 	"clusters.members.port": "SRV records and health checks use the new port",
@@ -178,11 +176,10 @@ var changeEffects = map[string]string{
 		"targets remain",
 	"pools.below_min_up": "`below_min_up` controls the DNS response when fewer than `min_up` targets are healthy",
 	"pools.check":        "the witnesses check the health of the pool's targets with the new settings",
-	"pools.dns_policy": "this setting controls the TTL of the pool's DNS name. It also controls the DNS response " +
-		"during an outage",
-	"+pools.targets": "the target is included in DNS responses while it is healthy",
-	"-pools.targets": "the target is no longer included in DNS responses",
-	"pools.targets":  "DNS responses for the pool use the new settings of this target",
+	"pools.dns_policy":   "the witnesses answer DNS queries for this pool with the new policy",
+	"+pools.targets":     "the target is included in DNS responses while it is healthy",
+	"-pools.targets":     "the target is no longer included in DNS responses",
+	"pools.targets":      "DNS responses for the pool use the new settings of this target",
 
 	"+external_records": "the witnesses create this record at the DNS provider and keep it up to date",
 	"-external_records": "the record stays at the DNS provider, but is no longer updated after a failover",

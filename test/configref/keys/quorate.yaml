@@ -1212,7 +1212,7 @@
   typical: true
   example: [192.0.2.80]
 - key: pools[].targets[].host
-  text: An entry in `hosts` whose addresses the target uses. A fenced host is never returned.
+  text: An entry in `hosts` whose addresses the target uses. DNS responses never include a fenced host.
   example: web1
 - key: pools[].targets[].priority
   text: "The priority for `routing_policy: ordered`. Lower numbers are preferred, and 0 is allowed."

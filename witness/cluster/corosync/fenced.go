@@ -170,7 +170,7 @@ func checkWatchdogReset(c *cluster.Cluster, n *QuorumNode) error {
 	// therefore not been through a reset.
 	survived := n.Session.Since < c.PrimarySince.Add(milliseconds(n.SBD.Status.WatchdogMS)/2)
 	if survived || n.Quorate {
-		return fmt.Errorf("SBD has not reset %s. That node is still connected to the quorum device",
+		return fmt.Errorf("%s is still connected to the quorum device, which shows that SBD has not reset it",
 			NodeName(c.Spec, n.ID))
 	}
 	return nil

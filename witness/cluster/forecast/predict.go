@@ -144,7 +144,7 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 		return newEffect(OutcomeStops, CauseWitnessQuorum, "%s. Without a quorum, %v", noQuorum, err)
 	}
 	if f.Host != "" {
-		return unknownEffect(CauseUnknownFencing, noQuorum+". The remaining nodes would have enough votes, "+
+		return unknownEffect(CauseUnknownFencing, noQuorum+". The corosync cluster would keep its own quorum, "+
 			"but Pacemaker would have to fence "+f.Host+" without the witnesses, and that may not succeed")
 	}
 	if p.model.commitPause(p, f) > 0 {

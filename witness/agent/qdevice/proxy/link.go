@@ -309,7 +309,7 @@ func (c *Core) handleReply(
 	case !known || request != nil && request.kind != kind:
 		c.handleLinkFailure(l, fmt.Sprintf(
 			"protocol error: the witness replied to a request that the proxy did not "+
-				"send. The request is %v, sequence number %d", kind, seq,
+				"send. The reply refers to %v, sequence number %d", kind, seq,
 		))
 	case request != nil && c.removePendingRequest(*request):
 		c.sendLocal(buildReply(*request))
