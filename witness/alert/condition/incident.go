@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/message"
 )
@@ -52,6 +53,9 @@ type Incident struct {
 	Site, Host string
 	// Conditions has the most urgent condition first.
 	Conditions []*alert.Condition
+
+	// staysSeparate is true if the incident is too serious to be merged with similar ones.
+	staysSeparate bool
 }
 
 // GroupIncidents groups conditions by their cause. The conditions must be sorted with the most
@@ -100,17 +104,22 @@ func (g *incidentGrouper) findCause(c *alert.Condition) *Incident {
 	}
 	if name, status := g.findFailedHost(c); name != "" {
 		title := "Host " + name + " " + hostFailureTitles[status]
-		return &Incident{ID: HostDown + "/" + name, Kind: HostDown, Host: name, Title: title}
+		return &Incident{
+			ID: HostDown + "/" + name, Kind: HostDown, Host: name, Title: title,
+			staysSeparate: status == api.HostFenceLost,
+		}
 	}
 	incident := &Incident{ID: c.Subject, Kind: c.Kind, Title: describeCause(c)}
 	if c.Kind == alert.SiteDown {
 		incident.Site = c.Site
+		incident.staysSeparate = true
 	}
 	return incident
 }
 
 // findFailedHost returns the host whose failure explains a condition, with the status of that host.
-// It prefers the host of the primary. The name is empty if there is no such host.
+// It prefers the host of the primary, and then that of the primary that is being replaced. The name
+// is empty if there is no such host.
 func (g *incidentGrouper) findFailedHost(c *alert.Condition) (name, status string) {
 	var candidates []string
 	if c.Kind == alert.Unfenceable {
@@ -118,8 +127,11 @@ func (g *incidentGrouper) findFailedHost(c *alert.Condition) (name, status strin
 	}
 	if cl := g.view.State.Cluster(c.Cluster); cl != nil && slices.Contains(hostFailureEffects, c.Kind) {
 		candidates = []string{cl.PrimaryHost}
-		// The failure of a replica does not explain why the primary is suspect or down.
-		concernsPrimary := c.Kind == alert.Suspect || cl.PendingFence != nil
+		if cl.Primary == "" || c.Kind == alert.Failover {
+			candidates = append(candidates, findReplacedHost(cl))
+		}
+		// The failure of a replica does not explain why the primary is suspect, down or replaced.
+		concernsPrimary := c.Kind == alert.Suspect || c.Kind == alert.Failover || cl.PendingFence != nil
 		if !concernsPrimary || !cl.Traits().SinglePrimary {
 			for _, m := range cl.Spec.Members {
 				candidates = append(candidates, m.Host)
@@ -135,6 +147,17 @@ func (g *incidentGrouper) findFailedHost(c *alert.Condition) (name, status strin
 		}
 	}
 	return "", ""
+}
+
+// findReplacedHost returns the host of the old primary in the latest change of primary, or "".
+func findReplacedHost(c *cluster.Cluster) string {
+	if len(c.Transitions) == 0 {
+		return ""
+	}
+	if previous := c.Spec.Member(c.Transitions[len(c.Transitions)-1].From); previous != nil {
+		return previous.Host
+	}
+	return ""
 }
 
 // describeCause returns a short headline for a condition, which names the affected object.
@@ -158,16 +181,18 @@ func describeCause(c *alert.Condition) string {
 func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
 // mergeSimilarIncidents replaces many incidents of one kind with a single incident, so that a
-// thousand unprotected clusters do not hide a different problem. Site failures are never merged.
+// thousand unprotected clusters do not hide a different problem.
 func mergeSimilarIncidents(incidents []*Incident) (out []*Incident) {
 	counts := map[string]int{}
 	for _, incident := range incidents {
-		counts[incident.Kind]++
+		if !incident.staysSeparate {
+			counts[incident.Kind]++
+		}
 	}
 	merged := map[string]*Incident{}
 	for _, incident := range incidents {
 		kind := incident.Kind
-		if counts[kind] <= maxSimilarIncidents || kind == alert.SiteDown {
+		if counts[kind] <= maxSimilarIncidents || incident.staysSeparate {
 			out = append(out, incident)
 			continue
 		}

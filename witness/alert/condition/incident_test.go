@@ -8,15 +8,20 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 )
 
 // listIncidents returns the title of each incident, followed by the clusters of its conditions.
 func (w *fixture) listIncidents(canReadHosts bool) string {
 	v := w.View()
-	all := w.evaluator.Conditions(v)
+	return formatIncidents(v, w.evaluator.Conditions(v), canReadHosts)
+}
+
+func formatIncidents(v witness.View, all []alert.Condition, canReadHosts bool) string {
 	var conditions []*alert.Condition
 	for i := range all {
 		all[i].Severity = alert.KindOf(all[i].Kind).Severity
@@ -105,4 +110,31 @@ func TestAFencedHostThatRunsAgainIsNotShownAsFenced(t *testing.T) {
 	seenRunning := host.Observation{Kind: host.SignalPower, Host: "c0-1", Device: "c0-1", Down: true, Detail: "alive"}
 	w.Must(t, host.Observe{Witness: "w3", Items: []host.Observation{seenRunning}})
 	must.Equal(t, HostStatus(w.View(), "c0-1"), api.HostFenceLost)
+}
+
+func TestAHostThatMayWriteAgainIsNeverMerged(t *testing.T) {
+	w := newFixture(t, maxSimilarIncidents+2)
+	for c := range maxSimilarIncidents + 2 {
+		w.failOver(c)
+	}
+	seenRunning := host.Observation{Kind: host.SignalPower, Host: "c0-1", Device: "c0-1", Down: true, Detail: "alive"}
+	w.Must(t, host.Observe{Witness: "w3", Items: []host.Observation{seenRunning}})
+	must.Contain(t, w.listIncidents(true), "4 hosts have failed", "Host c0-1 was fenced, but may be able to write")
+}
+
+func TestAFailedReplicaDoesNotExplainAFailover(t *testing.T) {
+	w := newFixture(t, 1)
+	w.handOver(0) // The host of the old primary keeps running.
+	w.reportSignal(host.SignalReach, "c0-3", true, witnessNames...)
+	failover := []alert.Condition{{Kind: alert.Failover, Subject: "cluster/c0", Cluster: "c0"}}
+	must.Equal(t, formatIncidents(w.View(), failover, true), describeCause(&failover[0])+" [c0]")
+}
+
+func TestAnEarlierHostFailureDoesNotHideThatOfThePrimary(t *testing.T) {
+	w := newFixture(t, 1)
+	w.handOver(0)
+	w.reportSignal(host.SignalReach, "c0-1", true, witnessNames...)
+	w.ExpireLease(t, leaseID(0, 2))
+	w.decideAndComplete(cluster.OutcomeConfirmed, host.EvidenceObservedOff)
+	must.Equal(t, w.listIncidents(true), "Host c0-2 is fenced [c0]")
 }
