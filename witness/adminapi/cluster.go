@@ -32,7 +32,7 @@ type ClusterOverview struct {
 	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the cluster's hosts, ordered by fencing level; includes only hosts that the caller may view"`
 	DNSNames   []api.DNSNameView   `json:"names" doc:"the cluster's DNS names, such as the name of the primary, with the answer that this witness currently gives for each"`
 
-	CanConfirmOff []string `json:"can_confirm_off,omitempty" doc:"the cluster's hosts for which the caller has the permission to confirm a power-off"`
+	HostActions
 
 	ServiceAddresses []api.ServiceAddressSummary `json:"service_addresses,omitempty" doc:"the service IP addresses, which follow the primary, with the results of their checks"`
 }
@@ -89,6 +89,7 @@ type ClusterView struct {
 	// PreparedChange is present while the cluster's DNS names have a low TTL because a switchover
 	// was announced.
 	PreparedChange *api.DNSPreparation `json:"prepared,omitempty"`
+	MultiPrimary   bool                `json:"multi_primary,omitempty" doc:"true if all members accept writes, as in a Galera cluster"`
 	// Mode is, for a lease cluster, the replication mode that the last primary reported. It is
 	// absent if asynchronous.
 	Mode        api.ReplicationMode   `json:"mode,omitempty" enum:"sync,alone"`

@@ -16,8 +16,9 @@ type IncidentsBody struct {
 	HasReceivers bool `json:"has_receivers" doc:"true if an alert receiver is configured. Without a receiver, the witnesses raise no alerts"`
 
 	// A corosync cluster without the vote of the quorum device has the status unprotected, whether or
-	// not its nodes are running. Clients need these fields to avoid showing it as running.
-	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of corosync clusters that do not have the vote of the quorum device. Their status is 'unprotected', but they may not be running"`
+	// not its nodes are running. So does a paused Patroni cluster whose primary has lost its lease.
+	// Clients need these fields to avoid showing such a cluster as running.
+	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of clusters that have the status 'unprotected' but may not be running, because the quorum device is not voting for them, or because the lease of the primary has expired in maintenance mode"`
 	UnobservedServices []string `json:"unobserved_services" doc:"the services that depend on the clusters counted in 'unobserved_clusters'"`
 }
 
@@ -38,6 +39,9 @@ type Incident struct {
 	Conditions      []api.Condition `json:"conditions" doc:"up to 10 of the incident's problems, most urgent first"`
 	ConditionsTotal int             `json:"conditions_total" doc:"the number of the incident's problems"`
 	Alerts          []IncidentAlert `json:"alerts" doc:"up to 10 open alerts that report the incident's problems"`
+
+	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"for a lost quorum, the Patroni and lease clusters whose primary could use failsafe mode when it last reported"`
+	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"for a lost quorum, the other Patroni and lease clusters"`
 }
 
 // IncidentAlert is an open alert that reports a problem of an incident.
@@ -49,13 +53,32 @@ type IncidentAlert struct {
 
 // AffectedCluster is the current state of a cluster that an incident affects.
 type AffectedCluster struct {
-	Name          string        `json:"name" doc:"the name of the cluster"`
-	Kind          string        `json:"kind" doc:"the kind of the cluster, such as patroni"`
-	CanConfirmOff []string      `json:"can_confirm_off" doc:"the cluster's hosts for which the caller has the permission to confirm a power-off"`
-	Health        health.Health `json:"health" doc:"the health status of the cluster"`
-	Primary       string        `json:"primary,omitempty" doc:"the member that is the primary; absent if there is none"`
+	Name    string        `json:"name" doc:"the name of the cluster"`
+	Kind    string        `json:"kind" doc:"the kind of the cluster, such as patroni"`
+	Health  health.Health `json:"health" doc:"the health status of the cluster"`
+	Primary string        `json:"primary,omitempty" doc:"the member that is the primary; absent if there is none"`
 	// Transition is shown as the progress of the incident, or as what the witnesses have done.
 	Transition *api.Transition `json:"run,omitempty" doc:"the failover or switchover that is in progress, or the failover that the incident has caused"`
+	Evidence   api.Evidence    `json:"evidence,omitempty" doc:"the evidence that allowed that failover to replace the old primary; absent until the primary role is released"`
+
+	MultiPrimary  bool `json:"multi_primary,omitempty" doc:"true if all members accept writes, as in a Galera cluster"`
+	NoReplicaLeft bool `json:"no_replica_left,omitempty" doc:"true if every member except the primary is fenced, unreachable or disconnected"`
+	Unobserved    bool `json:"unobserved,omitempty" doc:"true if the cluster has the status 'unprotected' but may not be running"`
+	HostActions
+}
+
+// HostActions describes what the caller may request for the hosts of a cluster. A client cannot
+// determine that, because it depends on all the clusters that share a host.
+type HostActions struct {
+	CanFence      []string `json:"can_fence,omitempty" doc:"the cluster's hosts that the caller has the permission to power off"`
+	CanConfirmOff []string `json:"can_confirm_off,omitempty" doc:"the cluster's hosts for which the caller has the permission to confirm a power-off"`
+	NeedsApproval []string `json:"needs_approval,omitempty" doc:"those of these hosts for which a second user must approve a manual failover or the confirmation of a power-off"`
+}
+
+// ClusterNames is a shortened list of clusters.
+type ClusterNames struct {
+	Names []string `json:"names" doc:"the names of up to 10 clusters"`
+	Total int      `json:"total" doc:"the number of clusters, including those that are not listed"`
 }
 
 // ReplicationMapBody shows where the members of the clusters run, and how they replicate.

@@ -37,7 +37,7 @@ func (a *API) clusterOverview(
 		FencePaths: viewFencePaths(v, c, a.newReadFilter(ctx, s)),
 		DNSNames:   a.viewDNSNames(c),
 
-		CanConfirmOff:    listConfirmableHosts(ctx, s, c),
+		HostActions:      viewHostActions(ctx, s, c),
 		ServiceAddresses: a.viewServiceAddresses(v, c.Name),
 	}
 	a.forecastMu.Lock()

@@ -44,6 +44,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 	}
 	if record, ok := c.KindState.(*lease.State); ok {
 		out.Mode = record.Latest.Mode
+		out.MultiPrimary = lease.IsMultiPrimary(c)
 		out.Maintenance = apiconv.Maintenance(record.Maintenance)
 		out.Failsafe = new(lease.FailsafeStatusOf(c))
 	}

@@ -7,13 +7,13 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/condition"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/service"
 )
@@ -44,7 +44,7 @@ func (a *API) listIncidents(ctx context.Context, s *witness.State, in *ReadInput
 	}
 	var unobserved []service.Component
 	for i := range healths {
-		if healths[i].Cause == health.CauseNoVote {
+		if isUnobserved(v.State, &healths[i]) {
 			unobserved = append(unobserved, service.KindCluster.Named(healths[i].Cluster))
 		}
 	}
@@ -102,6 +102,9 @@ func viewIncident(
 			out.Clusters = append(out.Clusters, viewAffectedCluster(ctx, v, h, &out))
 		}
 	}
+	if incident.Kind == alert.NoQuorum {
+		out.WithFailsafe, out.WithoutFailsafe = splitByFailsafe(v.State, healths)
+	}
 	out.ClustersTotal = len(components)
 	out.Services = listDependentServices(v.State, components, canRead)
 	return out
@@ -117,18 +120,6 @@ func listDependentServices(
 		func(name string) bool { return graph.CanView(name, canRead) })
 	slices.Sort(names)
 	return names
-}
-
-// listConfirmableHosts returns the hosts of a cluster that the caller is permitted to confirm as off.
-// That requires the permission for every cluster on the host, which a client cannot determine.
-func listConfirmableHosts(ctx context.Context, s *witness.State, c *cluster.Cluster) []string {
-	who, hosts := callerOf(ctx).identity, []string{}
-	for _, m := range c.Spec.Members {
-		if who.AuthDisabled || s.Authorize(who, access.PermissionConfirmOff, access.Target{Host: m.Host}).Allowed {
-			hosts = append(hosts, m.Host)
-		}
-	}
-	return hosts
 }
 
 // viewIncidentAlerts returns the open alerts of an incident that the caller may read.
@@ -167,7 +158,10 @@ func viewAffectedCluster(
 	out := adminapi.AffectedCluster{
 		Name:          c.Name,
 		Kind:          c.Spec.Kind,
-		CanConfirmOff: listConfirmableHosts(ctx, v.State, c),
+		HostActions:   viewHostActions(ctx, v.State, c),
+		MultiPrimary:  lease.IsMultiPrimary(c),
+		NoReplicaLeft: hasNoReplicaLeft(v, c),
+		Unobserved:    isUnobserved(v.State, &h),
 		Health:        h,
 		Primary:       c.Primary,
 	}
@@ -179,6 +173,9 @@ func viewAffectedCluster(
 	wasFailover := !condition.IsGracefulTransition(c, stored) && isResultOfIncident(v.State, c, latest, incident)
 	if c.CurrentTransition() != nil || wasFailover {
 		out.Transition = latest
+		if release := apiconv.Release(c.LastRelease); release != nil && release.Epoch == latest.Epoch {
+			out.Evidence = release.Evidence
+		}
 	}
 	return out
 }

@@ -5,12 +5,15 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (d *demo) getReplicationMap(who, query string) adminapi.ReplicationMapBody {
@@ -62,4 +65,68 @@ func TestIncidentsAndMapHideForbiddenClusters(t *testing.T) {
 		}
 	}
 	must.Equal(t, d.getReplicationMap("other", "").Clusters[0].Name, "c007")
+}
+
+func (d *demo) getIncidents() adminapi.IncidentsBody {
+	d.t.Helper()
+	return getJSON[adminapi.IncidentsBody](d, "/v1/incidents")
+}
+
+func TestAPausedClusterWithoutALeaseIsUnobserved(t *testing.T) {
+	d := newDemo(t)
+	d.mem.Put(t, "config", `{"ttl":20,"pause":true}`, 0)
+	must.Equal(t, d.getIncidents().UnobservedClusters, 0)
+	d.expirePrimaryLease()
+	must.Equal(t, d.getIncidents().UnobservedClusters, 1)
+}
+
+func TestAnIncidentHasOnlyTheEvidenceOfItsOwnFailover(t *testing.T) {
+	d := newDemo(t)
+	d.expirePrimaryLease()
+	d.runLeader(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
+	affected := d.getIncidents().Incidents[0].Clusters[0]
+	must.Equal(t, affected.Evidence, "observed-off")
+	must.Equal(t, affected.NoReplicaLeft, false)
+
+	d.mem.Promote(t, "pg2", 2)
+	d.mustApply(cluster.LeaseExpire{IDs: []int64{2}, Term: 3})
+	must.Equal(t, d.getIncidents().Incidents[0].Clusters[0].Evidence, "")
+}
+
+func TestALostQuorumListsTheClustersByFailsafeMode(t *testing.T) {
+	for members, want := range map[string]string{`{"pg1":"url"}`: "[demo] 200 10", `{"pg2":"url"}`: "[] 201 10"} {
+		d := newDemo(t)
+		d.addManyClusters()
+		d.mem.Put(t, "config", `{"ttl":20,"failsafe_mode":true}`, 0)
+		d.mem.Put(t, "failsafe", members, 0)
+		d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, time.Minute })
+		incident := d.getIncidents().Incidents[0]
+		without := incident.WithoutFailsafe
+		must.Equal(t, fmt.Sprint(incident.WithFailsafe.Names, without.Total, len(without.Names)), want)
+	}
+}
+
+func TestHostActionsRequireThePermissionForEveryClusterOnTheHost(t *testing.T) {
+	d, _ := newSecuredDemo(t)
+	d.mem.Configure(t, func(cfg *witness.Config) {
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: "shared", Addresses: []string{"10.7.0.9"}})
+		for i, name := range []string{"one", "two"} {
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprint("10.7.0.", i+1)}})
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
+				Name: name, Kind: "lease", Fencing: cluster.FencingSelf, Approval: cluster.ApprovalTwoPerson,
+				Members: []cluster.MemberSpec{{Name: "a", Host: "shared"}, {Name: "b", Host: name}},
+			})
+		}
+	})
+	roles := []access.Grant{{Role: "fencer", Cluster: "one"}}
+	olga := access.Principal{Name: "olga", Kind: access.KindUser, Roles: roles}
+	d.mustApply(access.SetPrincipal{Principal: olga, By: "test"})
+	for who, want := range map[string]string{
+		"fencer": "{[shared one] [shared one] [shared one]}",
+		"olga":   "{[one] [one] [one]}",
+		"viewer": "{[] [] []}",
+	} {
+		body := expectJSON[adminapi.ClusterOverview](d, 200, "GET", "/v1/clusters/one/overview", "", "Who", who)
+		must.Equal(t, fmt.Sprint(body.HostActions), want, who)
+	}
 }
