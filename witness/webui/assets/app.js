@@ -6,6 +6,7 @@ import { ErrorBoundary, Menu, OutdatedBanner } from './components/frame.js'
 import { Title } from './components/layout.js'
 import { refreshSession } from './core/api.js'
 import { html, link } from './core/html.js'
+import { useLive } from './core/live.js'
 import { currentRoute } from './core/router.js'
 import { isOutdated, isSignedIn, store, updateStore } from './core/store.js'
 import { useLayoutEffect, useReducer, useRef } from './lib/hooks.js'
@@ -14,11 +15,18 @@ import { Overview } from './screens/overview.js'
 import { SignIn } from './screens/signin.js'
 
 const overviewScreen = { path: /^\/?$/, component: Overview, menu: '/' }
-const messageScreen = (title, text) => ({ path: /^/, component: () => html`<${Title} text=${title} /><p>${text}</p>` })
+const renderMessage = (title, text) => html`<${Title} text=${title} /><p>${text}</p>`
+const messageScreen = (title, text) => ({
+  path: /^/,
+  component() {
+    useLive({}) // Only a stream ends the warning about a lost connection.
+    return renderMessage(title, text)
+  },
+})
 const notFoundScreen = messageScreen('Page not found', link('#/', 'Go to the overview'))
 
 // Until the other screens have loaded, every path except that of the overview shows a message.
-let otherScreens = [messageScreen('Quorate', 'Loading…')]
+let otherScreens = [{ path: /^/, component: () => renderMessage('Quorate', 'Loading…') }]
 
 async function loadOtherScreens() {
   try {
@@ -98,4 +106,5 @@ let sessionRetriesLeft = 0
 setInterval(() => {
   if (isSignedIn() || store.isDisconnected || store.session.read_only) sessionRetriesLeft = 3
   if (!isSignedIn() && !document.hidden && sessionRetriesLeft-- > 0) refreshSession()
+  if (store.isDisconnected) store.redraw() // The displayed age of the data must keep growing.
 }, 2000)

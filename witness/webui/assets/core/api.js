@@ -53,10 +53,16 @@ export async function sendRequest(method, path, body, headers) {
 // refreshSession fetches the session of the current user, and updates the shared state.
 export async function refreshSession() {
   const res = await fetch('/v1/session', { signal: AbortSignal.timeout(5000) }).catch(() => null)
-  const text = res?.ok && (await res.text().catch(() => ''))
+  // An invalid response must not throw, because that would end the attempts to reconnect.
+  const session =
+    res?.ok &&
+    (await res
+      .text()
+      .then(parseAndSanitize)
+      .catch(() => null))
   const wasSignedIn = isSignedIn()
-  updateStore(text ? { session: parseAndSanitize(text) } : { isDisconnected: true })
+  updateStore(session ? { session } : { isDisconnected: true })
   // If the user stays signed in, the event stream continues, and clears isDisconnected when it has
   // reconnected. Otherwise the flag must be cleared here.
-  if (text && !(wasSignedIn && isSignedIn())) updateStore({ isDisconnected: false, meta: null })
+  if (session && !(wasSignedIn && isSignedIn())) updateStore({ isDisconnected: false, meta: null })
 }

@@ -7,6 +7,9 @@ import { store, updateStore } from './store.js'
 // The connection counts as lost after this many milliseconds without a message. The witness sends a
 // message every second.
 const streamTimeoutMs = 6000
+// A silent stream is replaced after a time that doubles with each silent attempt, up to this limit. With
+// a fixed time, an overloaded witness or browser could never deliver the first message.
+const maxSilenceMs = 48000
 const witnessesPath = '/v1/witnesses'
 
 // useLive keeps the responses to several GET requests up to date over one event stream. reads maps
@@ -22,16 +25,25 @@ export function useLive(reads) {
   useLayoutEffect(() => {
     let source
     let timer
-    let isUnmounted
+    let allowedSilenceMs = streamTimeoutMs
+    let closeCount = 0
     const close = () => {
+      closeCount++
       source?.close()
       clearTimeout(timer)
     }
     const reconnect = async () => {
       close()
       updateStore({ isDisconnected: true })
+      const countBefore = closeCount
       await refreshSession()
-      if (!isUnmounted) timer = setTimeout(open, 1000)
+      // In the meantime, the user may have left the screen, or the stream may have been opened again.
+      if (closeCount === countBefore) timer = setTimeout(open, 1000)
+    }
+    const handleSilence = () => {
+      updateStore({ isDisconnected: true })
+      timer = setTimeout(reconnect, allowedSilenceMs - streamTimeoutMs)
+      allowedSilenceMs = Math.min(2 * allowedSilenceMs, maxSilenceMs)
     }
     const open = () => {
       close()
@@ -39,11 +51,12 @@ export function useLive(reads) {
       if (document.hidden) return
       source = new EventSource(streamURL)
       source.onerror = reconnect
-      timer = setTimeout(reconnect, streamTimeoutMs)
+      timer = setTimeout(handleSilence, streamTimeoutMs)
       source.onmessage = ({ data }) => {
         const { read, status, body, ...meta } = parseAndSanitize(data)
         clearTimeout(timer)
-        timer = setTimeout(reconnect, streamTimeoutMs)
+        timer = setTimeout(handleSilence, streamTimeoutMs)
+        allowedSilenceMs = streamTimeoutMs
         if (read === witnessesPath) store.witnesses = body.witnesses ?? []
         else if (read) setResponsesByPath(old => ({ ...old, [read]: { status, body } }))
         updateStore({ meta, receivedAt: Date.now(), isDisconnected: false, isResuming: false })
@@ -59,7 +72,6 @@ export function useLive(reads) {
     open()
     document.addEventListener('visibilitychange', handleVisibility)
     return () => {
-      isUnmounted = true
       close()
       document.removeEventListener('visibilitychange', handleVisibility)
     }
