@@ -103,7 +103,7 @@ func (f *incidentFixture) checkFirstRun() {
 func (f *incidentFixture) checkHealthy() {
 	f.waitRedundant(f.t, "carts")
 	f.waitRedundant(f.t, "sessions")
-	f.visitScreen("/", "3 of 3 up", "2 of 2 up", "async · lag", "clients (DNS)", "checkout")
+	f.visitScreen("/", "3 of 3 up", "2 of 2 up", "async · lag", " positions", "clients (DNS)", "checkout")
 	f.expectIncident("No action is required")
 	f.reportProblems(f.findRepeatedMessages())
 	f.inspectScreen("overview")
@@ -161,7 +161,8 @@ func (f *incidentFixture) checkMaintenance() {
 	f.waitUntilGone("Maintenance mode was started")
 	f.waitRedundant(f.t, "carts")
 	f.waitForElement("button", "Fail over")
-	f.expectTooltip("Replication lag", `carts2: \d+`)
+	f.waitForText("carts2 would take over")
+	f.expectTooltip("Replication lag", `carts2: [\d,]+ position`)
 	f.inspectSituation("cluster")
 }
 
@@ -184,6 +185,7 @@ func (f *incidentFixture) checkHostFailure() {
 	primary.Host.PowerOff(f.t)
 	primary.BMC.SetPower(f.t, "Off")
 	f.waitForText("Failed over from "+primary.Name+" to "+replica.Name, "no replica is left", "Still running")
+	f.waitForText(primary.Name+" was fenced (powered off)", "How to copy the data first")
 	f.expectIncident("Host " + primary.Name + " is fenced")
 	f.waitForElement("button", "Acknowledge")
 	f.inspectSituation("host-failure")
@@ -206,7 +208,7 @@ func (f *incidentFixture) checkBlockedFailover() {
 	f.inspectSituation("blocked-failover")
 	f.saveDocsScreenshot("phone", viewport{phoneViewport.width, 900, "screen", "dark"})
 
-	f.perform("Confirm that "+primary.Name, "I have checked", "split-brain")
+	f.perform("Confirm that "+primary.Name, "I have checked", "split-brain", "A second user must approve")
 	f.waitForText("Waiting for a second user")
 	f.activateElement("button", "Approve")
 	f.fillField("Your name", "bob")
@@ -236,6 +238,7 @@ func (f *incidentFixture) checkSiteFailure() {
 	f.visitScreen("/")
 	f.cutPower(f.t, witness.Host, primary.Host, primary.BMC.Host)
 	f.waitForText("Failed over from carts1 to "+replica.Name, "Site down", "witness w1 unreachable", "site1 down")
+	f.waitForText("carts1 had time to fence itself", "Unreplicated writes may have been lost", "copy its data now")
 	f.expectIncident("Site site1 is down")
 	f.inspectSituation("site-failure")
 
@@ -285,7 +288,7 @@ func (f *incidentFixture) checkApprovedFailover() {
 func (f *incidentFixture) checkLostQuorum() {
 	f.visitScreen("/")
 	f.cutPower(f.t, f.witnesses.Nodes[0].Host, f.witnesses.Nodes[1].Host)
-	f.waitForText("No quorum", "If w1 and w2 are down", "last known: primary")
+	f.waitForText("No quorum", "If w1 and w2 are down", "last known: primary", "failsafe mode (last known): carts")
 	f.expectIncident("Witness w3 has lost the quorum")
 	f.expectNoButton("Acknowledge")
 	f.inspectSituation("lost-quorum")

@@ -31,7 +31,7 @@ export function switchoverButton({ cluster }) {
 
 // failoverButton offers to power off the primary, under the same conditions as `witnessctl failover`.
 // The request names the epoch, so the witness refuses it if the primary has changed in the meantime.
-export function failoverButton({ cluster, forecast, paths }) {
+export function failoverButton({ cluster, forecast, paths, can_fence: permittedHosts, needs_approval: approvalHosts }) {
   const { name, primary, primary_host: host, epoch } = cluster
   const canFence = paths.some(p => p.host === host && ['tested', 'untested'].includes(p.status))
   const usesFenceDevices = cluster.kind !== 'corosync' && !['self', 'none'].includes(cluster.policy.fencing)
@@ -42,7 +42,7 @@ export function failoverButton({ cluster, forecast, paths }) {
   const request = { op: 'off', host, override: ['fence.primary'], failover: { cluster: name, epoch } }
   const idempotencyKey = newIdempotencyKey()
   const scenario = forecast.scenarios.find(s => s.id === 'host')
-  return actionButton(canPerform('fence', name) && isPossible, 'Fail over', {
+  return actionButton(canPerform('fence', name) && permittedHosts?.includes(host) && isPossible, 'Fail over', {
     title: `Fail over ${name}`,
     text: `${host} will be powered off without a shutdown. Writes that no replica has received will be lost.`,
     isDestructive: true,
@@ -58,7 +58,7 @@ export function failoverButton({ cluster, forecast, paths }) {
         'Expected downtime': scenario?.seconds > 0 ? `about ${formatDuration(Math.ceil(scenario.seconds))}` : 'unknown',
         'Expected data loss': scenario?.loss_text ?? 'unknown',
       })}
-      ${['overrides', 'two-person'].includes(cluster.policy.approval) && html`<p>A second user must approve the power-off.</p>`}`,
+      ${approvalHosts?.includes(host) && html`<p>A second user must approve the power-off.</p>`}`,
     fields: () =>
       isHealthy &&
       html`<label class="check"><input type="checkbox" required />
@@ -72,8 +72,8 @@ export function failoverButton({ cluster, forecast, paths }) {
 export const hostToConfirm = step => step.command?.match(/^witnessctl fence confirm-off (\S+)/)?.[1]
 
 // confirmOffButton offers the next step that confirms a host as off. The text of the step says what
-// to verify first, which depends on the situation. permittedHosts comes from the witness.
-export function confirmOffButton(step, permittedHosts, className) {
+// to verify first, which depends on the situation. The lists of hosts come from the witness.
+export function confirmOffButton(step, { can_confirm_off: permittedHosts, needs_approval: approvalHosts }, className) {
   const host = hostToConfirm(step)
   const idempotencyKey = newIdempotencyKey()
   const operation = {
@@ -83,6 +83,7 @@ export function confirmOffButton(step, permittedHosts, className) {
       `If ${host} is still running, two primaries can accept writes (split-brain), and data can be lost.`,
     isDestructive: true,
     fields: () => html`${step.text && html`<p>${toSentenceCase(step.text)}</p>`}
+      ${approvalHosts?.includes(host) && html`<p>A second user must approve your confirmation before it takes effect.</p>`}
       <label class="check"><input type="checkbox" required />
         I have checked that ${host} is off. It is not merely unreachable.</label>`,
     command: () => ['fence', 'confirm-off', host],

@@ -167,7 +167,8 @@ function usePlot(elementRef, props, onCursor) {
 
 function Plot(props) {
   const { label, series, columns, unit, limit, kind, timeFormat } = props
-  const format = value => formatValue(value, unit)
+  // The axis has no space for the word "positions", so only the legend and the tooltip have it.
+  const format = value => (unit === 'positions' ? formatAmount(value, unit) : formatValue(value, unit))
   const [times, ...values] = columns
   const elementRef = useRef()
   const [index, setIndex] = useState(null)

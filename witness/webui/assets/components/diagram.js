@@ -116,8 +116,7 @@ function describeLink(primary, member, lagUnit) {
   if (primary.tone === 'bad' || member.tone === 'bad') return { style: 'broken', label: 'replication unknown' }
   if (acceptsWrites(member)) return { style: 'sync', label: 'both active' }
   if (!member.mode) return { style: 'unknown', label: 'standby' }
-  const lag =
-    member.lag == null ? 'lag unknown' : `lag ${lagUnit === 'bytes' ? formatAmount(member.lag, lagUnit) : member.lag}`
+  const lag = member.lag == null ? 'lag unknown' : `lag ${formatAmount(member.lag, lagUnit)}`
   return { style: member.ready ? member.mode : 'lagging', label: `${member.mode} · ${lag}` }
 }
 

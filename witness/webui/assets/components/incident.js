@@ -6,9 +6,9 @@ import { approvalButtons } from '../actions/plan.js'
 import { url } from '../core/api.js'
 import { capitalize, commandLine, formatAge, formatDuration, splitSummary, toSentenceCase } from '../core/format.js'
 import { html, joinFirst, joinWithCommas, link } from '../core/html.js'
-import { store } from '../core/store.js'
+import { isOutdated, store } from '../core/store.js'
 import { Command, clusterLink, renderNextSteps, serviceLink } from './layout.js'
-import { describeCompletedRun, FailoverProgress } from './progress.js'
+import { describeCompletedRun, FailoverProgress, hasFailedOver } from './progress.js'
 import { Icon, renderStatus, Status, toneOf } from './status.js'
 
 const maxServicesPerGroup = 6
@@ -22,18 +22,27 @@ export const isRunning = health => servesClients(health.status) && health.cause 
 
 // describeState returns one sentence about a cluster. It shortens the witness's explanation only
 // where that is safe for every cause, so that clusters in the same situation can share one line.
-function describeState({ health, kind, primary }) {
+function describeState({
+  health,
+  kind,
+  primary,
+  unobserved,
+  no_replica_left: hasNoReplica,
+  multi_primary: isMultiPrimary,
+}) {
   if (health.status === 'protected' || health.status === 'partial') return 'Running.'
   // The field "primary" of a corosync cluster names the nodes that have the vote.
-  const hasOnePrimary = kind !== 'corosync' && primary
-  if (hasOnePrimary && health.cause === 'no-candidate') return 'Running, but no replica is left for a failover.'
+  const hasOnePrimary = kind !== 'corosync' && !isMultiPrimary && primary
+  if (hasNoReplica && health.cause === 'no-candidate') return 'Running, but no replica is left for a failover.'
   if (hasOnePrimary && health.cause === 'fencing-unconfirmed') {
     return `Failover is blocked, because ${primary} cannot be fenced and may still accept writes.`
   }
-  return splitSummary(health.reason).summary
+  // During a site failure, the state of the cluster follows a sentence that only names the site.
+  const { summary } = splitSummary(health.reason?.replace(/^site \S+ is unreachable\. Failover status: /, ''))
+  return unobserved ? `${summary} The witnesses cannot tell whether it runs.` : summary
 }
 
-const describeCluster = cluster => [describeCompletedRun(cluster.run), describeState(cluster)].filter(Boolean).join(' ')
+const describeCluster = cluster => [describeCompletedRun(cluster), describeState(cluster)].filter(Boolean).join(' ')
 
 function renderClusters({ clusters, clusters_total: total }) {
   const groups = Map.groupBy(clusters, c => `${c.health.status} ${describeCluster(c)}`)
@@ -53,7 +62,7 @@ function renderClusters({ clusters, clusters_total: total }) {
 // renderServices lists the affected services, with those that are interrupted first.
 function renderServices(names, statuses) {
   const labelOf = name => {
-    const status = statuses.get(name)
+    const status = isOutdated() ? 'unknown' : statuses.get(name)
     if (status === 'down') return 'Down'
     if (status === 'failover') return 'Failing over'
     return servesClients(status) ? 'Still running' : 'May be affected'
@@ -88,22 +97,38 @@ function chooseAdvice(incident) {
   const isHostOrSite = incident.site || incident.host
   if (worst?.health.status === 'down') return adviseOnOutage(worst, incident.clusters)
   if (worst?.health.status === 'failover') {
-    return { text: 'Wait for the failover, which continues automatically.', steps: [] }
+    const change = worst.run?.kind === 'switchover' ? 'switchover' : 'failover'
+    return { text: `Wait for the ${change}, which continues automatically.`, steps: [] }
   }
   const clusterSteps = isHostOrSite && incident.clusters.find(c => c.health.next_steps)?.health.next_steps
   const steps = (clusterSteps || incident.conditions.find(c => c.next_steps)?.next_steps) ?? []
   if (worst?.health.status === 'suspect' && !worst.health.next_steps) {
     return { text: `The witnesses have not decided on a failover yet. Check the primary of ${worst.name}.`, steps: [] }
   }
-  const areAllRunning = worst && incident.clusters.every(c => isRunning(c.health))
+  const areAllRunning = worst && incident.clusters.every(c => isRunning(c.health) && !c.unobserved)
   if (!isHostOrSite || !areAllRunning) return { steps }
-  const text = 'Every affected cluster has a primary, so no manual failover is needed.'
-  if (!incident.site) return { text, steps }
-  const restoreSite = { text: `Restore the power or the network of ${incident.site}.` }
-  const later = steps.map((step, i) =>
+  // The witnesses do not see whether Pacemaker has started the resources of a corosync cluster.
+  const knownCount = isOutdated() ? 0 : incident.clusters.filter(c => c.kind !== 'corosync').length
+  const text =
+    knownCount === incident.clusters_total && 'Every affected cluster has a primary, so no manual failover is needed.'
+  return { text, steps: incident.site ? listSiteSteps(incident, steps) : steps }
+}
+
+// listSiteSteps returns the steps that restore a site. A former primary rejoins as soon as its site is
+// back, so the step that saves its data must come first.
+function listSiteSteps({ site, clusters, clusters_total: total }, laterSteps) {
+  const mayHaveFormerPrimary = clusters.some(hasFailedOver) || total > clusters.length
+  const saveData = {
+    text: 'If you need the unreplicated writes of a former primary, copy its data now. Rejoining can discard those writes.',
+  }
+  const later = laterSteps.map((step, i) =>
     i === 0 && step.text ? { ...step, text: `When the site is back, check this: ${step.text}` } : step,
   )
-  return { text, steps: [restoreSite, ...later] }
+  return [
+    ...(mayHaveFormerPrimary ? [saveData] : []),
+    { text: `Restore the power or the network of ${site}.` },
+    ...later,
+  ]
 }
 
 // adviseOnOutage returns the steps for a cluster that is down. A button replaces the command that
@@ -113,7 +138,7 @@ function adviseOnOutage(cluster, affected) {
   const others = affected.filter(c => c !== cluster && c.health.status === 'down')
   const text = others.length > 0 && `These steps are for ${cluster.name}. The other clusters have their own steps.`
   const confirmation = steps.find(hostToConfirm)
-  const button = confirmation && confirmOffButton(confirmation, cluster.can_confirm_off, 'danger')
+  const button = confirmation && confirmOffButton(confirmation, cluster, 'danger')
   if (!button) return { text, steps }
   return { text, steps: [...steps.slice(0, steps.indexOf(confirmation)), { text: confirmation.text }], button }
 }
@@ -188,6 +213,9 @@ export function Incident({ incident, serviceStatuses }) {
       <div>
         <h3>Impact</h3>
         ${isAboutAvailability(incident) && incident.clusters.length > 0 ? renderClusters(incident) : html`<p>${advice.impact ?? toSentenceCase(splitSummary(incident.conditions[0].text).summary)}</p>`}
+        ${renderClusterNames('Without failsafe mode', incident.without_failsafe)}
+        ${renderClusterNames('With failsafe mode', incident.with_failsafe)}
+        ${incident.with_failsafe && html`<p>In failsafe mode, a primary keeps running only while it reaches all its replicas.</p>`}
         ${isAboutAvailability(incident) && incident.services.length > 0 && html`<h3>Services</h3>${renderServices(incident.services, serviceStatuses)}`}
       </div>
       <div class="advice">
@@ -200,6 +228,13 @@ export function Incident({ incident, serviceStatuses }) {
     </div>
     ${renderDetails(incident)}
   <//>`
+}
+
+// renderClusterNames renders a shortened list of clusters from a witness that has no quorum.
+function renderClusterNames(label, list) {
+  if (!list) return null
+  const others = list.total - list.names.length
+  return html`<p><b>${label}</b> (last known): ${joinWithCommas(list.names.map(clusterLink))}${others > 0 && ` and ${others} more`}</p>`
 }
 
 // quorumAdvice describes a lost quorum. This witness cannot tell whether the others are down, or

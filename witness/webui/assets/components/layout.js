@@ -85,12 +85,22 @@ export const renderRules = findings =>
 // renderNextSteps renders the next steps for an operator. Each step has a text, a command, or both.
 export const renderNextSteps = steps => steps?.map(renderStep)
 
+// renderRescueHelp explains how to save the writes that only a former primary has.
+const renderRescueHelp = () => html`<details class="more"><summary>How to copy the data first</summary>
+  <p>Copy or snapshot the disk while the host is off. Unless the cluster has <code>power_on: manual</code>, the
+    witnesses can power a fenced host on automatically.</p>
+  <p>To boot without the database instead, add <code>systemd.mask=patroni.service</code> to the kernel command line in
+    the boot menu. Without Patroni, mask <code>witness-agent</code> and the database service. If the host is still
+    running, stop those services before you reconnect it.</p>
+</details>`
+
 function renderStep({ text, host, command }) {
   // The text before a power-on can end with a warning about data, which the command must not appear to follow.
   const isPowerOn = command?.startsWith('witnessctl fence on ')
   const sentence = text && toSentenceCase(isPowerOn ? text.replace(/:$/, '.') : text)
   return html`
     ${sentence && html`<p>${sentence}</p>`}
+    ${text?.includes('unreplicated writes') && renderRescueHelp()}
     ${isPowerOn && html`<p>This command powers the host on:</p>`}
     ${command && html`<${Command} on=${host}>${command}<//>`}`
 }

@@ -30,11 +30,13 @@ export const Progress = ({ label, steps }) =>
   )}</ol>`
 
 // FailoverProgress renders the steps of a failover that is in progress or blocked, and otherwise nothing.
-export function FailoverProgress({ cluster: { health, kind, run, primary } }) {
+export function FailoverProgress({ cluster: { health, kind, run, primary, multi_primary: isMultiPrimary } }) {
   if (kind === 'corosync') return null // Pacemaker, and not a witness, moves the resources.
+  if (isMultiPrimary) return null // The surviving node continues without fencing or a promotion.
   const current = currentStepByCause[health.cause]
   // A cluster can lack a successor without a failover, for example after all members were stopped.
-  if (current == null || (current > 0 && !run)) return null
+  // It also has no primary for a moment during a switchover.
+  if (current == null || (current > 0 && run?.kind !== 'failover')) return null
   // The witnesses do not fence a primary that has no successor, so the second step can be skipped.
   const isDone = [true, !primary]
   const steps = failoverSteps.map(({ upcoming, running, done }, i) => {
@@ -45,9 +47,32 @@ export function FailoverProgress({ cluster: { health, kind, run, primary } }) {
   return html`<${Progress} label="Progress of the failover" steps=${steps} />`
 }
 
-// describeCompletedRun returns a sentence about a failover that has completed, or nothing.
-export function describeCompletedRun(run) {
-  if (run?.state !== 'completed' || run.from === run.to) return null
+// oldPrimaryTexts completes a sentence about the old primary for each kind of evidence.
+const oldPrimaryTexts = {
+  clean: 'stepped down',
+  'observed-off': 'was fenced (powered off)',
+  'feeds-off': 'was fenced (power feeds off)',
+  storage: 'was fenced from its storage',
+  'self-fenced': 'had time to fence itself',
+  'sync-replication': 'cannot commit alone (synchronous replication)',
+  'confirmed-by-operator': 'was confirmed off by an operator',
+  assumed: 'is only assumed to have stopped',
+  unfenced: 'was not fenced',
+}
+
+// hasFailedOver reports whether an incident has caused a failover to another member of a cluster.
+export const hasFailedOver = ({ run }) => run?.state === 'completed' && run.from !== run.to
+
+// describeCompletedRun describes the completed failover of an affected cluster, or returns nothing.
+// The record of a failover has no measurement of the data loss, so the text only names the risk.
+export function describeCompletedRun(cluster) {
+  if (!hasFailedOver(cluster)) return null
+  const { run, evidence, kind } = cluster
+  const oldPrimary = oldPrimaryTexts[evidence] ? ` ${run.from} ${oldPrimaryTexts[evidence]}.` : ''
+  const isSynchronous = kind === 'patroni' && evidence === 'sync-replication'
+  const loss = isSynchronous
+    ? 'Only asynchronous commits can have been lost.'
+    : 'Unreplicated writes may have been lost.'
   const downtime = run.outage_seconds ? ` Writes stopped for ${formatDuration(run.outage_seconds)}.` : ''
-  return `Failed over from ${run.from} to ${run.to}.${downtime}`
+  return `Failed over from ${run.from} to ${run.to}.${oldPrimary}${downtime} ${loss}`
 }

@@ -17,6 +17,7 @@ export const toUnixSeconds = time => time && Date.parse(time) / 1000
 
 // formatAmount formats a number with its unit. Bytes are scaled to a decimal unit such as kB or MB.
 export function formatAmount(n, unit) {
+  if (unit === 'positions') return `${n.toLocaleString('en')} ${n === 1 ? 'position' : unit}`
   if (unit !== 'bytes') return `${n} ${unit}`
   const power = Math.min(4, Math.floor(Math.log10(n || 1) / 3))
   return `${+(n / 1000 ** power).toPrecision(3)} ${['B', 'kB', 'MB', 'GB', 'TB'][power]}`

@@ -78,7 +78,7 @@ function renderHealth(overview, explanation) {
   const { name, health, run } = cluster
   const nextSteps = explanation?.next_steps ?? health.next_steps
   const renderStepWithButton = step =>
-    html`${renderNextSteps([step])}${hostToConfirm(step) && confirmOffButton(step, overview.body.can_confirm_off, 'danger')}`
+    html`${renderNextSteps([step])}${hostToConfirm(step) && confirmOffButton(step, overview.body, 'danger')}`
   const leaseLeft = lease?.seconds_left ? `, ${formatDuration(Math.round(lease.seconds_left))} left` : ''
   const primaryFor = cluster.primary_for ? ` (for ${formatDuration(Math.round(cluster.primary_for))})` : ''
   return html`<${Section} title="Status" response=${overview} tone=${toneOf(health.status)} command=${commandLine('cluster', 'explain', name)}>${() => html`
