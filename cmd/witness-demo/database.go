@@ -48,6 +48,7 @@ type member struct {
 
 	isCutOff   atomic.Bool   // isCutOff is true while the member's site has no network.
 	isSlow     atomic.Bool   // isSlow delays the next promotion, so that the user can watch the failover.
+	isHeld     atomic.Bool   // isHeld prevents a promotion until the user allows it.
 	lastPulled atomic.Int64  // lastPulled is when the standby last requested rows, in Unix nanoseconds.
 	wakeUp     chan struct{} // wakeUp starts the next loop early.
 	lease      clientv3.LeaseID
@@ -219,6 +220,9 @@ func (m *member) runLoop(ctx context.Context, cli *clientv3.Client) error {
 		keys.compareAndSwap(ctx, cli, "initialize", clientv3.OpPut(m.scope+"initialize", ""))
 		m.wakeLoop()
 	case leader == "" && isWanted && hasAllCommits:
+		if m.isHeld.Load() {
+			return nil
+		}
 		if m.isSlow.Swap(false) {
 			retry.Sleep(ctx, slowPromotion)
 		}

@@ -25,6 +25,8 @@ type Options struct {
 	// BrowserWait is how long the demo waits for the user to open the web UI. If the user opens it,
 	// the demo keeps running after the failover.
 	BrowserWait time.Duration
+	// HoldPromotion stops the failover before the promotion, until the user sends POST /promote.
+	HoldPromotion bool
 	// StartWitness runs one witness until ctx ends.
 	StartWitness func(ctx context.Context, n WitnessConfig) error
 }

@@ -20,7 +20,10 @@ func (d *demo) failSite(ctx context.Context) error {
 		return err
 	}
 	retry.Sleep(ctx, 2*time.Second) // The clients write for a while, and the witnesses see both hosts.
-	if d.isUIOpened.Load() {
+	if d.opts.HoldPromotion {
+		next.member.isHeld.Store(true)
+		d.printLine("The promotion waits until you run this command:\n  curl -X POST %s/promote", d.url)
+	} else if d.isUIOpened.Load() {
 		next.member.isSlow.Store(true)
 		d.printLine("The promotion is slowed down by %s, so that you can follow it in the web UI.", slowPromotion)
 	}
@@ -40,6 +43,9 @@ func (d *demo) failSite(ctx context.Context) error {
 	go func() { tried <- d.clients.runLocal(local, old.member) }()
 	d.printAt(0, "site1 loses its network, which isolates pg1, its BMC and one witness. pg1 still runs as primary.")
 
+	for next.member.isHeld.Load() && ctx.Err() == nil {
+		retry.Sleep(ctx, 50*time.Millisecond)
+	}
 	run, err := d.awaitFailover(ctx, next.member.name)
 	if err != nil {
 		return err

@@ -68,6 +68,11 @@ func (d *demo) startControlServer(ctx context.Context, g *errgroup.Group) error 
 		// The suggested commands stop the other two witnesses, so w2 serves the web UI.
 		http.Redirect(w, r, "http://"+d.nodes[1].HTTPAddr+"/", http.StatusFound)
 	})
+	mux.HandleFunc("POST /promote", func(http.ResponseWriter, *http.Request) {
+		standby := d.hosts[1].member
+		standby.isHeld.Store(false)
+		standby.wakeLoop()
+	})
 	mux.HandleFunc("POST /{what}/{name}", func(w http.ResponseWriter, r *http.Request) {
 		d.failureMu.Lock()
 		defer d.failureMu.Unlock()

@@ -27,7 +27,7 @@ func main() {
 }
 
 func newRootCommand() *cobra.Command {
-	var stay, verbose bool
+	var stay, verbose, holdPromotion bool
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:           "witness-demo",
@@ -51,6 +51,7 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 			}
 			return Run(cmd.Context(), Options{
 				Out: cli.NewWrappingWriter(cmd.OutOrStdout()), SkipFailure: stay, BrowserWait: wait,
+				HoldPromotion: holdPromotion,
 				StartWitness: func(ctx context.Context, n WitnessConfig) error {
 					return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: log})
 				},
@@ -61,6 +62,8 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 		"skip the site failure, keep everything running, and print commands to try")
 	cmd.Flags().DurationVar(&wait, "wait", 0,
 		"how long to wait for you to open the web UI (default: 15s on a terminal, otherwise 0)")
+	cmd.Flags().BoolVar(&holdPromotion, "hold-promotion", false,
+		"stop the failover before the promotion, and print the command that continues it")
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the logs of the witnesses")
 	return cmd
 }
