@@ -5,28 +5,35 @@ package webui
 import (
 	"context"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestDemo opens the URL that witness-demo prints, and checks that the web UI shows the failover
-// without any interaction. It then opens the timeline of the failover.
+// TestDemo opens the URL that witness-demo prints, and checks that the web UI shows the running
+// and the completed failover without any interaction. It then opens the timeline of the failover.
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	laptop := lab.Open(t).AddHost(t, "laptop", 1) // The demo uses fixed addresses, so it needs its own host.
 	b := startBrowser(t, laptop, profile{})
 	demo := laptop.MustStart(t, lab.Command{
 		Env:  []string{"TMPDIR=" + t.TempDir()},
-		Argv: []string{lab.Build(t, "cmd/witness-demo"), "--wait", "5m"},
+		Argv: []string{lab.Build(t, "cmd/witness-demo"), "--wait", "5m", "--hold-promotion"},
 	})
 	printed := func(context.Context) (string, error) { return demo.Output(), nil }
 	b.tolerateProblem(`^a request to http://127\.77\.0\.12:`) // The printed URL leads to this address.
 	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.DefaultTimeout, printed, "Open the web UI")))
+	output := lab.WaitText(t, lab.DefaultTimeout, printed, "site1 loses its network")
+	// The demo holds the promotion, so even a slow browser shows the running failover.
+	running := b.waitForText("Site site1 is down", "Primary role released", "Promoting a replica…", "Failing over",
+		"Wait for the failover")
+	must.Equal(t, strings.Contains(running, "Failed over"), false, "in ", running)
+	laptop.Run(t, "curl", "-fsS", "--noproxy", "*", "-X", "POST",
+		regexp.MustCompile(`http://\S+/promote`).FindString(output))
 	lab.WaitText(t, lab.DefaultTimeout, printed, "No split-brain: ", "Ctrl-C")
-	b.waitForText("site1")
-	b.waitForText("Site site1 is down", "Failed over from pg1 to pg2", "checkout", "catalog")
+	b.waitForText("Site site1 is down", "Failed over from pg1 to pg2", "pg1 cannot commit alone", "checkout", "catalog")
 
 	b.visitScreen("/timeline", "failover of demo")
 	b.visitScreen("/clusters/demo", "failover of demo")

@@ -48,7 +48,8 @@ func TestThousandClusters(t *testing.T) {
 	b.tabTo("searchbox", "Search")
 	b.typeText("c777")
 	b.activateElement("link", "c777")
-	b.waitForText("c777a", "c777b", "Failover forecast")
+	// The hosts have manual fence devices, so the forecast must not promise a failover.
+	b.waitForText("c777a", "c777b", "there would be no automatic failover", "until an operator acts")
 	for _, screen := range []string{
 		"/", "/timeline", "/dns", "/drills", "/audit", "/access", "/infrastructure", "/hosts", "/devices", "/topology",
 	} {
