@@ -42,7 +42,7 @@ function describeState({
   return unobserved ? `${summary} The witnesses cannot tell whether it runs.` : summary
 }
 
-const describeCluster = cluster => [describeCompletedRun(cluster), describeState(cluster)].filter(Boolean).join(' ')
+const describeCluster = cluster => [describeState(cluster), describeCompletedRun(cluster)].filter(Boolean).join(' ')
 
 function renderClusters({ clusters, clusters_total: total }) {
   const groups = Map.groupBy(clusters, c => `${c.health.status} ${describeCluster(c)}`)
