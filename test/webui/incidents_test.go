@@ -238,9 +238,11 @@ func (f *incidentFixture) checkSiteFailure() {
 	f.visitScreen("/")
 	f.cutPower(f.t, witness.Host, primary.Host, primary.BMC.Host)
 	f.waitForText("Failed over from carts1 to "+replica.Name, "Site down", "witness w1 unreachable", "site1 down")
-	f.waitForText("carts1 had time to fence itself", "Unreplicated writes may have been lost", "copy its data now")
+	f.waitForText("carts1 is only assumed to have stopped",
+		"Unreplicated writes may have been lost", "copy its data now")
 	f.expectIncident("Site site1 is down")
 	f.inspectSituation("site-failure")
+	f.saveDocsScreenshot("site-failure", viewport{docsViewport.width, 1500, "screen", "light"})
 
 	f.lab.Heal(f.t, witness.Host)
 	witness.Host.PowerOn(f.t)

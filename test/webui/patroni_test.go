@@ -288,6 +288,8 @@ func (r *patroniFixture) testBlockedFailover() {
 	r.visitScreen("/", "partial")
 	r.witnesses.Lab.Isolate(t, r.bmcs[oldPrimary.Name].Host)
 	oldPrimary.Host.KillAll(t)
+	// In a full run, later events have moved this one off the first page.
+	r.visitScreen("/audit?q=late", "The patch is late")
 	for _, s := range [][]string{
 		{"/dns", "db.test"},
 		{"/drills", "passed", "patch-day"},
@@ -295,7 +297,7 @@ func (r *patroniFixture) testBlockedFailover() {
 		{"/", "Failover is blocked"},
 		{"/timeline", "failover of demo"},
 		{"/topology", oldPrimary.Host.Name()},
-		{"/audit", "The patch is late"},
+		{"/audit", "lease-lost"},
 		{"/clusters/demo", "Timeline of this failover", "confirm-off " + oldPrimary.Host.Name()},
 	} {
 		r.visitScreen(s[0], s[1:]...)
