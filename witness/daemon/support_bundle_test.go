@@ -38,6 +38,12 @@ hosts:
 - {name: db1, addresses: [127.0.0.9], fence: [{level: 1, device: bmc1}]}
 clusters:
 - {name: demo, kind: patroni, members: [{name: pg1, host: db1}]}
+zones: [{name: web.test, ns: [{name: ns, address: 127.0.0.1}]}]
+pools:
+- name: app
+  zone: web.test
+  check: {kind: http, port: 1, path: "/health?key=hush4"}
+  targets: [{name: a, addresses: [127.0.0.1]}]
 receivers:
 - {name: chat, driver: slack, settings: {secret: "http://127.0.0.1:1/hush2"}}
 - {name: pager, driver: alertmanager, settings: {url: "http://127.0.0.1:1/hush3"}}

@@ -25,7 +25,7 @@ import (
 func (a *app) supportBundleCommand() command {
 	return command{
 		use: "support-bundle [CLUSTER]...", args: cobra.ArbitraryArgs, flags: a.createSupportBundle,
-		short: "Collect diagnostics for a bug report in a ZIP file",
+		short: "Create a ZIP file with the diagnostics for a bug report",
 		long: `Collects the status, configuration, recent events, alerts and metrics of every reachable
 witness, even without a quorum. For each CLUSTER, it adds the failover history and the
 result of every failover rule. It also adds this machine's logs of witnessd and
@@ -39,6 +39,9 @@ If no witness returns its status, the bundle has only local data and the exit co
 		example: "  witnessctl support-bundle\n  witnessctl support-bundle demo --out failover.zip",
 	}
 }
+
+// bundleTimePerWitness limits the delay that a witness causes if it stops responding.
+const bundleTimePerWitness = time.Minute
 
 // bundleCalls lists the requests to each witness, by the name of the file for the response. Add only
 // responses in which the witness masks the secrets.
@@ -88,6 +91,7 @@ func (a *app) createSupportBundle(c *cobra.Command) action {
 		if _, err := os.Lstat(b.File); err == nil {
 			return fmt.Errorf("%s already exists. Choose another file with --out", b.File)
 		}
+		a.consistent = false // The data of a witness without a quorum is needed too.
 		a.collectFromWitnesses(ctx, b, clusters)
 		journal, err := readJournal(ctx)
 		b.addFile("journal.txt", journal, err)
@@ -115,7 +119,11 @@ func (a *app) collectFromWitnesses(ctx context.Context, b *supportBundle, cluste
 		}
 	}
 	servers := slices.Clone(a.servers)
+	nameByServer := map[string]string{}
 	for i := 0; i < len(servers); i++ {
+		if slices.Contains(b.Witnesses, nameByServer[servers[i]]) {
+			continue
+		}
 		fmt.Fprintf(newEscapingWriter(a.err), "Reading %s\n", servers[i])
 		var status adminapi.StatusBody
 		raw, err := a.sendToServer(ctx, servers[i], getCall("/v1/status", nil))
@@ -132,14 +140,17 @@ func (a *app) collectFromWitnesses(ctx context.Context, b *supportBundle, cluste
 		b.Witnesses = append(b.Witnesses, status.Node)
 		dir := "witness-" + url.PathEscape(status.Node) + "/"
 		b.addFile(dir+"status.json", raw, nil)
-		for name, call := range calls {
-			raw, err := a.sendToServer(ctx, servers[i], call)
+		witnessCtx, cancel := context.WithTimeout(ctx, bundleTimePerWitness)
+		for _, name := range slices.Sorted(maps.Keys(calls)) {
+			raw, err := a.sendToServer(witnessCtx, servers[i], calls[name])
 			b.addFile(dir+name, raw, err)
 		}
+		cancel()
 		for _, w := range status.Witnesses {
 			isNew := !slices.Contains(b.Witnesses, w.Name) && !slices.Contains(servers, w.API)
 			if isNew && hasSameScheme(w.API, servers[i]) {
 				servers = append(servers, w.API)
+				nameByServer[w.API] = w.Name
 			} else if isNew {
 				b.Missing["witness "+w.Name] = "its API address is unknown or uses another protocol. Add it to --server"
 			}
@@ -164,10 +175,14 @@ func readJournal(ctx context.Context) ([]byte, error) {
 	defer cancel()
 	lines, err := exec.CommandContext(ctx, "journalctl", "--quiet", "--no-pager", "--utc", "--lines=20000",
 		"--output=short-iso-precise", "--unit=witnessd", "--unit=witness-agent", "--unit=qdevice-proxy").Output()
-	if err == nil && len(lines) == 0 {
-		err = errors.New("no logs were found. To include them, run the command as root on a witness")
+	const advice = "To include the logs, run the command as root on a witness"
+	if err != nil {
+		return nil, fmt.Errorf("journalctl failed. %s. Cause: %w", advice, err)
 	}
-	return lines, err
+	if len(lines) == 0 {
+		return nil, errors.New("no logs were found. " + advice)
+	}
+	return lines, nil
 }
 
 // addFile stores a file, or records why it is missing.
@@ -216,13 +231,17 @@ func (b *supportBundle) writeSummary(w io.Writer) {
 var (
 	urlUserPattern    = regexp.MustCompile(`(://)(?:[^\s"\\/]|\\u)*@`)
 	urlPathPattern    = regexp.MustCompile(`(://[^\s"\\/?#]+[/?#])(?:[^\s"\\]|\\u)+`)
+	checkPathPattern  = regexp.MustCompile(`("path": "/)(?:[^"\\]|\\.)+`)
+	urlQueryPattern   = regexp.MustCompile(`(\?[\w.-]+=)(?:[^\s"\\]|\\u)+`)
 	credentialPattern = regexp.MustCompile(`(qt_|qg_|qj1\.)[\w.-]{16,}`)
 )
 
 // maskCredentials masks the secrets that a witness does not recognize by the name of a setting. These
-// are Quorate's tokens in free text, and the parts of a URL in which webhooks carry their keys.
+// are Quorate's tokens in free text, and the parts of a URL that can carry a key.
 func maskCredentials(text []byte) []byte {
 	text = urlUserPattern.ReplaceAll(text, []byte("${1}"))
-	text = urlPathPattern.ReplaceAll(text, []byte("${1}********"))
-	return credentialPattern.ReplaceAll(text, []byte("${1}********"))
+	for _, pattern := range []*regexp.Regexp{urlPathPattern, checkPathPattern, urlQueryPattern, credentialPattern} {
+		text = pattern.ReplaceAll(text, []byte("${1}********"))
+	}
+	return text
 }
