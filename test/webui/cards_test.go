@@ -39,7 +39,13 @@ var cardCases = map[string]struct{ cluster, incident, store, want, unwanted stri
 		cluster: `run: failover, evidence: 'observed-off'`,
 		want:    "a was fenced.*may have been lost.*copy.*systemd.mask.*Restore the power",
 	},
-	"assumed stop": {cluster: `run: failover, evidence: 'assumed'`, want: "only assumed", unwanted: "was fenced"},
+	"assumed stop": {
+		cluster:  `run: failover, evidence: 'assumed'`,
+		want:     "only assumed.*split-brain.*stopped on a.*Restore the power",
+		unwanted: "was fenced",
+	},
+	"completed Galera failover":   {cluster: `run: failover, multi_primary: true`, unwanted: "(?i)unreplicated"},
+	"completed corosync failover": {cluster: `run: failover, kind: 'corosync'`, unwanted: "(?i)unreplicated"},
 	"synchronous standby": {
 		cluster: `run: failover, evidence: 'sync-replication'`, want: "a cannot commit alone", unwanted: "was fenced",
 	},

@@ -43,7 +43,7 @@ func TestWitnessFailureMarksDataStale(t *testing.T) {
 	expectCurrent()
 
 	l.Partition(t, []*lab.Host{viewed.Host}, lab.Map(w.Others(viewed), func(n *lab.Node) *lab.Host { return n.Host }))
-	expectStale("w1 cannot reach a quorum")
+	expectStale("Witness w1 is read-only")
 	for _, screen := range []string{
 		"/services", "/risks", "/whatif", "/timeline", "/topology", "/hardware", "/dns", "/audit", "/changes",
 		"/routing", "/access", "/infrastructure", "/clusters", "/hosts", "/devices", "/alerts", "/witnesses", "/",

@@ -38,8 +38,8 @@ func dataLossConditions(v witness.View, c *cluster.Cluster) (out []alert.Conditi
 			"%s", loss.Text)
 		condition.Host = m.Host
 		out = append(out, withSteps(condition, api.Remedy{
-			Text: "to find lost writes, compare " +
-				"the old data of " + m.Name + " with the primary. For the steps, run:",
+			Text: "check whether any writes that " + m.Name + " had before the failure are missing now. " +
+				"For the steps, run:",
 			Command: "witnessctl explain " + kind,
 		}))
 	}

@@ -91,7 +91,7 @@ export function OutdatedBanner() {
     <p role="alert"><${Status} tone="bad">${isDisconnected ? 'Connection lost' : 'No quorum'}<//> ${
       isDisconnected
         ? `Witness ${meta?.node ?? location.host} is not responding. Reconnecting…`
-        : `Witness ${meta.node} cannot reach a quorum and is read-only.`
+        : `Witness ${meta.node} is read-only.`
     }</p>
     ${
       meta &&

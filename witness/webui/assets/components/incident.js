@@ -8,7 +8,7 @@ import { capitalize, commandLine, formatAge, formatDuration, splitSummary, toSen
 import { html, joinFirst, joinWithCommas, link } from '../core/html.js'
 import { isOutdated, store } from '../core/store.js'
 import { Command, clusterLink, renderNextSteps, serviceLink } from './layout.js'
-import { describeCompletedRun, FailoverProgress, hasFailedOver } from './progress.js'
+import { describeCompletedRun, FailoverProgress, hasFormerPrimary } from './progress.js'
 import { Icon, renderStatus, Status, toneOf } from './status.js'
 
 const maxServicesPerGroup = 6
@@ -111,24 +111,32 @@ function chooseAdvice(incident) {
   const knownCount = isOutdated() ? 0 : incident.clusters.filter(c => c.kind !== 'corosync').length
   const text =
     knownCount === incident.clusters_total && 'Every affected cluster has a primary, so no manual failover is needed.'
-  return { text, steps: incident.site ? listSiteSteps(incident, steps) : steps }
+  return { text, steps: incident.site ? listSiteSteps(incident) : steps }
 }
 
 // listSiteSteps returns the steps that restore a site. A former primary rejoins as soon as its site is
-// back, so the step that saves its data must come first.
-function listSiteSteps({ site, clusters, clusters_total: total }, laterSteps) {
-  const mayHaveFormerPrimary = clusters.some(hasFailedOver) || total > clusters.length
-  const saveData = {
-    text: 'If you need the unreplicated writes of a former primary, copy its data now. Rejoining can discard those writes.',
-  }
-  const later = laterSteps.map((step, i) =>
-    i === 0 && step.text ? { ...step, text: `When the site is back, check this: ${step.text}` } : step,
-  )
+// back, so the steps that stop it and save its data must come first.
+function listSiteSteps({ site, clusters, clusters_total: total }) {
+  const failedOver = clusters.filter(hasFormerPrimary)
+  const unconfirmed = failedOver.filter(c => ['assumed', 'unfenced'].includes(c.evidence)).map(c => c.run.from)
+  const mayHaveFormerPrimary = failedOver.length > 0 || total > clusters.length
   return [
-    ...(mayHaveFormerPrimary ? [saveData] : []),
-    { text: `Restore the power or the network of ${site}.` },
-    ...later,
+    unconfirmed.length > 0 &&
+      `To rule out split-brain, have someone at ${site} make sure that the database is stopped on ${unconfirmed.join(', ')}.`,
+    mayHaveFormerPrimary &&
+      'If you need the unreplicated writes, have someone at the site copy the disk of each former primary. Those writes can be discarded when the host rejoins.',
+    `Restore the power or the network of ${site}.`,
+    'Check this page again. If a host does not rejoin, the page shows the next steps.',
   ]
+    .filter(Boolean)
+    .map(text => ({ text }))
+}
+
+// describeImpact returns the impact of an incident that does not list its clusters.
+function describeImpact({ kind, conditions: [first] }) {
+  // The condition's own text would repeat the title. Its member may also be the primary again by now.
+  if (kind === 'data-possibly-lost') return 'Writes from just before an earlier failure may not have been replicated.'
+  return toSentenceCase(splitSummary(first.text).summary)
 }
 
 // adviseOnOutage returns the steps for a cluster that is down. A button replaces the command that
@@ -212,7 +220,7 @@ export function Incident({ incident, serviceStatuses }) {
     <div class="incident-body">
       <div>
         <h3>Impact</h3>
-        ${isAboutAvailability(incident) && incident.clusters.length > 0 ? renderClusters(incident) : html`<p>${advice.impact ?? toSentenceCase(splitSummary(incident.conditions[0].text).summary)}</p>`}
+        ${isAboutAvailability(incident) && incident.clusters.length > 0 ? renderClusters(incident) : html`<p>${advice.impact ?? describeImpact(incident)}</p>`}
         ${renderClusterNames('Without failsafe mode', incident.without_failsafe)}
         ${renderClusterNames('With failsafe mode', incident.with_failsafe)}
         ${incident.with_failsafe && html`<p>In failsafe mode, a primary keeps running only while it reaches all its replicas.</p>`}

@@ -61,7 +61,11 @@ const oldPrimaryTexts = {
 }
 
 // hasFailedOver reports whether an incident has caused a failover to another member of a cluster.
-export const hasFailedOver = ({ run }) => run?.state === 'completed' && run.from !== run.to
+const hasFailedOver = ({ run }) => run?.state === 'completed' && run.from !== run.to
+
+// hasFormerPrimary reports whether a failover has left a member that can have unreplicated writes.
+export const hasFormerPrimary = cluster =>
+  hasFailedOver(cluster) && cluster.kind !== 'corosync' && !cluster.multi_primary
 
 // describeCompletedRun describes the completed failover of an affected cluster, or returns nothing.
 // The record of a failover has no measurement of the data loss, so the text only names the risk.
@@ -71,8 +75,8 @@ export function describeCompletedRun(cluster) {
   const oldPrimary = oldPrimaryTexts[evidence] ? ` ${run.from} ${oldPrimaryTexts[evidence]}.` : ''
   const isSynchronous = kind === 'patroni' && evidence === 'sync-replication'
   const loss = isSynchronous
-    ? 'Only asynchronous commits can have been lost.'
+    ? 'Commits that no standby confirmed may have been lost.'
     : 'Unreplicated writes may have been lost.'
   const downtime = run.outage_seconds ? ` Writes stopped for ${formatDuration(run.outage_seconds)}.` : ''
-  return `Failed over from ${run.from} to ${run.to}.${oldPrimary}${downtime} ${loss}`
+  return `Failed over from ${run.from} to ${run.to}.${oldPrimary}${downtime}${hasFormerPrimary(cluster) ? ` ${loss}` : ''}`
 }

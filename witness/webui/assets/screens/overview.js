@@ -143,6 +143,7 @@ function renderActivities({ running, running_total: total }, incidents) {
     activities.length > 0 &&
     html`<section class="toned busy"><div class="heading"><h2>In progress</h2></div>
       <ul class="list">${activities.map(renderActivity)}</ul>
+      ${activities.some(r => r.execution) && html`<p>A recovery plan continues automatically, unless a step needs an approval or an acknowledgment.</p>`}
       ${total > running.length && html`<p>${link('#/timeline', `Show all ${total}`)}</p>`}</section>`
   )
 }
