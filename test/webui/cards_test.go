@@ -41,11 +41,11 @@ var cardCases = map[string]struct{ cluster, incident, store, want, unwanted stri
 	},
 	"assumed stop": {
 		cluster:  `run: failover, evidence: 'assumed'`,
-		want:     "only assumed.*split-brain.*stopped on a.*Restore the power",
+		want:     "only assumed.*split-brain.*block client connections.*Restore the power",
 		unwanted: "was fenced",
 	},
 	"completed Galera failover":   {cluster: `run: failover, multi_primary: true`, unwanted: "(?i)unreplicated"},
-	"completed corosync failover": {cluster: `run: failover, kind: 'corosync'`, unwanted: "(?i)unreplicated"},
+	"completed corosync failover": {cluster: `run: failover, kind: 'corosync'`, want: "may have been lost"},
 	"synchronous standby": {
 		cluster: `run: failover, evidence: 'sync-replication'`, want: "a cannot commit alone", unwanted: "was fenced",
 	},

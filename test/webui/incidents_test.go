@@ -239,7 +239,7 @@ func (f *incidentFixture) checkSiteFailure() {
 	f.cutPower(f.t, witness.Host, primary.Host, primary.BMC.Host)
 	f.waitForText("Failed over from carts1 to "+replica.Name, "Site down", "witness w1 unreachable", "site1 down")
 	f.waitForText("carts1 is only assumed to have stopped",
-		"Unreplicated writes may have been lost", "the database is stopped on carts1", "copy the disk")
+		"Unreplicated writes may have been lost", "unfenced former primary (carts1)", "copy the data of each")
 	f.expectIncident("Site site1 is down")
 	f.inspectSituation("site-failure")
 	f.saveDocsScreenshot("site-failure", viewport{docsViewport.width, 1500, "screen", "light"})

@@ -115,16 +115,16 @@ function chooseAdvice(incident) {
 }
 
 // listSiteSteps returns the steps that restore a site. A former primary rejoins as soon as its site is
-// back, so the steps that stop it and save its data must come first.
+// back, so the steps that isolate it and save its data must come first.
 function listSiteSteps({ site, clusters, clusters_total: total }) {
   const failedOver = clusters.filter(hasFormerPrimary)
   const unconfirmed = failedOver.filter(c => ['assumed', 'unfenced'].includes(c.evidence)).map(c => c.run.from)
   const mayHaveFormerPrimary = failedOver.length > 0 || total > clusters.length
   return [
     unconfirmed.length > 0 &&
-      `To rule out split-brain, have someone at ${site} make sure that the database is stopped on ${unconfirmed.join(', ')}.`,
+      `To rule out split-brain, have someone at ${site} block client connections to each unfenced former primary (${unconfirmed.join(', ')}) until it has rejoined as a replica.`,
     mayHaveFormerPrimary &&
-      'If you need the unreplicated writes, have someone at the site copy the disk of each former primary. Those writes can be discarded when the host rejoins.',
+      'If you need the unreplicated writes, have someone at the site copy the data of each former primary. Those writes can be discarded when the host rejoins.',
     `Restore the power or the network of ${site}.`,
     'Check this page again. If a host does not rejoin, the page shows the next steps.',
   ]

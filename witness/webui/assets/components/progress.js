@@ -64,8 +64,7 @@ const oldPrimaryTexts = {
 const hasFailedOver = ({ run }) => run?.state === 'completed' && run.from !== run.to
 
 // hasFormerPrimary reports whether a failover has left a member that can have unreplicated writes.
-export const hasFormerPrimary = cluster =>
-  hasFailedOver(cluster) && cluster.kind !== 'corosync' && !cluster.multi_primary
+export const hasFormerPrimary = cluster => hasFailedOver(cluster) && !cluster.multi_primary
 
 // describeCompletedRun describes the completed failover of an affected cluster, or returns nothing.
 // The record of a failover has no measurement of the data loss, so the text only names the risk.
