@@ -8,7 +8,7 @@ import (
 
 func TestWitnessesAreListedAsInASentence(t *testing.T) {
 	names := []string{"w1", "w2", "w3"}
-	for i, want := range []string{"from w1.", "from w1 and w2.", "from w1, w2 and w3."} {
+	for i, want := range []string{"run by w1.", "run by w1 and w2.", "run by w1, w2 and w3."} {
 		m := New("fencing.unfenceable",
 			"host", "db2", "witnesses", names[:i+1], "witness", "w1", "device", "bmc", "error", "timeout")
 		must.Contain(t, m.String(), want)

@@ -217,7 +217,7 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at its last report; time lag and sync state are unknown without a working "+
+		return fmt.Sprintf("%s behind at last report; time lag and sync state are unknown without a working "+
 			"postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
