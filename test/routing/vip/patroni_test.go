@@ -130,6 +130,11 @@ func TestPatroniWithTLS(t *testing.T) {
 		lab.Sleep(t, 5*time.Second) // Patroni writes the list of members for failsafe mode.
 		primary.Signal(syscall.SIGKILL)
 		cluster.Start(t, primary)
+		// Patroni cannot start without the witnesses, so it must be running before they are killed.
+		renewals := primary.Renewals()
+		lab.Wait(t, lab.DefaultTimeout, "the restarted Patroni", func(context.Context) error {
+			return lab.ErrorUnless(primary.Renewals() > renewals, "it has not renewed the leader key")
+		})
 	})
 	m.expectToStay(t, h, "all witnesses are down", 15*time.Second, w.Kill)
 	must.Equal(t, strings.Contains(running.Output(), lostLogLine), false, running.Output())
