@@ -76,6 +76,7 @@ nav:
           - Appliance: guides/appliance.md
           - Appliance as a VM: guides/appliance-vm.md
           - Containers: guides/containers.md
+          - Ansible: guides/ansible.md
       - Operate:
           - guides/access-control.md
           - guides/certificates.md

@@ -33,7 +33,7 @@ packages="$packages $vip_manager"
 	openssh-client openssh-server
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients dbus-daemon polkitd
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage
-	ansible-core python3-urllib3
+	ansible-core debootstrap python3-urllib3
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
 	chromium firefox-esr fonts-dejavu-core
 	ctdb ethtool python3-samba samba samba-vfs-modules smbclient rsync lsof socat galera-4 galera-arbitrator-4

@@ -17,7 +17,8 @@ import (
 // BootSystemd boots the host as a container with a real systemd, using systemd-nspawn. The
 // container has the programs of the local machine, read-only, and its own /etc, /var, /root and
 // /run. Its files are in [Host.RootDir], and survive a power loss (KillAll). Each element of binds
-// is an additional read-only mount in the format of --bind-ro, SOURCE:TARGET.
+// is an additional read-only mount in the format of --bind-ro, SOURCE:TARGET. If the caller has
+// installed a system in RootDir, the container runs the programs of that system instead.
 func (h *Host) BootSystemd(t testing.TB, binds ...string) {
 	t.Helper()
 	h.mu.Lock()
@@ -29,7 +30,10 @@ func (h *Host) BootSystemd(t testing.TB, binds ...string) {
 	// because the local machine may not run systemd.
 	argv := []string{
 		"nsenter", "--target", strconv.Itoa(os.Getpid()), "--mount", "--", "systemd-nspawn", "--quiet", "--directory",
-		h.RootDir(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit", "--bind-ro=/usr",
+		h.RootDir(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit",
+	}
+	if _, err := os.Stat(filepath.Join(h.RootDir(), "usr/bin")); err != nil {
+		argv = append(argv, "--bind-ro=/usr")
 	}
 	argv = append(argv, "--capability=CAP_NET_ADMIN") // The host has its own network namespace, and may use nftables.
 	for _, b := range binds {
