@@ -119,4 +119,5 @@ func TestLibvirtHypervisorStaysOnIfOnlyOneWitnessIsCutOff(t *testing.T) {
 	must.Equal(t, err != nil, true, "for: the hypervisor still has power")
 	must.Equal(t, e.daemons.CanWrite(), false, "for: the VM can write")
 	e.waitForOutput(t, "events", "hypervisor kvm1.example.org was not powered off")
+	e.waitForOutput(t, "events", "may still be able to reach the hypervisor and stop only the VM db1")
 }
