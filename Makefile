@@ -112,8 +112,7 @@ bench-dns: ## compare the DNS server with NSD, Knot and gdnsd on one CPU core (r
 
 bench-growth: ## compare Quorate with etcd for 100 to 10,000 clusters (takes 15 minutes, requires root)
 	test/install.sh
-	$(GO) vet -tags integration ./test/scale ./cmd/witnessd # This downloads the modules, because the next command has no network.
-	unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/scale -args -growth'
+	GO=$(GO) test/scale/run.sh 'TestGrowth|TestWebUIViewerCost|TestOverload'
 
 soak: ## run the long soak tests (requires root)
 	test/soak.sh

@@ -10,6 +10,9 @@
 #   QUORATE_BENCH_RUNS=5       Inject each failure this many times for each side of the comparison.
 #   QUORATE_BENCH_PARTS=a,b    Run only these benchmarks:
 #                                test/etcd       idle, load, json, watch, leases, failover
+#                                test/scale      footprint, or its parts footprint-idle,
+#                                                footprint-wan, footprint-active, footprint-large
+#                                                and footprint-mass-failure
 #                                test/patroni    power-loss, silent-loss, switchover,
 #                                                switchover-quorum, switchover-before-stop
 #                                test/pairs      sentinel
@@ -38,6 +41,9 @@ export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}" QUORATE_BENCH_PARTS="${QUOR
 export QUORATE_BENCH_AGAINST="${AGAINST:-}"
 # The programs are also built without cgo, so the packages that the tests share are compiled once.
 export CGO_ENABLED=0
+[ -n "${AGAINST:-}${SHORT:-}" ] || test/scale/run.sh TestBenchFootprint
+# Some suites have no named parts, and would run although only the footprint was requested.
+echo "$QUORATE_BENCH_PARTS" | tr , '\n' | grep -qv '^footprint' || exit 0
 for suite in $suites; do
 	"${GO:-go}" test -p 1 -vet=off -tags integration,vmclients -count=1 -timeout 120m -run '^TestBench' -v "./$suite"
 done

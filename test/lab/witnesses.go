@@ -130,25 +130,6 @@ func (n *Node) expandPlaceholders(config string) string {
 	return strings.NewReplacer("$IP", n.Host.IP(), "$N", strconv.Itoa(n.number)).Replace(config)
 }
 
-// StartEtcd starts a real etcd cluster on three new hosts, and waits until all members are healthy.
-// Apart from flags, etcd uses its default settings. The prefix and the offset determine the names
-// and addresses, as in [WitnessOptions].
-func (l *Lab) StartEtcd(t testing.TB, prefix string, offset int, flags ...string) *WitnessCluster {
-	t.Helper()
-	wc := l.addThreeNodes(t, prefix, offset, "/usr/bin/etcd")
-	wc.argv = func(_ testing.TB, n *Node) []string {
-		client, peer := "http://"+n.Addr(EtcdPort), "http://"+n.Addr(2380)
-		return append([]string{
-			"--name", n.Name, "--data-dir", n.Dir, "--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-			"--initial-cluster", wc.joinPerNode(func(p *Node) string { return p.Name + "=http://" + p.Addr(2380) }),
-		}, flags...)
-	}
-	wc.Start(t, wc.Nodes...)
-	wc.WaitEtcd(t)
-	return wc
-}
-
 // WaitEtcd waits until every node reports that it is healthy on the /health path of its etcd port.
 func (wc *WitnessCluster) WaitEtcd(t testing.TB) {
 	t.Helper()

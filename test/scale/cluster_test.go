@@ -21,17 +21,42 @@ type benchCluster struct {
 	servers   []string
 }
 
-// newBenchCluster starts three witnesses if isQuorate is set, and three etcd nodes otherwise. On
-// the witnesses, it configures the given number of two-member clusters.
-func newBenchCluster(t *testing.T, isQuorate bool, clusters int) *benchCluster {
-	c := &benchCluster{t: t, isQuorate: isQuorate}
+// system names the software that a benchCluster runs.
+type system string
+
+const (
+	systemQuorate  system = "ours"
+	systemBaseline system = "baseline" // The witnesses of baselineCommit.
+	systemEtcd     system = "etcd"
+)
+
+// requireOwnNetwork skips a test that was not started by test/scale/run.sh. The simulated members
+// listen on fixed ports.
+func requireOwnNetwork(t *testing.T) {
+	if !*growthEnabled {
+		t.Skip("this test needs its own network namespace. Run it with test/scale/run.sh")
+	}
+}
+
+func newestEtcd(t *testing.T, peerTLS bool) lab.EtcdOptions {
+	return lab.EtcdOptions{Program: lab.BuildNewestEtcd(t), NamePrefix: "e", AddressOffset: 20, PeerTLS: peerTLS}
+}
+
+// newBenchCluster starts three nodes of a system. On witnesses, it configures the given number of
+// two-member clusters.
+func newBenchCluster(t *testing.T, software system, clusters int) *benchCluster {
+	c := &benchCluster{t: t, isQuorate: software != systemEtcd}
 	l := lab.OpenLoopback(t)
-	if isQuorate {
-		c.WitnessCluster = l.StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}`})
+	if c.isQuorate {
+		opts := lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}`}
+		if software == systemBaseline {
+			opts.Prepare = lab.WithCommit(t, baselineCommit)
+		}
+		c.WitnessCluster = l.StartWitnesses(t, opts)
 		c.WaitEtcd(t)
 		c.configureClusters(clusters)
 	} else {
-		c.WitnessCluster = l.StartEtcd(t, "e", 10)
+		c.WitnessCluster = l.StartEtcdWith(t, newestEtcd(t, false))
 	}
 	c.servers = c.Addrs(lab.EtcdPort)
 	return c

@@ -36,16 +36,14 @@ type measurements map[string]float64
 // TestGrowth runs each scenario at each size against both systems, publishes the results, and draws
 // them in out/growth.svg.
 func TestGrowth(t *testing.T) {
-	if !*growthEnabled {
-		t.Skip("make bench-growth runs it, in a network of its own")
-	}
+	requireOwnNetwork(t)
 	// curves holds the results for Quorate and etcd, by measurement name and number of clusters.
 	curves := map[string]map[int][2]float64{}
 	measure := func(scenario string, clusters int, run func(*benchCluster, int) measurements) {
 		var sides [2]measurements
-		for i, side := range []string{"ours", "etcd"} {
+		for i, side := range []system{systemQuorate, systemEtcd} {
 			t.Run(fmt.Sprint(scenario, "-", clusters, "-", side), func(t *testing.T) {
-				sides[i] = run(newBenchCluster(t, i == 0, clusters), clusters)
+				sides[i] = run(newBenchCluster(t, side, clusters), clusters)
 			})
 		}
 		for _, key := range slices.Sorted(maps.Keys(sides[0])) {
@@ -97,10 +95,28 @@ func (m *latencies) takeAll() (renewals, loops []float64) {
 	return renewals, loops
 }
 
-// measureActiveClusters runs clusters of two simulated Patroni members, and measures latency, CPU
-// time and memory. The clusters start within 10 s, but no faster than 200 per second. With 1,000
-// clusters or more, it then stops three of every ten primaries, as in a site failure.
+// measureSteadyLoad measures active clusters without a fault.
+func measureSteadyLoad(c *benchCluster, clusters int) measurements {
+	return runActiveClusters(c, clusters, nil)
+}
+
+// measureActiveClusters is like measureSteadyLoad. With 1,000 clusters or more, it then stops three
+// of every ten primaries, as in a site failure.
 func measureActiveClusters(c *benchCluster, clusters int) measurements {
+	if clusters < 1000 {
+		return measureSteadyLoad(c, clusters)
+	}
+	return runActiveClusters(c, clusters, func(members []*fakepatroni.Member, failSite func()) measurements {
+		return measurements{"site-decided s": c.measureSiteFailure(members, failSite)}
+	})
+}
+
+// runActiveClusters runs clusters of two simulated Patroni members, and measures latency, CPU time
+// and memory. The clusters start within 10 s, but no faster than 200 per second. It then calls
+// fault, unless that is nil.
+func runActiveClusters(
+	c *benchCluster, clusters int, fault func(members []*fakepatroni.Member, failSite func()) measurements,
+) measurements {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	siteCtx, failSite := context.WithCancel(ctx)
 	var workers sync.WaitGroup
@@ -166,8 +182,8 @@ func measureActiveClusters(c *benchCluster, clusters int) measurements {
 		"processor cores":      cpuSeconds / seconds,
 		"memory-connected MiB": c.MaxMemoryMiB(c.t, "VmRSS"),
 	}
-	if clusters >= 1000 {
-		results["site-decided s"] = c.measureSiteFailure(members, failSite)
+	if fault != nil {
+		maps.Copy(results, fault(members, failSite))
 		renewals, _ = observed.takeAll()
 		results["site-renewal-p99 ms"] = lab.Percentile(renewals, 99)
 	}
