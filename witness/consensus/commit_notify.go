@@ -5,17 +5,28 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/panics"
+)
+
+const (
+	// maxCommitDelay is how long the followers wait to learn of the last commit in a stream of
+	// writes. It is also the pause before a failed replication request is repeated.
+	maxCommitDelay = 50 * time.Millisecond
+	// distantRoundTrip is the round-trip time from which a follower counts as distant.
+	distantRoundTrip = 5 * time.Millisecond
 )
 
 // commitNotifier is a Raft transport that tells followers immediately that an entry is committed.
-// hashicorp/raft leaves that to its next message, which takes 50 to 100 ms on an idle cluster, and
-// a follower cannot respond to its client until then.
+// hashicorp/raft leaves that to an empty request, which it sends after every CommitTimeout. With
+// the notifications, that timeout can be long. This keeps an idle cluster quiet, and on a WAN, a new
+// entry rarely has to wait for the response to an empty request.
 //
 // A notification is the message that Raft would send later: an AppendEntries request without
-// entries, positioned after the last entry that the follower has acknowledged in this term (Raft
-// paper, figure 2). Its commit index covers only entries that this node has applied, up to an entry
-// of that same term, so the follower has the same entries. Responses are ignored, and a lost
-// notification only causes a delay.
+// entries, positioned after an entry that the follower was sent in this term (Raft paper, figure
+// 2). The follower rejects the request unless its log matches up to that entry. The commit index
+// covers only entries that this node has applied, up to an entry of that same term. A lost or
+// rejected notification only causes a delay.
 type commitNotifier struct {
 	// The concrete type is embedded, because embedding raft.Transport would silently disable
 	// pre-vote.
@@ -24,47 +35,98 @@ type commitNotifier struct {
 
 	mu        sync.Mutex
 	followers map[raft.ServerID]*followerProgress
+	announced uint64 // announced is the highest index that all followers are to be told of.
+	delaying  bool   // delaying is set while the timer of notifyCommitSoon is running.
 }
 
-// followerProgress records which entries a follower has acknowledged, and which commit index it has
-// been sent.
+// followerProgress records which entries a follower has, and which commit index it has been sent.
 type followerProgress struct {
 	addr raft.ServerAddress
-	// next is positioned after the last acknowledged entry, and has the commit index that the
-	// follower knows.
+	// next is positioned after the last entry that the follower is expected to have, and has the
+	// commit index that the follower knows.
 	next         raft.AppendEntriesRequest
 	awaitedIndex uint64 // awaitedIndex is the highest index that a client may be waiting for on the follower.
 	sending      bool   // sending is set while a notification is in flight. Later commits share the next one.
+	failing      bool   // failing is set if the last request failed. It suspends the notifications.
 }
 
 // AppendEntries implements raft.Transport. It also records when the follower responded and which
-// entries it has acknowledged, and sends a notification if one is due.
+// entries it has, and sends a notification if one is due.
 func (h *commitNotifier) AppendEntries(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse,
 ) error {
+	// A nearer follower can complete the majority long before a distant one responds. Waiting for
+	// that response would cost the clients of the distant follower another round trip.
+	if len(req.Entries) > 0 && h.node.rtts.shortestTo(string(id)) >= distantRoundTrip {
+		h.mu.Lock()
+		h.followerLocked(id).advance(addr, req)
+		h.mu.Unlock()
+	}
 	err := h.NetworkTransport.AppendEntries(id, addr, req, res)
 	if err == nil {
 		h.node.peers.update(string(id), func(p *peerInfo) { p.lastAppendResponse = time.Now() })
 	}
-	// Only a successful append proves that the follower's log matches ours up to its last entry
-	// (log matching, Raft thesis 3.5). The heartbeats of hashicorp/raft name no entry.
-	if err != nil || !res.Success || len(req.Entries) == 0 {
-		return err
+	succeeded := err == nil && res.Success
+	isHeartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if !isHeartbeat {
+		defer h.scheduleNextRequest(succeeded)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	follower, last := h.followers[id], req.Entries[len(req.Entries)-1]
-	if follower == nil {
-		follower = new(followerProgress)
-		h.followers[id] = follower
+	follower := h.followerLocked(id)
+	follower.recordOutcome(succeeded)
+	if succeeded && !isHeartbeat {
+		follower.advance(addr, req)
 	}
-	follower.addr = addr
-	follower.next = *req
-	follower.next.Entries = nil
-	follower.next.PrevLogEntry = last.Index
-	follower.next.PrevLogTerm = last.Term
 	h.sendLocked(id, follower)
-	return nil
+	return err
+}
+
+// scheduleNextRequest sets how long the calling goroutine of Raft waits for a new entry. Raft also
+// uses that timeout before it repeats a failed request. All followers share the setting, but each
+// goroutine reads it directly after this call, and a wrong value only changes one wait.
+func (h *commitNotifier) scheduleNextRequest(succeeded bool) {
+	wait := maxCommitDelay
+	if succeeded {
+		wait = h.node.opts.HeartbeatTimeout
+	}
+	h.node.raftConfig.setCommitTimeout(wait)
+}
+
+// followerLocked returns the record of a follower, and creates it if necessary. The caller must
+// hold h.mu.
+func (h *commitNotifier) followerLocked(id raft.ServerID) *followerProgress {
+	if h.followers[id] == nil {
+		h.followers[id] = &followerProgress{awaitedIndex: h.announced}
+	}
+	return h.followers[id]
+}
+
+// advance positions the next notification after the entries of req.
+func (f *followerProgress) advance(addr raft.ServerAddress, req *raft.AppendEntriesRequest) {
+	next := *req
+	next.Entries = nil
+	if len(req.Entries) > 0 {
+		last := req.Entries[len(req.Entries)-1]
+		next.PrevLogEntry = last.Index
+		next.PrevLogTerm = last.Term
+	}
+	// A follower cannot commit entries that it does not have yet.
+	next.LeaderCommitIndex = min(next.LeaderCommitIndex, next.PrevLogEntry)
+	if f.next.Term == req.Term {
+		next.LeaderCommitIndex = max(next.LeaderCommitIndex, f.next.LeaderCommitIndex)
+	}
+	f.addr = addr
+	f.next = next
+}
+
+// recordOutcome records whether a request succeeded. After a failure, the commit index of the
+// follower is unknown, because the follower may have restarted.
+func (f *followerProgress) recordOutcome(succeeded bool) {
+	f.failing = !succeeded
+	if f.failing {
+		f.next.LeaderCommitIndex = 0
+	}
 }
 
 // notifyCommit tells the named follower that the entry at index is committed, as soon as the
@@ -72,6 +134,9 @@ func (h *commitNotifier) AppendEntries(
 func (h *commitNotifier) notifyCommit(name string, index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if name == "" {
+		h.announced = max(h.announced, index)
+	}
 	for id, follower := range h.followers {
 		if name == "" || name == string(id) {
 			follower.awaitedIndex = max(follower.awaitedIndex, index)
@@ -80,12 +145,29 @@ func (h *commitNotifier) notifyCommit(name string, index uint64) {
 	}
 }
 
+// notifyCommitSoon tells all followers of the applied entries within maxCommitDelay, unless a later
+// request has done so by then.
+func (h *commitNotifier) notifyCommitSoon() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.delaying || h.node.leadership.Load() == nil {
+		return
+	}
+	h.delaying = true
+	panics.AfterFunc(maxCommitDelay, func() {
+		h.mu.Lock()
+		h.delaying = false
+		h.mu.Unlock()
+		h.notifyCommit("", h.node.State().Index)
+	})
+}
+
 // nextCommit returns the commit index that may be sent to the follower, given the index and the
-// term of the last entry that this node has applied. ok is false if the follower's acknowledgement
-// is from another term, or if the follower needs no notification.
+// term of the last entry that this node has applied. ok is false if the follower's position is from
+// another term, or if the follower needs no notification.
 func (f *followerProgress) nextCommit(index, term uint64) (commit uint64, ok bool) {
-	// The commit index must never exceed the acknowledged entry. After that entry, the follower may
-	// still have entries of an older leader, which it would then treat as committed.
+	// The commit index must never exceed the entry that the follower checks. After that entry, the
+	// follower may still have entries of an older leader, which it would then treat as committed.
 	commit, knownCommit := min(index, f.next.PrevLogEntry), f.next.LeaderCommitIndex
 	return commit, term == f.next.Term && knownCommit < f.awaitedIndex && knownCommit < commit
 }
@@ -94,17 +176,20 @@ func (f *followerProgress) nextCommit(index, term uint64) (commit uint64, ok boo
 // flight and this node is the leader. The caller must hold h.mu.
 func (h *commitNotifier) sendLocked(id raft.ServerID, follower *followerProgress) {
 	s := h.node.State()
-	commit, ok := follower.nextCommit(s.Index, s.Term)
-	if !ok || follower.sending || h.node.leadership.Load() == nil {
+	commit, isDue := follower.nextCommit(s.Index, s.Term)
+	isReady := !follower.sending && !follower.failing
+	if !isDue || !isReady || h.node.leadership.Load() == nil {
 		return
 	}
 	follower.next.LeaderCommitIndex = commit
 	req, addr := follower.next, follower.addr
 	follower.sending = h.node.background.start(func() {
-		_ = h.NetworkTransport.AppendEntries(id, addr, &req, new(raft.AppendEntriesResponse))
+		var res raft.AppendEntriesResponse
+		err := h.NetworkTransport.AppendEntries(id, addr, &req, &res)
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		follower.sending = false
+		follower.recordOutcome(err == nil && res.Success)
 		h.sendLocked(id, follower)
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness/consensus/raftlog"
 )
 
@@ -63,7 +63,7 @@ func (n *Node) watchDisk(ctx context.Context) error {
 	var slow time.Duration // slow is the duration of the slowest write that has not been logged yet.
 	var reported time.Time
 	// Run blocks in this loop, so the loop also checks the other reasons to stop the node.
-	for retry.Sleep(ctx, max(limit/10, time.Millisecond)) {
+	for tick.Sleep(ctx, max(limit/10, time.Millisecond)) {
 		// The VM generation ID changes when the virtual machine is restored from a snapshot.
 		if err := n.checkGeneration(); err != nil {
 			return err

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -264,7 +264,7 @@ func (n *Node) hashStates(ctx context.Context) {
 	own := &n.fsm.fingerprints
 	var cost time.Duration
 	var hashedAt time.Time
-	for previous := n.State(); retry.Sleep(ctx, helloInterval); previous = n.State() {
+	for previous := n.State(); tick.Sleep(ctx, helloInterval); previous = n.State() {
 		if n.disputed.Load() || n.peerDisputed.Swap(false) {
 			cost = 0 // A witness is waiting for the next hash, so its cost does not matter.
 		}
@@ -292,7 +292,7 @@ func (n *Node) hashStates(ctx context.Context) {
 // watchDivergence suspends, resumes or halts this witness according to the comparisons.
 func (n *Node) watchDivergence(ctx context.Context, raftNode *raft.Raft) {
 	confirmedAt := time.Now()
-	for retry.Sleep(ctx, helloInterval/2) && n.haltReason() == nil {
+	for tick.Sleep(ctx, helloInterval/2) && n.haltReason() == nil {
 		verdict := n.currentVerdict(raftNode)
 		names := strings.Join(verdict.differing, " and ")
 		n.disputed.Store(!verdict.confirmed)

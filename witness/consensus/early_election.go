@@ -3,12 +3,15 @@ package consensus
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/tick"
 )
 
 // earlyElection makes a follower become a candidate as soon as its leader is gone.
@@ -33,11 +36,11 @@ import (
 type earlyElection struct {
 	node       *Node
 	raftNode   *raft.Raft
-	configured raft.ReloadableConfig // configured holds the timeouts from the options.
-	applied    raft.ReloadableConfig // applied holds the timeouts that Raft currently uses.
-	// leaseTimeout is the leader lease timeout. Raft rejects a shorter heartbeat timeout.
-	leaseTimeout time.Duration
-	interval     time.Duration // interval is the time between two checks.
+	configured raftTimeouts // configured holds the timeouts from the options.
+	applied    raftTimeouts // applied holds the timeouts that Raft currently uses.
+	// contactTimeout is the result of Node.contactTimeout at the current check.
+	contactTimeout time.Duration
+	interval       time.Duration // interval is the time between two checks while the leader is in doubt.
 
 	lastCheck   time.Time
 	resumedAt   time.Time            // resumedAt is the end of the last pause of this process.
@@ -58,9 +61,12 @@ type refusedConnection struct {
 }
 
 func newEarlyElection(n *Node, r *raft.Raft) *earlyElection {
-	now, normal := time.Now(), r.ReloadableConfig()
+	now := time.Now()
+	normal := raftTimeouts{
+		heartbeat: n.opts.HeartbeatTimeout, election: n.opts.ElectionTimeout, leaderLease: n.opts.HeartbeatTimeout,
+	}
 	return &earlyElection{
-		node: n, raftNode: r, configured: normal, applied: normal, leaseTimeout: n.opts.LeaderLeaseTimeout,
+		node: n, raftNode: r, configured: normal, applied: normal, contactTimeout: normal.heartbeat,
 		interval:  min(max(n.opts.HeartbeatTimeout/20, 5*time.Millisecond), 50*time.Millisecond),
 		lastCheck: now, resumedAt: now, preVoteAt: map[string]time.Time{}, probed: make(chan struct{}, 1),
 	}
@@ -80,7 +86,7 @@ func (n *Node) watchLeader(ctx context.Context, raftNode *raft.Raft) {
 	defer election.applyTimeouts(election.configured)
 	timer := time.NewTimer(election.interval)
 	defer timer.Stop()
-	for {
+	for due := time.Now().Add(election.interval); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -89,7 +95,14 @@ func (n *Node) watchLeader(ctx context.Context, raftNode *raft.Raft) {
 		case <-election.probed:
 		case <-timer.C:
 		}
-		timer.Reset(election.triggerIfDue(ctx, time.Now()))
+		// A timer's goroutine runs first. After yielding, the delay includes the wait for all other
+		// runnable goroutines, which a heartbeat has too.
+		runtime.Gosched()
+		now := time.Now()
+		n.recordStall(now.Sub(due))
+		wait := election.triggerIfDue(ctx, now)
+		due = now.Add(wait)
+		timer.Reset(wait)
 	}
 }
 
@@ -97,21 +110,26 @@ func (n *Node) watchLeader(ctx context.Context, raftNode *raft.Raft) {
 // it is this node's turn. It also restores the timeouts when such an election is over. It returns
 // the time until the next check.
 func (w *earlyElection) triggerIfDue(ctx context.Context, now time.Time) time.Duration {
-	if now.Sub(w.lastCheck) > max(4*w.interval, w.configured.HeartbeatTimeout/3) {
+	if now.Sub(w.lastCheck) > w.node.idleInterval()+w.configured.heartbeat/4 {
 		w.resumedAt = now // This process was paused, so the missing contact is not the leader's fault.
 	}
 	w.lastCheck = now
+	w.contactTimeout = w.node.contactTimeout()
 	contact, state := w.raftNode.LastContact(), w.raftNode.State()
 	_, leader := w.raftNode.LeaderWithID()
 	if leader != "" {
 		w.leader = string(leader)
 	}
 	if !w.triggeredAt.IsZero() {
-		heard := leader != "" && now.Sub(contact) < w.configured.HeartbeatTimeout
-		if state == raft.Leader || heard || now.Sub(w.triggeredAt) > w.configured.ElectionTimeout {
+		heard := leader != "" && now.Sub(contact) < w.configured.heartbeat
+		if state == raft.Leader || heard || now.Sub(w.triggeredAt) > w.configured.election {
 			w.reset()
 		}
 		return w.interval
+	}
+	if state == raft.Leader {
+		w.applyTimeouts(w.leaderTimeouts())
+		return tick.Until(w.node.idleInterval())
 	}
 	// A sole voter that has just started has no leader to wait for. A node that has heard a leader
 	// waits even if it is the only voter left, because that leader may still be about to leave.
@@ -123,7 +141,7 @@ func (w *earlyElection) triggerIfDue(ctx context.Context, now time.Time) time.Du
 	}
 	rank, quorum, ok := w.candidateRank()
 	if state != raft.Follower || contact.IsZero() || !ok {
-		w.applyTimeouts(w.configured)
+		w.applyTimeouts(w.baseTimeouts())
 		return w.interval
 	}
 	w.applyTimeouts(w.idleTimeouts(rank))
@@ -132,8 +150,8 @@ func (w *earlyElection) triggerIfDue(ctx context.Context, now time.Time) time.Du
 	if paused := now.Sub(w.resumedAt); paused < age {
 		age = paused
 	}
-	if age < w.configured.HeartbeatTimeout/4 {
-		return w.interval // This is normal: a leader is heard every tenth to fifth of a heartbeat timeout.
+	if normalAge := w.configured.heartbeat * 2 / 5; age < normalAge {
+		return min(tick.Until(w.node.idleInterval()), normalAge-age)
 	}
 	processGone := w.isRefused(contact)
 	if !processGone {
@@ -164,18 +182,18 @@ func (w *earlyElection) candidateRank() (rank, quorum int, ok bool) {
 }
 
 // candidacyDelay returns the age of the last contact at which this node becomes a candidate. That
-// is the leader lease timeout if the leader's process is known to be gone, and otherwise the
-// heartbeat timeout. The node waits longer if the nodes of lower rank have not become candidates
+// is half the heartbeat timeout if the leader's process is known to be gone, and otherwise the
+// contact timeout. The node waits longer if the nodes of lower rank have not become candidates
 // yet. Nodes whose rank is beyond the quorum are not needed, so they always wait longer, and become
 // candidates only if the others have failed.
 func (w *earlyElection) candidacyDelay(processGone bool, rank, quorum int, now time.Time) time.Duration {
-	limit := w.configured.HeartbeatTimeout
+	limit := w.contactTimeout
 	if processGone {
-		limit = w.leaseTimeout
+		limit = w.refusedTimeout()
 	}
 	candidates := 0
 	for _, at := range w.preVoteAt {
-		if now.Sub(at) < w.configured.ElectionTimeout {
+		if now.Sub(at) < w.configured.election {
 			candidates++
 		}
 	}
@@ -186,36 +204,50 @@ func (w *earlyElection) candidacyDelay(processGone bool, rank, quorum int, now t
 }
 
 // staggerDelay returns how much longer than the first node a node of the given rank waits. The step
-// must exceed the difference between the last contacts of two followers, which is up to a fifth of
+// must exceed the difference between the last contacts of two followers, which is up to 30% of
 // a heartbeat timeout plus a round trip.
 func (w *earlyElection) staggerDelay(rank int) time.Duration {
-	return time.Duration(rank) * w.configured.HeartbeatTimeout / 2
+	return time.Duration(rank) * w.configured.heartbeat / 2
 }
 
 // idleTimeouts returns the timeouts of a follower that has no reason to become a candidate. They
 // are extended by the stagger delay, so that Raft's own timer does not fire out of turn.
-func (w *earlyElection) idleTimeouts(rank int) raft.ReloadableConfig {
-	c := w.configured
-	c.HeartbeatTimeout += w.staggerDelay(rank)
-	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout) // Raft requires this.
-	return c
+func (w *earlyElection) idleTimeouts(rank int) raftTimeouts {
+	timeouts := w.baseTimeouts()
+	timeouts.heartbeat = w.contactTimeout + w.staggerDelay(rank)
+	return timeouts
 }
+
+// baseTimeouts returns the configured timeouts, with a leader lease that allows for recent stalls.
+func (w *earlyElection) baseTimeouts() raftTimeouts {
+	timeouts := w.configured
+	timeouts.leaderLease = w.contactTimeout
+	return timeouts
+}
+
+// leaderTimeouts returns the timeouts of a leader. A leader uses its heartbeat timeout only to send
+// a heartbeat after 10 to 20% of it. That is 15 to 30% of the timeout of its followers.
+func (w *earlyElection) leaderTimeouts() raftTimeouts {
+	timeouts := w.baseTimeouts()
+	timeouts.heartbeat += timeouts.heartbeat / 2
+	return timeouts
+}
+
+// refusedTimeout returns how long a follower waits for a leader whose address refuses connections.
+func (w *earlyElection) refusedTimeout() time.Duration { return w.configured.heartbeat / 2 }
 
 // triggerElection shortens Raft's heartbeat timeout, which makes Raft check the age of the last
 // contact immediately and start an election. processGone says that the leader's address has refused
 // a connection, which allows even shorter timeouts.
 func (w *earlyElection) triggerElection(processGone bool, now time.Time) {
-	timeouts, reason := w.configured, "silent"
+	timeouts, reason := w.baseTimeouts(), "silent"
 	// Any shorter value fires the timer, and the age of the last contact already exceeds it.
-	timeouts.HeartbeatTimeout -= time.Millisecond
+	timeouts.heartbeat -= time.Millisecond
 	if processGone {
 		reason = "refused"
-		timeouts.HeartbeatTimeout = min(timeouts.HeartbeatTimeout, w.leaseTimeout)
+		timeouts.heartbeat = w.refusedTimeout()
 		// The other follower may have the newer log, so the next attempt should come soon.
-		timeouts.ElectionTimeout = max(w.leaseTimeout, timeouts.ElectionTimeout/2)
-	}
-	if timeouts.HeartbeatTimeout < w.leaseTimeout {
-		return // Raft would reject this timeout, so its own timer must detect the failure.
+		timeouts.election /= 2
 	}
 	w.triggeredAt = now
 	w.node.metrics.earlyElections.WithLabelValues(reason).Inc()
@@ -226,15 +258,15 @@ func (w *earlyElection) triggerElection(processGone bool, now time.Time) {
 func (w *earlyElection) reset() {
 	w.triggeredAt = time.Time{}
 	clear(w.preVoteAt)
-	w.applyTimeouts(w.configured)
+	w.applyTimeouts(w.baseTimeouts())
 }
 
 // applyTimeouts reloads Raft's configuration, unless Raft already uses these timeouts.
-func (w *earlyElection) applyTimeouts(c raft.ReloadableConfig) {
+func (w *earlyElection) applyTimeouts(c raftTimeouts) {
 	if c == w.applied {
 		return
 	}
-	if err := w.raftNode.ReloadConfig(c); err != nil {
+	if err := w.node.raftConfig.setTimeouts(c); err != nil {
 		w.node.opts.Log.Error("cannot adjust the Raft timeouts, so electing a new Raft leader may take longer",
 			"err", err)
 		return
@@ -259,7 +291,7 @@ func (w *earlyElection) probeLeader(ctx context.Context, contact time.Time) {
 	}
 	w.node.background.start(func() {
 		defer w.probing.Store(false)
-		ctx, cancel := context.WithTimeout(ctx, w.configured.HeartbeatTimeout)
+		ctx, cancel := context.WithTimeout(ctx, w.configured.heartbeat)
 		defer cancel()
 		// Only a refused connection counts. A slow network can also cause a timeout.
 		if _, err := w.node.rpcClient.connectTo(ctx, leader); errors.Is(err, syscall.ECONNREFUSED) {

@@ -98,8 +98,8 @@ func (l *testCluster) measureLeaderReplacement(t *testing.T, fault func(name str
 	return 0
 }
 
-// The address of a dead process refuses connections, so the followers only wait for the leader
-// lease timeout.
+// The address of a dead process refuses connections, so the followers only wait for half the
+// heartbeat timeout.
 func TestDeadLeaderIsReplacedAtOnce(t *testing.T) {
 	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		var longest time.Duration
@@ -146,12 +146,11 @@ func TestPartitionedFollowerCannotDeposeTheLeader(t *testing.T) {
 			t.Errorf("term %d became %d when the link was healed", term, lead.Term())
 		}
 		w := newEarlyElection(cut.Node, cut.runningRaft())
-		w.leader, w.configured.HeartbeatTimeout, w.configured.ElectionTimeout = lead.name, cut.opts.HeartbeatTimeout,
-			cut.opts.ElectionTimeout
+		w.leader = lead.name
 		rank, _, _ := w.candidateRank()
 		waitUntil(t, "the follower has the timeouts of one that has no reason to stand", func() bool {
 			c, want := cut.runningRaft().ReloadableConfig(), w.idleTimeouts(rank)
-			return c.HeartbeatTimeout == want.HeartbeatTimeout && c.ElectionTimeout == want.ElectionTimeout
+			return c.HeartbeatTimeout == want.heartbeat && c.ElectionTimeout == want.heartbeat
 		})
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/entry"
@@ -23,22 +23,26 @@ import (
 // applied, the state is outdated, or even empty. After each loss of contact, the node therefore
 // asks the leader for its read index, and counts as current only when it has applied that index.
 func (n *Node) trackFreshness(ctx context.Context) {
-	interval := n.freshnessInterval()
-	caughtUp := false
-	for last := time.Now(); retry.Sleep(ctx, interval); last = time.Now() {
-		if n.IsLeader() {
+	caughtUp, wasLeader := false, false
+	var lastContact time.Time
+	for n.awaitFreshnessCheck(ctx, caughtUp || wasLeader) {
+		isLeader := n.IsLeader()
+		if isLeader || wasLeader {
 			// A leader's state is current as of its last leadership verification. That time must be
 			// kept beyond the leadership, because Raft counts stepping down as a contact, however
 			// long the leader was isolated or paused.
 			n.freshAt.Store(n.verifiedAt.Load())
 			caughtUp = false
+		}
+		if wasLeader = isLeader; isLeader {
 			continue
 		}
-		// The second condition detects a pause of this process. The last contact may be recent
-		// again by now, although entries were missed.
-		if n.leaderContactAge() > n.opts.ElectionTimeout || time.Since(last) > n.opts.ElectionTimeout {
+		// The second condition detects a gap that ended since the last check, or a pause of this
+		// process. The contact is recent again then, although entries were missed.
+		if n.leaderContactAge() > n.opts.ElectionTimeout || time.Since(lastContact) > n.opts.ElectionTimeout {
 			caughtUp = false
 		}
+		lastContact = n.runningRaft().LastContact()
 		// The time is taken before the barrier, which only covers what was committed before its
 		// call.
 		began := time.Now()
@@ -62,9 +66,23 @@ func (n *Node) catchUp(ctx context.Context) bool {
 	return n.Barrier(ctx) == nil
 }
 
-// freshnessInterval returns how often trackFreshness confirms that contact was not lost.
-func (n *Node) freshnessInterval() time.Duration {
-	return min(max(n.opts.ElectionTimeout/20, 5*time.Millisecond), 50*time.Millisecond)
+// awaitFreshnessCheck waits until trackFreshness should check again, which is soon unless the state
+// is current. It returns false when ctx ends.
+func (n *Node) awaitFreshnessCheck(ctx context.Context, isCurrent bool) bool {
+	if isCurrent {
+		select {
+		case <-tick.After(n.idleInterval()):
+			return ctx.Err() == nil
+		case <-n.leaderBelief.Load().ctx.Done():
+		case <-ctx.Done():
+		}
+	}
+	return tick.Sleep(ctx, n.idleInterval()/4)
+}
+
+// idleInterval returns the time between two checks of the contact while all is well.
+func (n *Node) idleInterval() time.Duration {
+	return min(n.opts.HeartbeatTimeout/5, 200*time.Millisecond)
 }
 
 // stateStaleness returns how long ago the local state was last known to be current. It returns 0 if

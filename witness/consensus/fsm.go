@@ -45,6 +45,8 @@ type fsm struct {
 	observeDuration func(time.Duration)  // observeDuration receives the time that applying one batch took.
 	// announceCommit tells followers of a commit, so that they need not wait for the next entry.
 	announceCommit func(index uint64)
+	// announceSoon is like announceCommit, but first waits briefly for the next entry.
+	announceSoon func()
 	// crash stops the process at an entry that cannot be applied.
 	crash       func(l *raft.Log, cause any)
 	lastBatchAt time.Time // lastBatchAt is when the previous batch began.
@@ -60,6 +62,7 @@ var _ raft.BatchingFSM = (*fsm)(nil)
 func newFSM() *fsm {
 	m := &fsm{
 		announceCommit:  func(uint64) {},
+		announceSoon:    func() {},
 		emit:            func(eventBatch) {},
 		isLate:          func(*raft.Log, entry.Stamp) bool { return false },
 		beforePublish:   func(*witness.State) {},
@@ -170,6 +173,8 @@ func (m *fsm) ApplyBatch(logs []*raft.Log) []any {
 	// a separate notification would only compete with it.
 	if significant || start.Sub(m.lastBatchAt) > idleThreshold {
 		m.announceCommit(state.Index)
+	} else {
+		m.announceSoon()
 	}
 	m.lastBatchAt = start
 	for _, b := range batches {

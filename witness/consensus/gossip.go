@@ -80,6 +80,10 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 		return nil, fmt.Errorf("invalid gossip address %q: %w", n.opts.GossipListen, err)
 	}
 	cfg := memberlist.DefaultLANConfig()
+	// Gossip is only a hint, so it need not wake the process five times per second.
+	cfg.GossipInterval = 900 * time.Millisecond // This is within the time that stop waits.
+	cfg.ProbeInterval = 2 * time.Second
+	cfg.ProbeTimeout = time.Second
 	cfg.Name = n.opts.Name
 	// Packets of another cluster are dropped even if both were given the same key.
 	cfg.Label = n.opts.Cluster

@@ -55,7 +55,7 @@ type handshake struct {
 	Seen *lastSeen `json:"seen,omitempty"`
 }
 
-const protocolVersion = 1
+const protocolVersion = 2
 
 // writeHandshake writes the kind byte, the length and the JSON of a handshake in a single write.
 func writeHandshake(w io.Writer, kind byte, g handshake) error {

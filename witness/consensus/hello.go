@@ -2,11 +2,11 @@ package consensus
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"path/filepath"
 	"time"
 
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -40,13 +40,17 @@ type helloMessage struct {
 
 	// Elapsed is the sender's estimate of the elapsed time, or 0 if it has no reliable one. See
 	// elapsedClock.
-	Elapsed entry.Time `json:"elapsed,omitempty"`
+	Elapsed entry.Time `json:"-"` // See helloPacket.
 
 	// QuorumGap is the sender's last long period without a quorum.
 	QuorumGap *entry.QuorumGap `json:"gap,omitempty"`
 
 	// RTT holds the shortest recent round-trip times, by witness.
-	RTT map[string]time.Duration `json:"rtt,omitempty"`
+	RTT map[string]time.Duration `json:"-"` // See helloPacket.
+	// Stall is the longest recent period in which the sender got no CPU time. See Node.recordStall.
+	Stall time.Duration `json:"stall,omitempty"`
+	// RequestedTerm is the sender's value of Node.requestedTerm.
+	RequestedTerm uint64 `json:"requested_term,omitempty"`
 
 	// Impaired says why the sender cannot be relied on, or is nil.
 	Impaired *health.Impairment `json:"impaired,omitempty"`
@@ -66,6 +70,8 @@ func (n *Node) ownHello(to string) helloMessage {
 		Index:         state.Index,
 		Digest:        state.Digest(),
 		RTT:           n.rtts.shortestByPeer(),
+		Stall:         n.stalls.longest(),
+		RequestedTerm: n.requestedTerm.Load(),
 		QuorumGap:     n.lastQuorumGap(),
 		Impaired:      n.ownImpairment(),
 		AdvertiseAddr: n.transport.addr,
@@ -108,7 +114,7 @@ func (n *Node) exchangeHellos(ctx context.Context) {
 		}
 		n.forgetRemoved()
 		n.raiseFeatureLevel(ctx)
-		if !retry.Sleep(ctx, helloInterval) {
+		if !tick.Sleep(ctx, helloInterval) {
 			return
 		}
 	}
@@ -119,32 +125,40 @@ func (n *Node) exchangeHellos(ctx context.Context) {
 func (n *Node) exchangeHello(ctx context.Context, name string) (helloMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloInterval)
 	defer cancel()
-	var response helloMessage
-	raw, err := json.Marshal(n.ownHello(name))
+	response, err := n.sendHello(ctx, name)
+	if errors.Is(err, errHelloBodyUnknown) { // Two exchanges have overtaken each other.
+		response, err = n.sendHello(ctx, name)
+	}
+	if err == nil {
+		n.recordHello(name, response)
+	}
+	return response, err
+}
+
+// sendHello makes one hello call, and records its round-trip time.
+func (n *Node) sendHello(ctx context.Context, name string) (helloMessage, error) {
+	raw, err := n.encodeHello(name)
 	if err != nil {
-		return response, err
+		return helloMessage{}, err
 	}
 	start := time.Now()
 	resp, err := n.rpcClient.callOrDisconnect(ctx, name, methodHello, raw)
 	if err != nil {
-		return response, err
+		return helloMessage{}, err
 	}
 	n.rtts.addSample(name, time.Since(start))
-	if err := json.Unmarshal(resp, &response); err != nil {
-		return response, err
-	}
-	n.recordHello(name, response)
-	return response, nil
+	return n.decodeHello(name, resp)
 }
 
 // handleHello records the hello of another witness, and responds with the hello of this witness.
 func (n *Node) handleHello(_ context.Context, from string, req []byte) ([]byte, error) {
-	var h helloMessage
-	if err := json.Unmarshal(req, &h); err != nil {
+	hello, err := n.decodeHello(from, req)
+	if err == nil {
+		n.recordHello(from, hello)
+	} else if !errors.Is(err, errHelloBodyUnknown) {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed status message"}
 	}
-	n.recordHello(from, h)
-	return json.Marshal(n.ownHello(from))
+	return n.encodeHello(from)
 }
 
 // recordHello processes a hello from the named witness. Requests count as well as responses, so a
@@ -153,6 +167,7 @@ func (n *Node) recordHello(name string, hello helloMessage) {
 	if hello.Elapsed > 0 {
 		n.elapsed.observeReading(hello.Elapsed, time.Now(), true)
 	}
+	n.recordRequestedTerm(hello.RequestedTerm)
 	if hello.Index > 0 {
 		// The index is remembered so that the peer can be told if it later returns with a shorter
 		// log. The last argument records whether this witness has a quorum now, from which the peer

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/consensus/lessor"
 	"github.com/quorate/quorate/witness/entry"
@@ -21,8 +22,8 @@ import (
 // paused and has not served renewals either. Every lease then gets its full time again, as after an
 // election.
 func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
-	tick := time.NewTicker(lessor.TickInterval)
-	defer tick.Stop()
+	ticker := tick.NewTicker(lessor.TickInterval)
+	defer ticker.Stop()
 	var work panics.Jobs
 	defer work.Wait()
 	// busy allows one expiry or checkpoint at a time. They are committed outside the loop, which
@@ -31,7 +32,7 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 	detector := pauseDetector{last: time.Now(), threshold: n.pauseThreshold()}
 	for {
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 		case <-lead.ctx.Done():
 			return
 		}
@@ -93,10 +94,11 @@ func (n *Node) pauseThreshold() time.Duration {
 	return max(3*lessor.TickInterval, n.opts.HeartbeatTimeout)
 }
 
-// verifyLeadershipIfDue verifies the leadership in the background if the last verification is at
-// least half an election timeout old. This keeps [Node.ContactAge] current on an idle leader.
+// verifyLeadershipIfDue verifies the leadership in the background if the last verification would
+// be nearly an election timeout old at the next tick. This keeps [Node.ContactAge] current on an
+// idle leader.
 func (n *Node) verifyLeadershipIfDue(lead *leadership) {
-	if time.Since(*n.verifiedAt.Load()) < n.opts.ElectionTimeout/2 {
+	if time.Since(*n.verifiedAt.Load())+lessor.TickInterval < n.opts.ElectionTimeout*7/10 {
 		return
 	}
 	// A failure shows as a growing contact age.

@@ -66,7 +66,9 @@ func newHCLogger(log *slog.Logger) hclog.Logger {
 
 // Log implements hclog.Logger. It passes warnings and errors to slog, and suppresses repeats.
 func (l hcLogger) Log(level hclog.Level, msg string, args ...any) {
-	if level < hclog.Warn {
+	// A commit notification can overtake its entry, which is harmless. If a follower really lacks
+	// entries, the leader logs that.
+	if level < hclog.Warn || msg == "failed to get previous log" {
 		return
 	}
 	slogLevel := slog.LevelWarn

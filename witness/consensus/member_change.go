@@ -139,6 +139,12 @@ func (n *Node) applyMembershipRequest(
 ) (membership.ChangeEvaluation, error) {
 	raftNode, change := n.runningRaft(), req.Change
 	if req.Op == opTransfer {
+		// The automatic placement of the leader must not undo the request.
+		if change.Name == n.opts.Name {
+			n.recordRequestedTerm(lead.term)
+		} else {
+			n.recordRequestedTerm(lead.term + 1)
+		}
 		return membership.ChangeEvaluation{}, n.transferLeadershipTo(ctx, raftNode, change.Name)
 	}
 	// The change is evaluated with the witnesses that respond to the leader now, because the

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/membership"
 )
@@ -20,7 +20,7 @@ import (
 func (n *Node) reconcileAddresses(ctx context.Context) {
 	// A rejection lasts until an operator acts, so it is only logged when its reason changes.
 	lastLogged := map[string]string{}
-	for retry.Sleep(ctx, helloInterval/2) {
+	for tick.Sleep(ctx, helloInterval/2) {
 		lead := n.activeLeadership()
 		for _, s := range n.raftServers() {
 			var err error

@@ -65,8 +65,10 @@ type Node struct {
 	quorumGap atomic.Pointer[localQuorumGap] // quorumGap is the last long period without a quorum.
 
 	// raft is nil until the startup checks, such as the rollback check, have passed.
-	raft      atomic.Pointer[raft.Raft]
-	raftEnded chan struct{} // raftEnded is closed when all goroutines of Raft have stopped.
+	raft       atomic.Pointer[raft.Raft]
+	raftEnded  chan struct{} // raftEnded is closed when all goroutines of Raft have stopped.
+	raftConfig raftConfig
+	stalls     stallHistory // stalls holds the recent periods in which this process got no CPU time.
 	// leadership is set from the election on, so it may not be active yet.
 	leadership   atomic.Pointer[leadership]
 	leaderBelief atomic.Pointer[leaderBelief]
@@ -79,8 +81,11 @@ type Node struct {
 	// handedOverAt is when handOverIfImpaired last transferred the leadership. Only the goroutine
 	// of trackReachability uses it.
 	handedOverAt time.Time
-	verifier     verifier
-	renewer      renewalBatcher
+	placement    placement // Only the goroutine of trackReachability uses placement.
+	// requestedTerm is the latest Raft term whose leader was chosen by a requested transfer.
+	requestedTerm atomic.Uint64
+	verifier      verifier
+	renewer       renewalBatcher
 	// background holds the goroutines that Run waits for before it closes the log.
 	background taskGroup
 	health     liveness
@@ -226,6 +231,7 @@ func (n *Node) setUpPeerCommunication(ln net.Listener) {
 func (n *Node) setUpStateMachineHooks(last uint64) {
 	n.fsm.crash = n.crashAt
 	n.fsm.announceCommit = func(index uint64) { n.commits.notifyCommit("", index) }
+	n.fsm.announceSoon = n.commits.notifyCommitSoon
 	n.fsm.emit = n.events.put
 	n.fsm.isLate = n.newLateEntryCheck(last)
 	n.fsm.beforePublish = func(s *witness.State) {

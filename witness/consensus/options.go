@@ -54,15 +54,12 @@ type Options struct {
 	OnConnRejected func(port string, remote net.Addr, err error)
 
 	// HeartbeatTimeout is how long a follower waits without contact before it starts an election. A
-	// leader sends heartbeats five to ten times as often. The default is 1 s, and [UseLANTimeouts]
-	// sets 300 ms.
+	// leader steps down after the same time without contact with a majority, and sends heartbeats
+	// three to seven times as often. The default is 1 s, and [UseLANTimeouts] sets 300 ms.
 	HeartbeatTimeout time.Duration
 	// ElectionTimeout is Raft's election timeout, and also the margin that a new leader adds to
 	// every lease. The default is HeartbeatTimeout.
 	ElectionTimeout time.Duration
-	// LeaderLeaseTimeout is how long a leader stays without contact with a majority before it steps
-	// down. Reads do not rely on it; see [Node.VerifyLeader]. The default is HeartbeatTimeout / 2.
-	LeaderLeaseTimeout time.Duration
 	// DiskTimeout is how long a log write may take before the node disconnects from its peers. The
 	// default is 5 s.
 	DiskTimeout time.Duration
@@ -124,7 +121,6 @@ func UseLANTimeouts(o *Options) { o.HeartbeatTimeout = 300 * time.Millisecond }
 func (o *Options) setDefaultsAndValidate() error {
 	o.HeartbeatTimeout = cmp.Or(o.HeartbeatTimeout, time.Second)
 	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, o.HeartbeatTimeout)
-	o.LeaderLeaseTimeout = cmp.Or(o.LeaderLeaseTimeout, o.HeartbeatTimeout/2)
 	o.DiskTimeout = cmp.Or(o.DiskTimeout, 5*time.Second)
 	o.SnapshotThreshold = cmp.Or(o.SnapshotThreshold, 8192)
 	o.TrailingLogs = cmp.Or(o.TrailingLogs, 10240)
@@ -175,10 +171,6 @@ func (o *Options) validate() error {
 	if o.HeartbeatTimeout < 50*time.Millisecond || o.ElectionTimeout < o.HeartbeatTimeout {
 		addError("the heartbeat timeout (%s) must be between 50ms and the election timeout (%s)",
 			o.HeartbeatTimeout, o.ElectionTimeout)
-	}
-	if o.LeaderLeaseTimeout > o.HeartbeatTimeout {
-		addError("the leader lease timeout (%s) must not exceed the heartbeat timeout (%s)",
-			o.LeaderLeaseTimeout, o.HeartbeatTimeout)
 	}
 	return errors.Join(errs...)
 }

@@ -57,6 +57,9 @@ type peerInfo struct {
 	comparison peerComparison // comparison compares the peer's state with the state of this witness.
 	trustIndex uint64         // trustIndex is the index of the peer's trust list at its last hello.
 
+	hellos helloCache
+	stall  time.Duration // stall is the longest recent stall in the peer's last hello.
+
 	hadQuorum bool // hadQuorum is set if this witness had contact with a quorum at the peer's last hello.
 }
 
@@ -180,6 +183,7 @@ func (b *peerTable) recordHello(name, addr string, hello helloMessage, ownIndex 
 	p.lastHello = time.Now()
 	p.level = hello.FeatureLevel
 	p.rtt = hello.RTT
+	p.stall = hello.Stall
 	p.quorumGap = hello.QuorumGap
 	p.trustIndex = hello.TrustIndex
 	p.impaired = hello.Impaired

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/membership"
@@ -31,7 +31,7 @@ const (
 func (n *Node) trackReachability(ctx context.Context) {
 	// lastContact is the last contact with a quorum, or zero if there was none since the start.
 	var lastContact time.Time
-	for retry.Sleep(ctx, reachabilityInterval) {
+	for tick.Sleep(ctx, reachabilityInterval) {
 		leader, _ := n.Leader()
 		contactAge := n.ContactAge()
 		if leader == "" || contactAge > 2*n.opts.ElectionTimeout {
@@ -51,6 +51,7 @@ func (n *Node) trackReachability(ctx context.Context) {
 		n.handOverIfImpaired()
 		if lead := n.activeLeadership(); lead != nil {
 			n.reportReachability(ctx, lead)
+			n.preferWellConnectedLeader(ctx, lead)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
@@ -190,6 +191,8 @@ type callConn struct {
 	write chan struct{} // write serializes the requests.
 	done  chan struct{} // done is closed when the connection has ended.
 
+	responses atomic.Uint64 // responses counts the received responses.
+
 	mu sync.Mutex
 	// pending holds a channel for each call ID. The channels are buffered, so readResponses never
 	// blocks.
@@ -219,6 +222,7 @@ func (c *callConn) readResponses() {
 		if err != nil {
 			return
 		}
+		c.responses.Add(1)
 		c.mu.Lock()
 		ch := c.pending[id]
 		delete(c.pending, id)

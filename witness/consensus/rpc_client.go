@@ -124,16 +124,28 @@ func (l *rpcClient) call(ctx context.Context, name, method string, req []byte) (
 	return c.call(ctx, method, req)
 }
 
-// callOrDisconnect is like call, for methods that respond immediately. If the deadline passes, it
-// closes the connection, so that the next call does not wait on a dead one.
+// callOrDisconnect is like call, for methods that respond immediately. If the deadline passes and
+// no response to any call has arrived, it closes the connection. A host that has vanished sends no
+// reset, and TCP would take minutes to notice.
 //
-// A host that has vanished sends no reset, and TCP would take minutes to notice.
+// The connection to a peer that is only slow stays open, because closing it would fail all the
+// requests that were forwarded over it.
 func (l *rpcClient) callOrDisconnect(ctx context.Context, name, method string, req []byte) ([]byte, error) {
+	link := l.linkTo(name)
+	before := link.responseCount()
 	resp, err := l.call(ctx, name, method, req)
-	if ctx.Err() == context.DeadlineExceeded {
-		l.linkTo(name).closeConn()
+	if ctx.Err() == context.DeadlineExceeded && link.responseCount() == before {
+		link.closeConn()
 	}
 	return resp, err
+}
+
+// responseCount returns the number of responses on the current connection.
+func (p *peerLink) responseCount() uint64 {
+	if c := p.liveConn(); c != nil {
+		return c.responses.Load()
+	}
+	return 0
 }
 
 // lookupHandler returns the handler of an internal call, or nil.

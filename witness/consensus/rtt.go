@@ -42,6 +42,16 @@ func (t *rttWindow) shortestByPeer() map[string]time.Duration {
 	return out
 }
 
+// shortestTo returns the shortest recent round-trip time to the named witness, or 0 if there is none.
+func (t *rttWindow) shortestTo(name string) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.samples[name]) == 0 {
+		return 0
+	}
+	return slices.Min(t.samples[name])
+}
+
 // retainOnly deletes the samples of all witnesses for which keep returns false.
 func (t *rttWindow) retainOnly(keep func(name string) bool) {
 	t.mu.Lock()

@@ -149,10 +149,8 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	cfg.LocalID = raft.ServerID(n.opts.Name)
 	cfg.HeartbeatTimeout = n.opts.HeartbeatTimeout
 	cfg.ElectionTimeout = n.opts.ElectionTimeout
-	cfg.LeaderLeaseTimeout = n.opts.LeaderLeaseTimeout
-	// CommitTimeout is how long a follower may wait to learn of a commit when nothing else is sent.
-	// See commitNotifier.
-	cfg.CommitTimeout = min(cfg.CommitTimeout, n.opts.HeartbeatTimeout/6)
+	cfg.LeaderLeaseTimeout = n.opts.HeartbeatTimeout
+	cfg.CommitTimeout = maxCommitDelay // See commitNotifier.scheduleNextRequest.
 	cfg.SnapshotThreshold = n.opts.SnapshotThreshold
 	// These entries are kept after a snapshot, so that a follower that was briefly down receives
 	// entries and not the whole state (Raft thesis 5.1).
@@ -201,6 +199,9 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		return fail(fmt.Errorf("cannot start Raft from the data on disk. "+
 			"If this persists, remove this witness from the witness cluster, empty its data directory, "+
 			"and join it under a new name. Cause: %w", err))
+	}
+	if err := n.raftConfig.attach(raftNode); err != nil {
+		return fail(errors.Join(err, raftNode.Shutdown().Error()))
 	}
 	n.raft.Store(raftNode)
 	return raftNode, nil

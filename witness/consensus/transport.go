@@ -487,7 +487,7 @@ var _ raft.StreamLayer = streamLayer{}
 func (l streamLayer) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.transport.raftConns:
-		return c, nil
+		return newRepeatConn(c), nil
 	case <-l.transport.done:
 		return nil, net.ErrClosed
 	}
@@ -506,7 +506,11 @@ func (l streamLayer) Addr() net.Addr { return peerAddr(l.transport.addr) }
 func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return l.transport.dial(ctx, kindRaft, l.transport.nameAt(string(addr)), string(addr))
+	conn, err := l.transport.dial(ctx, kindRaft, l.transport.nameAt(string(addr)), string(addr))
+	if err != nil {
+		return nil, err
+	}
+	return newRepeatConn(conn), nil
 }
 
 // QuotaUsage returns how much of the peer port's quota for unauthenticated connections is in use.

@@ -56,6 +56,7 @@ func sendGarbage(t *testing.T, addr string, how int, g handshake, rnd *rand.Rand
 			}
 		} else if len(junk) > 0 {
 			junk[0] %= 6 // The request gets a plausible Raft message type.
+			junk = append(binary.AppendUvarint(nil, uint64(recentWrites+len(junk))), junk...)
 		}
 		must.NoError(t, writeHandshake(c, kind, g))
 		if _, answer, err := readHandshake(c); err != nil || answer.RejectReason != "" {
@@ -71,14 +72,14 @@ func sendGarbage(t *testing.T, addr string, how int, g handshake, rnd *rand.Rand
 }
 
 func TestHandshakeRejectsIncompatiblePeers(t *testing.T) {
-	own := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "a", DiskID: "1"}
-	ok := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "b", To: "a", DiskID: "2"}
+	own := handshake{Version: protocolVersion, Cluster: "x", ClusterID: 5, From: "a", DiskID: "1"}
+	ok := handshake{Version: protocolVersion, Cluster: "x", ClusterID: 5, From: "b", To: "a", DiskID: "2"}
 	must.NoError(t, own.checkCompatible(ok))
 	for _, tc := range []struct {
 		change func(*handshake)
 		want   string
 	}{
-		{func(g *handshake) { g.Version = 2 }, "Run the same Quorate version"},
+		{func(g *handshake) { g.Version++ }, "Run the same Quorate version"},
 		{func(g *handshake) { g.Cluster = "y" }, `belongs to witness cluster "y"`},
 		{func(g *handshake) { g.ClusterID = 6 }, "different witness clusters"},
 		{func(g *handshake) { g.To = "c" }, `tried to connect to "c" but reached "a"`},

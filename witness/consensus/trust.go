@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 )
 
@@ -147,14 +148,13 @@ func (n *Node) enforceTrust(ctx context.Context) {
 		checked = list
 		if isRemoving {
 			checked = nil
-			wait = 0
+			wait = trustPause
 		}
-		if !retry.Sleep(ctx, trustPause) {
-			return
-		}
+		earliest := time.Now().Add(trustPause)
 		select {
 		case <-changed:
-		case <-time.After(wait):
+			retry.Sleep(ctx, time.Until(earliest))
+		case <-tick.After(wait):
 		case <-ctx.Done():
 			return
 		}

@@ -1,0 +1,207 @@
+package consensus
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/test/must"
+)
+
+func useDefaultTimeouts(o *Options) { o.HeartbeatTimeout = time.Second }
+
+// meteredConn counts the bytes in both directions.
+type meteredConn struct {
+	net.Conn
+	bytes *atomic.Int64
+}
+
+func (c meteredConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.bytes.Add(int64(n))
+	return n, err
+}
+
+func (c meteredConn) Write(p []byte) (int, error) {
+	c.bytes.Add(int64(len(p)))
+	return c.Conn.Write(p)
+}
+
+func TestIdleClusterSendsLittle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent atomic.Int64
+		l := newSimulatedCluster(t, func(o *Options) {
+			useDefaultTimeouts(o)
+			dial := o.Dial
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, addr)
+				return meteredConn{conn, &sent}, err
+			}
+		}, abc...)
+		l.awaitUpgraded()
+		time.Sleep(20 * time.Second)
+		sent.Store(0)
+		time.Sleep(time.Minute)
+		if perSecond := sent.Load() / 60; perSecond == 0 || perSecond > 1000 {
+			t.Errorf("three idle witnesses send %d bytes per second", perSecond)
+		}
+	})
+}
+
+// No later request carries the commit index of the last write.
+func TestFollowersLearnOfTheLastWriteOfAStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.net.SetDelay(func(string, string) time.Duration { return time.Millisecond })
+		l.putKeys("/k", 20)
+		time.Sleep(2 * maxCommitDelay)
+		for _, f := range l.followers() {
+			if got, want := f.State().Index, l.leader().State().Index; got != want {
+				t.Errorf("%s has applied entry %d of %d", f.name, got, want)
+			}
+		}
+	})
+}
+
+// unequalDelay places a at the central site, b near it, and c far from both.
+func unequalDelay(from, to string) time.Duration {
+	return map[string]time.Duration{"ab": 5, "ac": 30, "bc": 40}[min(from, to)+max(from, to)] * time.Millisecond
+}
+
+func TestWriteThroughADistantWitnessTakesOneLongRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.net.SetDelay(unequalDelay)
+		waitUntil(t, "a is the leader", l.nodes["a"].IsLeader)
+		var took []time.Duration
+		for range 21 {
+			time.Sleep(230 * time.Millisecond)
+			began := time.Now()
+			must.NoError(t, l.nodes["c"].waitApplied(t.Context(), put(t, l.nodes["c"].Node, "/k", "v").Index))
+			took = append(took, time.Since(began))
+		}
+		slices.Sort(took)
+		if want := 2 * (unequalDelay("a", "c") + unequalDelay("a", "b")); took[10] > want {
+			t.Errorf("the median write took %s, but the network needs only %s", took[10], want)
+		}
+	})
+}
+
+func TestLeaderMovesToTheBestConnectedSite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.net.SetDelay(unequalDelay)
+		l.isolateFor(10*time.Second, "a")
+		time.Sleep(placementDelay / 2)
+		if l.leader().name == "a" {
+			t.Fatal("a witness that has just returned became the leader")
+		}
+		waitUntil(t, "a is the leader", l.nodes["a"].IsLeader)
+	})
+}
+
+func TestRequestedLeaderStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.net.SetDelay(unequalDelay)
+		must.NoError(t, l.awaitUpgraded().TransferLeadership(t.Context(), "c"))
+		time.Sleep(3 * placementDelay)
+		if leader := l.leader().name; leader != "c" {
+			t.Errorf("the operator chose c, but %s is the leader", leader)
+		}
+	})
+}
+
+func TestLeaderStaysUnlessAHealthyWitnessIsClearlyBetter(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func([]Witness)
+		want   string
+	}{
+		"clearly better":  {func([]Witness) {}, "a"},
+		"slightly better": {func(w []Witness) { w[0].RTT["c"] = 70 * time.Millisecond }, ""},
+		"not measured":    {func(w []Witness) { delete(w[0].RTT, "c") }, ""},
+		"third is down":   {func(w []Witness) { w[2].LastContact = time.Time{} }, ""},
+		"not a voter":     {func(w []Witness) { w[0].Voter = false }, ""},
+	} {
+		var witnesses []Witness
+		for _, from := range abc {
+			w := Witness{Name: from, Voter: true, LastContact: time.Now(), RTT: map[string]time.Duration{}}
+			for _, to := range abc {
+				w.RTT[to] = 2 * unequalDelay(from, to)
+			}
+			witnesses = append(witnesses, w)
+		}
+		c.change(witnesses)
+		if got := betterLeader("b", witnesses); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// A leader that has stalled recently survives a longer silence. Failure detection returns to its
+// normal speed afterwards.
+func TestTimeoutsFollowRecentStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		lead := l.awaitUpgraded()
+		term := lead.Term()
+		lead.recordStall(800 * time.Millisecond)
+		time.Sleep(2 * helloInterval)
+		l.isolateFor(2500*time.Millisecond, lead.name)
+		time.Sleep(stallMemory)
+		if now := l.leader().Term(); now != term {
+			t.Errorf("the overload changed the term from %d to %d", term, now)
+		}
+		if took := l.measureLeaderReplacement(t, l.net.Isolate); took > 1300*time.Millisecond {
+			t.Errorf("after the overload, a vanished leader was replaced after %s", took)
+		}
+	})
+}
+
+func TestHelloBodyIsSentAgainAfterARestart(t *testing.T) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		l.awaitUpgraded()
+		time.Sleep(5*helloInterval + time.Second)
+		a, b := l.nodes["a"], l.nodes["b"]
+		b.peers.update("a", func(p *peerInfo) { p.hellos = helloCache{} })
+		if _, err := b.decodeHello("a", must.Get(a.encodeHello("b"))(t)); !errors.Is(err, errHelloBodyUnknown) {
+			t.Fatalf("a hello without a known body gave %v", err)
+		}
+		must.Get(a.exchangeHello(t.Context(), "b"))(t)
+		if hello := must.Get(b.decodeHello("a", must.Get(a.encodeHello("b"))(t)))(t); hello.Meta["client"] == "" {
+			t.Errorf("the next hello is incomplete: %+v", hello)
+		}
+	})
+}
+
+func TestRepeatConnDeliversEveryWrite(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	var writes [][]byte
+	for range 1000 {
+		size := []int{0, 1, 130, maxRepeatedWrite, maxRepeatedWrite + 1, 5000}[random.IntN(6)]
+		writes = append(writes, bytes.Repeat([]byte{byte(random.IntN(3))}, size))
+	}
+	near, far := net.Pipe()
+	go func() {
+		defer near.Close()
+		conn := newRepeatConn(near)
+		var reused []byte // Raft writes every message from the same buffer.
+		for _, write := range writes {
+			reused = append(reused[:0], write...)
+			_, _ = conn.Write(reused) // The reader detects a failure.
+		}
+	}()
+	got := must.Get(io.ReadAll(iotest.HalfReader(newRepeatConn(far))))(t)
+	if !bytes.Equal(got, slices.Concat(writes...)) {
+		t.Error("the received bytes differ from the sent ones")
+	}
+}
