@@ -33,6 +33,7 @@ type api struct {
 	sessions    *sessions
 	index       watchIndex
 	overload    overloadLimiter
+	batcher     routineBatcher
 	quotas      ownerQuotas
 	// sharedWatchCount counts the watches of all clients that have no quota of their own.
 	sharedWatchCount atomic.Int64

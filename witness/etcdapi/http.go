@@ -164,7 +164,7 @@ func (s *Server) newHTTPHandler(a *api, gateway http.Handler) http.Handler {
 		gateway.ServeHTTP(w, r)
 	})
 	mux.Handle("/v3/", v3)
-	mux.Handle(watchPath, s.sessions.countJSONWatches(v3))
+	mux.Handle(watchPath, s.sessions.countJSONWatches(a.batcher.countWatches(v3)))
 	for path, page := range a.publicEndpoints() {
 		mux.Handle("GET "+path, page)
 	}

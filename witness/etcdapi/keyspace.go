@@ -36,6 +36,7 @@ func (k *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 // they are rejected first when the witness is overloaded.
 func (k *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	if isFromGateway(ctx) && isStatusUpdate(k.backend.Store(), r) {
+		k.batcher.wait(ctx)
 		if err := k.overload.acquireSlot(ctx, statusUpdateWait); err != nil {
 			return nil, err
 		}

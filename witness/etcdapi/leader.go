@@ -8,12 +8,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness/cluster"
 )
 
 const (
 	// leaderPoll is the interval at which the backend is checked for a Raft leader.
 	leaderPoll = 50 * time.Millisecond
+	// idleLeaderPoll replaces leaderPoll while there is a leader.
+	idleLeaderPoll = 200 * time.Millisecond
 	// leaderGrace is how long a witness without a leader keeps watches open and lets reads wait.
 	// It is longer than an election. Both must use the same limit, because vip-manager reads once,
 	// with a timeout of 1 s, after its watch ends.
@@ -40,22 +43,18 @@ func newLeaderMonitor(b Backend) *leaderMonitor {
 
 // run polls the backend for a leader until ctx ends.
 func (l *leaderMonitor) run(ctx context.Context) error {
-	tick := time.NewTicker(leaderPoll)
-	defer tick.Stop()
 	leaderSeenAt := time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			now, hasLeader := time.Now(), l.backend.Status().HasLeader
-			if hasLeader {
-				leaderSeenAt = now
-			}
-			l.recordPoll(now, hasLeader)
-			l.setLost(now.Sub(leaderSeenAt) >= leaderGrace)
+	for interval := leaderPoll; tick.Sleep(ctx, interval); {
+		now, hasLeader := time.Now(), l.backend.Status().HasLeader
+		interval = leaderPoll
+		if hasLeader {
+			leaderSeenAt = now
+			interval = idleLeaderPoll
 		}
+		l.recordPoll(now, hasLeader)
+		l.setLost(now.Sub(leaderSeenAt) >= leaderGrace)
 	}
+	return nil
 }
 
 // recordPoll records the time of a poll. It also records a disruption if there is no leader or the
@@ -141,15 +140,19 @@ func (l *leaderMonitor) waitUntil(ctx context.Context, giveUp <-chan struct{}) e
 	if l.backend.Status().HasLeader {
 		return nil
 	}
-	tick := time.NewTicker(leaderPoll)
-	defer tick.Stop()
+	// The poll loop can miss a short period without a leader.
+	l.mu.Lock()
+	l.lastDisruption = time.Now()
+	l.mu.Unlock()
+	ticker := time.NewTicker(leaderPoll)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return ErrNoLeader
 		case <-giveUp:
 			return ErrNoLeader
-		case <-tick.C:
+		case <-ticker.C:
 			if l.backend.Status().HasLeader {
 				return nil
 			}

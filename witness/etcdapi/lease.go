@@ -164,6 +164,9 @@ func (l *leaseService) renewLease(ctx context.Context, id int64) (*pb.LeaseKeepA
 		}
 		return &pb.LeaseKeepAliveResponse{Header: l.currentHeader(), ID: requestedID}, nil
 	}
+	if isFromGateway(ctx) {
+		l.batcher.wait(ctx)
+	}
 	// The header is created first, because its revision must not be newer than the confirmation of
 	// the lease.
 	res := &pb.LeaseKeepAliveResponse{Header: l.currentHeader(), ID: requestedID}
