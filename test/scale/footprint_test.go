@@ -40,6 +40,10 @@ type footprint map[string]lab.BenchResult
 
 // publish prints and keeps the medians of one measurement. Index 0 of samples is Quorate.
 func (f footprint) publish(t *testing.T, name, unit string, samples [2][]float64) {
+	if len(samples[0]) == 0 || len(samples[1]) == 0 {
+		t.Errorf("%s was not measured on both sides, because the clusters did not start in time", name)
+		return
+	}
 	f[name] = lab.MedianResult("footprint-"+name, unit, "", samples[0], samples[1])
 	f[name].Publish(t)
 }
@@ -87,7 +91,7 @@ func (f footprint) measureIdle(t *testing.T) {
 		lab.Open(t, "ours").InitWitnesses(t, lab.WitnessOptions{}),
 		lab.Open(t, "etcd").StartEtcdWith(t, newestEtcd(t, true)),
 	}
-	lab.Sleep(t, window) // The work of starting a cluster is not part of the measurement.
+	lab.Sleep(t, time.Minute) // The work of starting a cluster is not part of the measurement.
 	var cpu, traffic, memory, anonymous [2][]float64
 	for range lab.BenchRuns(t) {
 		var cpuBefore, sentBefore [2]float64

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -96,7 +97,7 @@ func (l *Loop) Run(ctx context.Context) error {
 			select {
 			case <-ctx.Done():
 			case <-changed:
-			case <-time.After(wait):
+			case <-tick.After(wait):
 			case id := <-l.done:
 				l.core.ReleaseAction(id)
 			}
@@ -187,7 +188,7 @@ func (l *Loop) runJob(ctx context.Context, job Job) {
 		select {
 		case <-ctx.Done():
 		case <-changed:
-		case <-time.After(wait):
+		case <-tick.After(wait):
 		}
 	}
 }

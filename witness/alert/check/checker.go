@@ -22,8 +22,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/entry"
@@ -108,7 +108,7 @@ func (w *runningCheck) triggerAttempt() {
 func (c *Checker) Run(ctx context.Context) error {
 	defer c.jobs.Wait()
 	return panics.Restart(ctx, func() error {
-		for version := uint64(0); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
+		for version := uint64(0); ctx.Err() == nil; tick.Sleep(ctx, time.Second) {
 			v := c.Node.View()
 			if v.State.ConfigVersion != version {
 				c.applyConfig(ctx, v.State)

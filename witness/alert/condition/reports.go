@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 )
@@ -50,8 +51,8 @@ func (r *Collector) HandleRPC(_ context.Context, _ string, knownHash []byte) ([]
 
 // Run refreshes the reports of all witnesses periodically, until ctx is canceled.
 func (r *Collector) Run(ctx context.Context) error {
-	tick := time.NewTicker(refreshInterval)
-	defer tick.Stop()
+	ticker := tick.NewTicker(refreshInterval)
+	defer ticker.Stop()
 	for {
 		var wg panics.Jobs
 		v := r.Node.View()
@@ -64,7 +65,7 @@ func (r *Collector) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-ticker.C:
 		}
 	}
 }

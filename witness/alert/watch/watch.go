@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/entry"
@@ -41,7 +42,7 @@ type Watcher struct {
 // Run evaluates the conditions once per [PollInterval], until ctx is canceled.
 func (w *Watcher) Run(ctx context.Context) error {
 	w.started = time.Now()
-	for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = PollInterval {
+	for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = tick.Until(PollInterval) {
 		_ = panics.Catch(func() { w.evaluateAndPropose(ctx) }) // After a panic, the next poll tries again.
 	}
 	return nil

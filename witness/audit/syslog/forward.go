@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/audit/archive"
@@ -70,7 +71,7 @@ func (f *Forwarder) Run(ctx context.Context) error {
 			w.stop()
 		}
 	}()
-	ticker := time.NewTicker(pollInterval)
+	ticker := tick.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		f.reconcileWorkers(ctx, workers)

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -70,7 +71,7 @@ type activeRead struct {
 // Run reads the BMCs and exchanges the readings with the other witnesses until ctx is canceled.
 func (m *Monitor) Run(ctx context.Context) error {
 	defer m.jobs.Wait()
-	ticker := time.NewTicker(time.Second)
+	ticker := tick.NewTicker(time.Second)
 	defer ticker.Stop()
 	return panics.Restart(ctx, func() error {
 		for {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/host"
@@ -100,7 +101,7 @@ func (c *Checker) Run(ctx context.Context) error {
 	defer c.wg.Wait()
 	c.wg.Go(func() { (&suspectWatcher{node: c.Node, fencer: c.Fencer}).run(ctx) })
 	c.wg.Loop(ctx, func() { c.trackOwnLocation(ctx) })
-	ticker := time.NewTicker(min(time.Second, c.Timing.RetryInterval))
+	ticker := tick.NewTicker(min(time.Second, c.Timing.RetryInterval))
 	defer ticker.Stop()
 	return panics.Restart(ctx, func() error {
 		for {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
@@ -74,7 +74,7 @@ func (f *FailoverProber) Run(ctx context.Context) error {
 	watches := map[string]map[string]*memberWatch{}
 	seen := witness.New()
 	return panics.Restart(ctx, func() error {
-		for ; ctx.Err() == nil; retry.Sleep(ctx, failoverInterval) {
+		for ; ctx.Err() == nil; tick.Sleep(ctx, failoverInterval) {
 			s := f.Node.State()
 			updateWatches(watches, seen, s)
 			seen = s

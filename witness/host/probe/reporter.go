@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/host"
@@ -77,7 +78,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 	r.reportedAt = map[host.Observation]time.Time{}
 	r.wake = make(chan struct{}, 1)
 	defer r.jobs.Wait()
-	ticker := time.NewTicker(reportInterval)
+	ticker := tick.NewTicker(reportInterval)
 	defer ticker.Stop()
 	r.jobs.Go(func() {
 		probes := &scheduler{

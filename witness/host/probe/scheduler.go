@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
@@ -138,7 +139,7 @@ func (r *scheduler) run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-changed:
-			case <-time.After(r.due.UntilNext(now, r.timing.Interval)):
+			case <-time.After(r.due.UntilNext(now, tick.Until(r.timing.Interval))):
 			case scheduleNext := <-ended:
 				scheduleNext()
 			}

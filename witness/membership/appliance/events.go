@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/image/update"
 	"github.com/quorate/quorate/internal/atomicfile"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/membership"
@@ -38,7 +39,7 @@ type EventReporter struct {
 // returns nil.
 func (v *EventReporter) Run(ctx context.Context) error {
 	for wait := reportInterval; retry.Sleep(ctx, wait); {
-		wait = reportInterval
+		wait = tick.Until(reportInterval)
 		if !v.reportEvents(ctx) {
 			wait = reportRetryInterval
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 )
 
 // GossipKeyring is the set of keys with which a witness encrypts and decrypts gossip.
@@ -30,7 +31,7 @@ func (k *CertManager) RotateGossipKey(
 	ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error),
 ) error {
 	var current []byte
-	for retry.Sleep(ctx, gossipStepInterval) {
+	for tick.Sleep(ctx, gossipStepInterval) {
 		if len(k.Node.State().RemovedWitnessNames()) == 0 {
 			continue
 		}

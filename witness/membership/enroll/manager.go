@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/membership"
@@ -390,7 +391,7 @@ func (k *CertManager) updateExpiryWarnings(ctx context.Context) error {
 // admitEnrolledWitnesses tries once a second to add each witness that has used an invitation to the
 // Raft cluster. It acts only on the Raft leader, and runs until ctx is done.
 func (k *CertManager) admitEnrolledWitnesses(ctx context.Context) {
-	for retry.Sleep(ctx, time.Second) {
+	for tick.Sleep(ctx, time.Second) {
 		if !k.Node.IsLeader() {
 			continue
 		}

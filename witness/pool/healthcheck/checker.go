@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/pool"
@@ -62,8 +63,8 @@ func (c *Checker) Run(ctx context.Context) error {
 	c.wake = make(chan struct{}, 1)
 	defer c.jobs.Wait()
 	// The ticker picks up a new configuration, and retries results that could not be recorded.
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	ticker := tick.NewTicker(time.Second)
+	defer ticker.Stop()
 	version := uint64(0)
 	last := c.Node.State()
 	return panics.Restart(ctx, func() error {
@@ -83,7 +84,7 @@ func (c *Checker) Run(ctx context.Context) error {
 			case <-ctx.Done():
 				return nil
 			case <-changed:
-			case <-tick.C:
+			case <-ticker.C:
 			case <-c.wake:
 			}
 		}

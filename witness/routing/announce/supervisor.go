@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/routing/bgpproto"
@@ -77,7 +78,7 @@ func (s *supervisor) run(ctx context.Context) {
 			s.child.stop()
 		}
 	}()
-	ticker := time.NewTicker(cmp.Or(s.tickInterval, bgpproto.HeartbeatInterval))
+	ticker := tick.NewTicker(cmp.Or(s.tickInterval, bgpproto.HeartbeatInterval))
 	defer ticker.Stop()
 	restart := time.NewTimer(0)
 	defer restart.Stop()

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/baseline"
@@ -86,7 +86,7 @@ func (l *Learner) Run(ctx context.Context) error {
 	// Publish the stored anomalies at once, so that a restart does not resolve their alerts.
 	l.recordAnomalies(l.Node.Name(), l.findAnomalies(started))
 	return panics.Restart(ctx, func() error {
-		for retry.Sleep(ctx, time.Second) {
+		for tick.Sleep(ctx, time.Second) {
 			v, now := l.Node.View(), time.Now()
 			l.pollRenewals(v.State, now)
 			if interval := now.Truncate(roundTripSampleInterval); !interval.Equal(roundTripsSampled) {

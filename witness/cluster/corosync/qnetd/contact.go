@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -54,9 +55,9 @@ func (s *Server) runAliveReports(ctx context.Context) error {
 		return err
 	}
 	for {
-		wait := s.reportInterval()
-		if !s.reportOnce(ctx, raw) {
-			wait = 50 * time.Millisecond
+		wait := 50 * time.Millisecond
+		if s.reportOnce(ctx, raw) {
+			wait = tick.Until(s.reportInterval())
 		}
 		select {
 		case <-ctx.Done():
@@ -87,13 +88,13 @@ func (s *Server) reportOnce(ctx context.Context, raw []byte) bool {
 // cancelOnLeaderChange cancels a report as soon as a different leader is known. An isolated leader
 // may never respond, and the contact would become stale during the wait.
 func (s *Server) cancelOnLeaderChange(ctx context.Context, leader string, cancel context.CancelFunc) {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
+	ticker := time.NewTicker(50 * time.Millisecond)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-ticker.C:
 		}
 		if current, _ := s.Node.Leader(); current != leader && current != "" {
 			cancel()

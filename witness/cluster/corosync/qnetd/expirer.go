@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster/corosync/expiry"
 	"github.com/quorate/quorate/witness/entry"
@@ -25,14 +26,14 @@ type expirer struct {
 
 // run checks the timeouts at every tick until ctx ends.
 func (k *expirer) run(ctx context.Context) error {
-	tick := time.NewTicker(expiry.TickInterval)
-	defer tick.Stop()
+	ticker := tick.NewTicker(expiry.TickInterval)
+	defer ticker.Stop()
 	defer k.work.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-ticker.C:
 		}
 		now := time.Now() // The tick's own timestamp would be outdated after a process pause.
 		if !k.node.IsLeader() {

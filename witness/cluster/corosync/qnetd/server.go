@@ -16,6 +16,8 @@ import (
 
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 )
@@ -146,7 +148,8 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// contactCheckInterval is how often the age of the leader contact is checked.
+// contactCheckInterval is how often the age of the leader contact is checked while the port is
+// closed.
 const contactCheckInterval = 50 * time.Millisecond
 
 // listenWhileInContact accepts connections while this witness has fresh contact with the Raft
@@ -156,8 +159,6 @@ const contactCheckInterval = 50 * time.Millisecond
 // corosync-qdevice try the next address of its host name. It would keep dialing a witness that
 // accepts a connection and then stays silent or closes it.
 func (s *Server) listenWhileInContact(ctx context.Context) error {
-	tick := time.NewTicker(contactCheckInterval)
-	defer tick.Stop()
 	var l net.Listener
 	stop := func() {
 		if l != nil {
@@ -188,10 +189,13 @@ func (s *Server) listenWhileInContact(ctx context.Context) error {
 			// heartbeat intervals.
 			s.dropAll("no contact with the Raft leader")
 		}
-		select {
-		case <-ctx.Done():
+		wait := contactCheckInterval
+		if l != nil {
+			age, _ := s.contact.age()
+			wait = min(s.contact.limit-age, tick.Until(time.Second))
+		}
+		if !retry.Sleep(ctx, wait) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
@@ -128,13 +129,13 @@ func (s *Server) ownsSession(stored *corosync.QuorumSession, conn uint64) bool {
 // The leader would not expire a session of this process, because one liveness report renews all of
 // its sessions. The cause is EndDropped, because it is unknown what the client has noticed.
 func (s *Server) runReconciler(ctx context.Context) error {
-	tick := time.NewTicker(reconcileInterval)
-	defer tick.Stop()
+	ticker := tick.NewTicker(reconcileInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-ticker.C:
 		}
 		// Without leader contact, the state may be outdated, and a proposal would only time out.
 		if !s.contact.isFresh() {
