@@ -50,6 +50,7 @@ var ErrSegmentCreate = errors.New("cannot create the next Raft log segment. " +
 
 // Store is an open log. It implements raft.LogStore and raft.MonotonicLogStore.
 type Store struct {
+	dir    string
 	wal    *wal.WAL
 	stable *raftboltdb.BoltStore
 	// lock holds the lock on the data directory. It is nil while the log is being created.
@@ -74,7 +75,7 @@ func openDir(dir string, log hclog.Logger) (s *Store, err error) {
 	if err := checkAndRepairTail(dir); err != nil {
 		return nil, err
 	}
-	s = &Store{}
+	s = &Store{dir: dir}
 	// The term and the vote are not stored in raft-wal, but in a separate file that this package
 	// can lock and check.
 	if s.stable, err = openBolt(filepath.Join(dir, stableFile)); err != nil {
@@ -294,7 +295,13 @@ func (s *Store) DeleteRange(first, last uint64) error {
 		}
 		s.synced = min(s.synced, newLast)
 	}
-	return s.wal.DeleteRange(first, last)
+	if err := s.wal.DeleteRange(first, last); err != nil {
+		return err
+	}
+	if logFirst < first && first <= logLast {
+		_ = trimSealedSegment(s.dir, first-1) // A failure only wastes space until the next compaction.
+	}
+	return nil
 }
 
 // Close raises the floor (see floorKey) to the last index, closes the log, and unlocks the data

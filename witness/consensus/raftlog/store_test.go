@@ -285,3 +285,19 @@ func BenchmarkAppend(b *testing.B) {
 		}
 	}
 }
+
+// Every election can remove an uncommitted entry, and an idle log is not compacted for years.
+func TestRemovedSuffixesDoNotFillTheDisk(t *testing.T) {
+	entries := makeEntries(1, 100)
+	s, dir := openFilledLog(t, 1, entries, 1)
+	before := diskUsage(t, dir)
+	const last = 11
+	for index := uint64(2); index <= last; index++ {
+		appendEntries(t, s, index, index+1, entries, 1)
+		must.NoError(t, s.DeleteRange(index+1, index+1))
+	}
+	if growth := diskUsage(t, dir) - before; growth > int64(segmentSize) {
+		t.Errorf("ten small entries take %d bytes", growth)
+	}
+	assertEntriesAfterReopen(t, s, dir, 1, last, entries)
+}
