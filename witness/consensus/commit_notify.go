@@ -35,8 +35,9 @@ type commitNotifier struct {
 
 	mu        sync.Mutex
 	followers map[raft.ServerID]*followerProgress
-	announced uint64 // announced is the highest index that all followers are to be told of.
-	delaying  bool   // delaying is set while the timer of notifyCommitSoon is running.
+	announced uint64    // announced is the highest index that all followers are to be told of.
+	delaying  bool      // delaying is set while the timer of notifyCommitSoon is running.
+	failedAt  time.Time // failedAt is when a replication request last failed.
 }
 
 // followerProgress records which entries a follower has, and which commit index it has been sent.
@@ -48,6 +49,7 @@ type followerProgress struct {
 	awaitedIndex uint64 // awaitedIndex is the highest index that a client may be waiting for on the follower.
 	sending      bool   // sending is set while a notification is in flight. Later commits share the next one.
 	failing      bool   // failing is set if the last request failed. It suspends the notifications.
+	appends      uint64 // appends counts the successful replication requests.
 }
 
 // AppendEntries implements raft.Transport. It also records when the follower responded and which
@@ -62,33 +64,75 @@ func (h *commitNotifier) AppendEntries(
 		h.followerLocked(id).advance(addr, req)
 		h.mu.Unlock()
 	}
-	err := h.NetworkTransport.AppendEntries(id, addr, req, res)
+	err := h.send(id, addr, req, res)
 	if err == nil {
 		h.node.peers.update(string(id), func(p *peerInfo) { p.lastAppendResponse = time.Now() })
 	}
 	succeeded := err == nil && res.Success
 	isHeartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
-	if !isHeartbeat {
-		defer h.scheduleNextRequest(succeeded)
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if !isHeartbeat {
+		h.scheduleNextRequestLocked(succeeded)
+	}
 	follower := h.followerLocked(id)
 	follower.recordOutcome(succeeded)
 	if succeeded && !isHeartbeat {
 		follower.advance(addr, req)
+		follower.appends++
 	}
 	h.sendLocked(id, follower)
 	return err
 }
 
-// scheduleNextRequest sets how long the calling goroutine of Raft waits for a new entry. Raft also
-// uses that timeout before it repeats a failed request. All followers share the setting, but each
-// goroutine reads it directly after this call, and a wrong value only changes one wait.
-func (h *commitNotifier) scheduleNextRequest(succeeded bool) {
-	wait := maxCommitDelay
-	if succeeded {
-		wait = h.node.opts.HeartbeatTimeout
+// send sends a request. If a request without entries gets no prompt response, send repeats it on
+// another connection and returns the first result. Otherwise one connection that has stopped
+// delivering packets would block all heartbeats until it times out, and cause an election.
+func (h *commitNotifier) send(
+	id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse,
+) error {
+	lead := h.node.leadership.Load()
+	if len(req.Entries) > 0 || lead == nil {
+		return h.NetworkTransport.AppendEntries(id, addr, req, res)
+	}
+	type result struct {
+		response raft.AppendEntriesResponse
+		err      error
+	}
+	results := make(chan result, 2)
+	request := *req // Raft reuses req while the slower attempt may still be running.
+	attempt := func() {
+		var r result
+		r.err = panics.Try(func() error { return h.NetworkTransport.AppendEntries(id, addr, &request, &r.response) })
+		results <- r
+	}
+	if !h.node.runOnWorker(lead, attempt) {
+		return raft.ErrTransportShutdown
+	}
+	late := time.NewTimer(h.node.rtts.shortestTo(string(id)) + h.node.majorityTimeout()/10)
+	defer late.Stop()
+	for {
+		select {
+		case r := <-results:
+			*res = r.response
+			return r.err
+		case <-late.C:
+			h.node.background.start(attempt)
+		}
+	}
+}
+
+// scheduleNextRequestLocked sets how long the calling goroutine of Raft waits for a new entry. Raft
+// also uses that timeout before it repeats a failed request. All followers share the setting, so it
+// stays short until the goroutine of a failed request has had time to read it. The caller must hold
+// h.mu.
+func (h *commitNotifier) scheduleNextRequestLocked(succeeded bool) {
+	if !succeeded {
+		h.failedAt = time.Now()
+	}
+	wait := h.node.opts.HeartbeatTimeout
+	if time.Since(h.failedAt) < maxCommitDelay {
+		wait = maxCommitDelay
 	}
 	h.node.raftConfig.setCommitTimeout(wait)
 }
@@ -182,14 +226,17 @@ func (h *commitNotifier) sendLocked(id raft.ServerID, follower *followerProgress
 		return
 	}
 	follower.next.LeaderCommitIndex = commit
-	req, addr := follower.next, follower.addr
+	req, addr, appends := follower.next, follower.addr, follower.appends
 	follower.sending = h.node.background.start(func() {
 		var res raft.AppendEntriesResponse
-		err := h.NetworkTransport.AppendEntries(id, addr, &req, &res)
+		err := h.send(id, addr, &req, &res)
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		follower.sending = false
 		follower.recordOutcome(err == nil && res.Success)
+		if follower.appends != appends {
+			follower.failing = false // The notification may have overtaken an entry that has arrived since.
+		}
 		h.sendLocked(id, follower)
 	})
 }

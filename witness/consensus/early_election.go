@@ -38,7 +38,7 @@ type earlyElection struct {
 	raftNode   *raft.Raft
 	configured raftTimeouts // configured holds the timeouts from the options.
 	applied    raftTimeouts // applied holds the timeouts that Raft currently uses.
-	// contactTimeout is the result of Node.contactTimeout at the current check.
+	// contactTimeout is how long this node currently waits for the last known leader.
 	contactTimeout time.Duration
 	interval       time.Duration // interval is the time between two checks while the leader is in doubt.
 
@@ -114,12 +114,12 @@ func (w *earlyElection) triggerIfDue(ctx context.Context, now time.Time) time.Du
 		w.resumedAt = now // This process was paused, so the missing contact is not the leader's fault.
 	}
 	w.lastCheck = now
-	w.contactTimeout = w.node.contactTimeout()
 	contact, state := w.raftNode.LastContact(), w.raftNode.State()
 	_, leader := w.raftNode.LeaderWithID()
 	if leader != "" {
 		w.leader = string(leader)
 	}
+	w.contactTimeout = w.node.contactTimeout(w.leader)
 	if !w.triggeredAt.IsZero() {
 		heard := leader != "" && now.Sub(contact) < w.configured.heartbeat
 		if state == raft.Leader || heard || now.Sub(w.triggeredAt) > w.configured.election {
@@ -221,7 +221,7 @@ func (w *earlyElection) idleTimeouts(rank int) raftTimeouts {
 // baseTimeouts returns the configured timeouts, with a leader lease that allows for recent stalls.
 func (w *earlyElection) baseTimeouts() raftTimeouts {
 	timeouts := w.configured
-	timeouts.leaderLease = w.contactTimeout
+	timeouts.leaderLease = w.node.majorityTimeout()
 	return timeouts
 }
 

@@ -150,7 +150,7 @@ func TestPartitionedFollowerCannotDeposeTheLeader(t *testing.T) {
 		rank, _, _ := w.candidateRank()
 		waitUntil(t, "the follower has the timeouts of one that has no reason to stand", func() bool {
 			c, want := cut.runningRaft().ReloadableConfig(), w.idleTimeouts(rank)
-			return c.HeartbeatTimeout == want.heartbeat && c.ElectionTimeout == want.heartbeat
+			return c.HeartbeatTimeout == want.heartbeat && c.ElectionTimeout == want.election
 		})
 	})
 }

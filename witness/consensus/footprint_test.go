@@ -205,3 +205,79 @@ func TestRepeatConnDeliversEveryWrite(t *testing.T) {
 		t.Error("the received bytes differ from the sent ones")
 	}
 }
+
+// droppingConn silently drops everything from the first repeated message on, once trigger is set.
+// Only one connection reacts to each trigger.
+type droppingConn struct {
+	net.Conn
+	trigger  *atomic.Bool
+	dropping bool
+}
+
+func (c *droppingConn) Write(p []byte) (int, error) {
+	if c.dropping || len(p) == 1 && c.trigger.CompareAndSwap(true, false) {
+		c.dropping = true
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+func TestOneStuckConnectionCausesNoElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var trigger atomic.Bool
+		l := newSimulatedCluster(t, func(o *Options) {
+			useDefaultTimeouts(o)
+			dial := o.Dial
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, addr)
+				return &droppingConn{Conn: conn, trigger: &trigger}, err
+			}
+		}, abc...)
+		term := l.awaitUpgraded().Term()
+		l.stop(l.follower().name)
+		for range 5 {
+			trigger.Store(true)
+			time.Sleep(10 * time.Second)
+			if trigger.Load() {
+				t.Fatal("no connection became stuck")
+			}
+		}
+		if now := l.leader().Term(); now != term {
+			t.Errorf("the term changed from %d to %d", term, now)
+		}
+	})
+}
+
+func TestStallsThatDoNotDelayAnElection(t *testing.T) {
+	forEachCase(t, map[string]func(*testCluster){
+		"a follower stalled": func(l *testCluster) { l.follower().recordStall(time.Second) },
+		"a lease is short": func(l *testCluster) {
+			l.leader().recordStall(time.Second)
+			grantLease(l.t, l.leader().Node, 7, 4)
+		},
+	}, func(t *testing.T, prepare func(*testCluster)) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.awaitUpgraded()
+		prepare(l)
+		time.Sleep(3 * time.Second)
+		if took := l.measureLeaderReplacement(t, l.net.Isolate); took > 1300*time.Millisecond {
+			t.Errorf("a vanished leader was replaced after %s", took)
+		}
+	})
+}
+
+// No client can renew a lease while its leader has no contact with a majority.
+func TestOverloadedLeaderExtendsLeasesAfterALossOfContact(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		lead := l.awaitUpgraded()
+		lead.recordStall(time.Second)
+		grantLease(t, lead.Node, 7, 20)
+		time.Sleep(18 * time.Second)
+		l.isolateFor(3*time.Second, lead.name)
+		time.Sleep(2 * time.Second)
+		if ttl := must.Get(lead.KeepAlive(t.Context(), 7))(t); ttl == 0 {
+			t.Error("the lease expired while it could not be renewed")
+		}
+	})
+}

@@ -48,6 +48,13 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 			continue
 		}
 		n.verifyLeadershipIfDue(lead)
+		// Under overload, a leader keeps its term through a loss of contact that would otherwise
+		// cause an election. No lease could be renewed meanwhile, so it extends them as a new leader
+		// would.
+		if now.Sub(*n.verifiedAt.Load()) > 2*n.pauseThreshold() && n.isOverloaded() {
+			lead.lessor.Resume(now, n.State())
+			continue
+		}
 		select {
 		case busy <- struct{}{}:
 		default:

@@ -142,7 +142,7 @@ func (n *Node) applyMembershipRequest(
 		// The automatic placement of the leader must not undo the request.
 		if change.Name == n.opts.Name {
 			n.recordRequestedTerm(lead.term)
-		} else {
+		} else if change.Name == "" || n.isVoter(change.Name) {
 			n.recordRequestedTerm(lead.term + 1)
 		}
 		return membership.ChangeEvaluation{}, n.transferLeadershipTo(ctx, raftNode, change.Name)

@@ -7,8 +7,8 @@ import (
 
 // On a saturated machine, a witness sometimes gets no CPU time for a second. An election would not
 // help then. It would break the connections of all clients, which return with more work. Each
-// witness therefore measures its own stalls, and reports them in its hellos. All witnesses lengthen
-// their Raft timeouts while any of them has stalled recently.
+// witness therefore measures its own stalls, and reports them in its hellos. The other witnesses
+// wait longer for a witness that has stalled recently.
 //
 // Delay and packet loss in the network are not stalls, so they do not slow down the detection of a
 // failed site.
@@ -19,6 +19,10 @@ const (
 	stallMargin = 5
 	// maxTimeoutFactor is the longest timeout, as a multiple of the configured heartbeat timeout.
 	maxTimeoutFactor = 4
+	// ttlDivisor limits a lengthened timeout to a fraction of the shortest lease TTL. A healthy
+	// primary demotes itself if it cannot renew its lease for about half of the TTL, so an election
+	// must end before that.
+	ttlDivisor = 4
 )
 
 // stallHistory remembers the longest stall within stallMemory.
@@ -63,20 +67,58 @@ func (n *Node) recordStall(length time.Duration) {
 	}
 }
 
-// contactTimeout returns how long a follower waits for its leader, and a leader for a majority. It
-// is the configured heartbeat timeout unless a witness has stalled recently.
-func (n *Node) contactTimeout() time.Duration {
-	configured := n.opts.HeartbeatTimeout
-	longest := max(n.stalls.longest(), n.peers.longestStall())
-	return min(max(configured, stallMargin*longest), maxTimeoutFactor*configured)
+// contactTimeout returns how long this node waits for the named witness. It is the configured
+// heartbeat timeout unless that witness has stalled recently.
+func (n *Node) contactTimeout(name string) time.Duration {
+	return n.timeoutAfterStall(n.peers.longestStall(func(peer string) bool { return peer == name }))
 }
 
-// longestStall returns the longest stall that the other witnesses have reported recently.
-func (b *peerTable) longestStall() (longest time.Duration) {
+// majorityTimeout returns how long a leader waits for a majority. It allows for the stalls of all
+// witnesses, including its own.
+func (n *Node) majorityTimeout() time.Duration {
+	return n.timeoutAfterStall(max(n.stalls.longest(), n.peers.longestStall(func(string) bool { return true })))
+}
+
+// isOverloaded reports whether a recent stall has lengthened the timeout of a leader.
+func (n *Node) isOverloaded() bool { return n.majorityTimeout() > n.opts.HeartbeatTimeout }
+
+func (n *Node) timeoutAfterStall(length time.Duration) time.Duration {
+	configured := n.opts.HeartbeatTimeout
+	if length == 0 {
+		return configured
+	}
+	return max(configured, min(stallMargin*length, maxTimeoutFactor*configured, n.shortestLeaseTTL()/ttlDivisor))
+}
+
+// cachedTTL is a result of [Node.shortestLeaseTTL].
+type cachedTTL struct {
+	ttl time.Duration
+	at  time.Time
+}
+
+// shortestLeaseTTL returns the shortest TTL of all live leases, but at most an hour. The result can
+// be a second old, because an overloaded witness should not read all leases for every heartbeat.
+func (n *Node) shortestLeaseTTL() time.Duration {
+	if cached := n.shortestTTL.Load(); cached != nil && time.Since(cached.at) < time.Second {
+		return cached.ttl
+	}
+	seconds := int64(time.Hour / time.Second)
+	for lease := range n.State().KV.Leases() {
+		if !lease.Dead {
+			seconds = min(seconds, lease.TTL)
+		}
+	}
+	ttl := time.Duration(seconds) * time.Second
+	n.shortestTTL.Store(&cachedTTL{ttl, time.Now()})
+	return ttl
+}
+
+// longestStall returns the longest stall that the matching witnesses have reported in a recent hello.
+func (b *peerTable) longestStall(matches func(name string) bool) (longest time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, p := range b.known {
-		if p != nil && time.Since(p.lastHello) < stallMemory {
+	for name, p := range b.known {
+		if p != nil && matches(name) && time.Since(p.lastHello) < stallMemory/2 {
 			longest = max(longest, p.stall)
 		}
 	}

@@ -27,8 +27,8 @@ type placement struct {
 }
 
 // preferWellConnectedLeader transfers the leadership if writes would be clearly faster with another
-// leader. It does so only while all witnesses are healthy and no failover is in progress, because a
-// new leader extends all leases.
+// leader. It does so only while all witnesses are healthy and no failover or recovery plan is in
+// progress, because a new leader extends all leases.
 func (n *Node) preferWellConnectedLeader(ctx context.Context, lead *leadership) {
 	p, now := &n.placement, time.Now()
 	if n.requestedTerm.Load() == lead.term && p.requestedTerm != lead.term {
@@ -43,8 +43,9 @@ func (n *Node) preferWellConnectedLeader(ctx context.Context, lead *leadership) 
 	if candidate == "" || now.Sub(p.since) < placementDelay || now.Before(p.pausedUntil) {
 		return
 	}
-	isOverloaded := n.contactTimeout() > n.opts.HeartbeatTimeout
-	if isOverloaded || n.isUnresponsive(candidate) || n.State().HasPendingWork() {
+	state := n.State()
+	isBusy := state.HasPendingWork() || len(state.OpenExecutions()) > 0
+	if isBusy || n.isOverloaded() || n.isUnresponsive(candidate) {
 		return
 	}
 	p.pausedUntil = now.Add(placementPause)

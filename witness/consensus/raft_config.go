@@ -46,9 +46,16 @@ func (c *raftConfig) attach(r *raft.Raft) error {
 func (c *raftConfig) setTimeouts(t raftTimeouts) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	defer c.updateLocked(func(config *raft.Config) {
+		config.HeartbeatTimeout = t.heartbeat
+		config.ElectionTimeout = t.election
+		config.LeaderLeaseTimeout = t.leaderLease
+	})
+	if c.raft.State() == raft.Leader {
+		return nil
+	}
 	// Only ReloadConfig can fire the follower's timer, and it validates the whole configuration.
 	c.updateLocked(func(config *raft.Config) { config.LeaderLeaseTimeout = t.heartbeat })
-	defer c.updateLocked(func(config *raft.Config) { config.LeaderLeaseTimeout = t.leaderLease })
 	reloadable := c.raft.ReloadableConfig()
 	reloadable.HeartbeatTimeout = t.heartbeat
 	reloadable.ElectionTimeout = max(t.election, t.heartbeat)

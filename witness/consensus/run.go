@@ -150,7 +150,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	cfg.HeartbeatTimeout = n.opts.HeartbeatTimeout
 	cfg.ElectionTimeout = n.opts.ElectionTimeout
 	cfg.LeaderLeaseTimeout = n.opts.HeartbeatTimeout
-	cfg.CommitTimeout = maxCommitDelay // See commitNotifier.scheduleNextRequest.
+	cfg.CommitTimeout = maxCommitDelay // See commitNotifier.scheduleNextRequestLocked.
 	cfg.SnapshotThreshold = n.opts.SnapshotThreshold
 	// These entries are kept after a snapshot, so that a follower that was briefly down receives
 	// entries and not the whole state (Raft thesis 5.1).
@@ -163,7 +163,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	// Pipelining is off, because in v1.8.0 it can permanently stop the replication to a follower.
 	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:          streamLayer{n.transport},
-		MaxPool:         3,
+		MaxPool:         4,
 		MaxRPCsInFlight: 1,
 		Timeout:         max(5*n.opts.ElectionTimeout, 2*time.Second),
 		Logger:          logger,

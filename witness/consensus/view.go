@@ -54,12 +54,12 @@ func (n *Node) View() witness.View {
 }
 
 // isUnresponsive reports whether this node is the leader, and the named follower has not responded
-// to it for longer than the heartbeat timeout.
+// to it for longer than [Node.contactTimeout].
 func (n *Node) isUnresponsive(name string) bool {
 	if name == n.Name() || !n.IsLeader() {
 		return false
 	}
-	return time.Since(n.peers.get(name).lastAppendResponse) > n.opts.HeartbeatTimeout
+	return time.Since(n.peers.get(name).lastAppendResponse) > n.contactTimeout(name)
 }
 
 // SetMeasuredDetection supplies [host.Presence.MeasuredDetection] for all later views.
