@@ -22,6 +22,8 @@ const (
 	// gapReportDelay is how long a new leader waits for the other witnesses to report their quorum
 	// gaps, which are the periods in which they had no contact with a quorum.
 	gapReportDelay = 3 * helloInterval
+	// maxGapAge is how long after its end a quorum gap can still be reported.
+	maxGapAge = time.Minute
 )
 
 // trackReachability runs until ctx ends, and remembers the latest period in which this witness had
@@ -141,6 +143,11 @@ func (n *Node) findUnreportedQuorumGap(
 			return nil
 		}
 		common.From, common.To = max(common.From, gap.From), min(common.To, gap.To)
+	}
+	// A real gap is reported within seconds. An old one was contradicted by a witness that had a
+	// quorum, and that has been restarted or has gone down since.
+	if n.ElapsedAt(time.Now()).Sub(common.To) > maxGapAge {
+		return nil
 	}
 	// If all witnesses were restarted since the gap began, possibly one after the other, none of
 	// them saw its start. The state's Blackout is used then, if it ended at about the same time.

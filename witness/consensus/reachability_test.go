@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorate/quorate/test/must"
@@ -178,4 +179,23 @@ func TestEventsOfMissedEntriesAreMarkedLate(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A restarted witness no longer knows that it had a quorum while another witness was isolated.
+func TestRollingRestartDoesNotReportAnOldIsolation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.awaitUpgraded()
+		time.Sleep(10 * time.Second)
+		l.isolateFor(10*time.Second, "a")
+		time.Sleep(70 * time.Second)
+		waitUntil(t, "a is the leader", func() bool { return l.leader().TransferLeadership(t.Context(), "a") == nil })
+		for _, name := range []string{"b", "c"} {
+			l.crashAndRestart(time.Second, name)
+			time.Sleep(10 * time.Second)
+		}
+		if events := l.matchingEvents("had no quorum"); len(events) > 0 {
+			t.Errorf("the quorum was never lost, but the events are %q", events)
+		}
+	})
 }
