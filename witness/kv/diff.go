@@ -9,7 +9,23 @@ import (
 // skips the subtrees that the maps share, so for two versions of one map the cost depends on how
 // much changed between them.
 func Diff[K cmp.Ordered, V comparable](x, y Map[K, V]) iter.Seq[K] {
-	return func(yield func(K) bool) { diffTrees(x.root, y.root, func(a, b V) bool { return a == b }, yield) }
+	return func(yield func(K) bool) { diffVersions(x.root, y.root, func(a, b V) bool { return a == b }, yield) }
+}
+
+// diffVersions is like diffTrees, but is faster where both trees have the same shape, as they do
+// after values were replaced.
+func diffVersions[K cmp.Ordered, V any](x, y *node[K, V], same func(a, b V) bool, yield func(K) bool) bool {
+	switch {
+	case x == y:
+		return true
+	case x == nil || y == nil || x.key != y.key:
+		return diffTrees(x, y, same, yield)
+	case !diffVersions(x.left, y.left, same, yield):
+		return false
+	case !same(x.val, y.val) && !yield(x.key):
+		return false
+	}
+	return diffVersions(x.right, y.right, same, yield)
 }
 
 type (
@@ -55,18 +71,16 @@ func (r *walkStack[K, V]) expandTop() {
 }
 
 // diffTrees calls yield, in key order, for each key that is in only one tree or for whose values
-// same returns false. It stops when yield returns false.
+// same returns false. It stops and returns false as soon as yield does.
 //
 // It walks both trees side by side, and always expands the larger of the two top subtrees. A shared
 // subtree thus reaches the top of both stacks and is skipped as a whole.
-func diffTrees[K cmp.Ordered, V any](x, y *node[K, V], same func(a, b V) bool, yield func(K) bool) {
-	if x == y {
-		return
-	}
-	stackX, stackY := make(walkStack[K, V], 0, 48), make(walkStack[K, V], 0, 48)
+func diffTrees[K cmp.Ordered, V any](x, y *node[K, V], same func(a, b V) bool, yield func(K) bool) bool {
+	stackX, stackY := make(walkStack[K, V], 0, 16), make(walkStack[K, V], 0, 16)
 	stackX.push(x)
 	stackY.push(y)
-	for more := true; more && len(stackX)+len(stackY) > 0; {
+	more := true
+	for more && len(stackX)+len(stackY) > 0 {
 		switch topX, topY := stackX.peek(), stackY.peek(); {
 		case topX == topY:
 			// Both trees share this subtree or entry.
@@ -85,6 +99,7 @@ func diffTrees[K cmp.Ordered, V any](x, y *node[K, V], same func(a, b V) bool, y
 			more = same(stackX.pop().val, stackY.pop().val) || yield(topX.key)
 		}
 	}
+	return more
 }
 
 // ChangedLeases iterates over the IDs of the leases that may differ between old and s.

@@ -52,6 +52,14 @@ func (m Map[K, V]) Get(k K) (V, bool) {
 	return zero, false
 }
 
+// First returns the entry with the smallest key, or false if the map is empty.
+func (m Map[K, V]) First() (k K, v V, ok bool) {
+	for n := m.root; n != nil; n = n.left {
+		k, v, ok = n.key, n.val, true
+	}
+	return k, v, ok
+}
+
 // Set returns a map in which k has the value v.
 func (m Map[K, V]) Set(k K, v V) Map[K, V] {
 	return Map[K, V]{setEntry(m.root, k, v)}

@@ -151,7 +151,7 @@ func TestDiffSkipsSharedSubtrees(t *testing.T) {
 			}
 		}
 		comparisons := 0
-		diffTrees(old.root, m.root, func(a, b int) bool {
+		diffVersions(old.root, m.root, func(a, b int) bool {
 			comparisons++
 			return a == b
 		}, func(k int) bool { got = append(got, k); return true })
