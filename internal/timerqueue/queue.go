@@ -14,6 +14,9 @@ type Queue[K comparable] struct {
 	queue itemHeap[K]
 }
 
+// maxIdleCapacity is the largest number of keys for which an empty queue keeps its memory.
+const maxIdleCapacity = 1024
+
 type item[K any] struct {
 	key K
 	at  time.Time
@@ -40,6 +43,9 @@ func (q *Queue[K]) Remove(key K) {
 	if it := q.byKey[key]; it != nil {
 		heap.Remove(&q.queue, it.index)
 		delete(q.byKey, key)
+	}
+	if len(q.queue) == 0 && cap(q.queue) > maxIdleCapacity {
+		*q = Queue[K]{} // A map never shrinks, so one burst of keys would occupy memory forever.
 	}
 }
 
@@ -84,6 +90,7 @@ func (q *itemHeap[K]) Push(x any) {
 
 func (q *itemHeap[K]) Pop() any {
 	last := (*q)[len(*q)-1]
+	(*q)[len(*q)-1] = nil
 	*q = (*q)[:len(*q)-1]
 	return last
 }
