@@ -98,7 +98,7 @@ func findNode[S nameText](z *zoneIndex, name S) *node {
 	case !ok:
 		return z.nodes[string(name)]
 	}
-	b := z.clusterIndexes[at]
+	b := z.clusterIndexes.elementAt(at)
 	table := b.loadTable()
 	i := findPrefix(table, prefix)
 	if i < 0 {
@@ -161,7 +161,7 @@ func (b *clusterIndex) signAndCache(z *zoneIndex, i int, n *node) *node {
 func (z *zoneIndex) allNodes() iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		names := slices.SortedFunc(maps.Keys(z.nodes), compareNames)
-		for _, b := range z.clusterIndexes {
+		for _, b := range z.clusterIndexes.allElements() {
 			origin := b.cluster.domainName()
 			for ; len(names) > 0 && compareNames(names[0], origin) <= 0; names = names[1:] {
 				if !yield(z.nodeByName(names[0])) {
@@ -189,11 +189,11 @@ func (z *zoneIndex) findCluster(c *cluster, i int) *clusterIndex {
 	if z == nil {
 		return nil
 	}
-	if i < len(z.clusterIndexes) && z.spec.clusters[i] == c {
-		return z.clusterIndexes[i]
+	if i < z.clusterIndexes.length && z.spec.clusters.elementAt(i) == c {
+		return z.clusterIndexes.elementAt(i)
 	}
 	if at, ok := z.spec.position[c.dnsLabel()]; ok {
-		return z.clusterIndexes[at]
+		return z.clusterIndexes.elementAt(at)
 	}
 	return nil
 }
@@ -203,14 +203,14 @@ func (z *zoneIndex) findCluster(c *cluster, i int) *clusterIndex {
 // removed one. Code that compares two versions of a zone, such as for an incremental transfer, can
 // then skip all other clusters.
 func (z *zoneIndex) changedClusters(old *zoneIndex) (pairs [][2]*clusterIndex) {
-	for i, c := range z.spec.clusters {
-		if before := old.findCluster(c, i); before != z.clusterIndexes[i] {
-			pairs = append(pairs, [2]*clusterIndex{before, z.clusterIndexes[i]})
+	for i, current := range z.clusterIndexes.differencesFrom(old.clusterIndexes) {
+		if before := old.findCluster(current.cluster, i); before != current {
+			pairs = append(pairs, [2]*clusterIndex{before, current})
 		}
 	}
-	for i, c := range old.spec.clusters {
-		if z.findCluster(c, i) == nil {
-			pairs = append(pairs, [2]*clusterIndex{old.clusterIndexes[i], nil})
+	for i, before := range old.clusterIndexes.differencesFrom(z.clusterIndexes) {
+		if z.findCluster(before.cluster, i) == nil {
+			pairs = append(pairs, [2]*clusterIndex{before, nil})
 		}
 	}
 	return pairs

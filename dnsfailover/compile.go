@@ -73,7 +73,7 @@ func compileZone(spec *Zone, old *zoneIndex) (*zoneIndex, error) {
 		// Nothing that another signer has signed can be reused.
 		old = nil
 	}
-	sameSummaries := old != nil && slices.EqualFunc(old.spec.clusters, spec.clusters, haveSameSummary)
+	sameSummaries := old != nil && haveSameSummaries(old.spec.clusters, spec.clusters)
 	if sameSummaries && reflect.DeepEqual(old.spec.baseInputs(), spec.baseInputs()) {
 		*z = *old
 		z.spec = spec
@@ -96,13 +96,23 @@ func (z *Zone) baseInputs() Zone {
 	return Zone{NS: z.NS, Admin: z.Admin, TTL: z.TTL, NegativeTTL: z.NegativeTTL, NSTTL: z.NSTTL, Records: z.Records}
 }
 
+// haveSameSummaries reports whether haveSameSummary is true at each position of two lists.
+func haveSameSummaries(old, next sharedList[cluster]) bool {
+	if old.length != next.length {
+		return false
+	}
+	for i, c := range next.differencesFrom(old) {
+		if !haveSameSummary(old.elementAt(i), c) {
+			return false
+		}
+	}
+	return true
+}
+
 // haveSameSummary reports whether replacing cluster a by b leaves all names outside the cluster
 // unchanged. Those names depend only on the cluster's first owner name, its staleness limit and its
 // parse errors.
 func haveSameSummary(a, b *cluster) bool {
-	if a == b {
-		return true
-	}
 	bothValid := a.parseErr == nil && b.parseErr == nil
 	return bothValid && a.firstOwner == b.firstOwner && a.maxStale == b.maxStale
 }
@@ -125,7 +135,7 @@ func (z *zoneIndex) compileBase(old *zoneIndex) error {
 	for i := range z.spec.Records {
 		errs = append(errs, z.addSet(&z.spec.Records[i]))
 	}
-	for _, c := range z.spec.clusters {
+	for _, c := range z.spec.clusters.allElements() {
 		// The zone keeps the shortest time that any cluster may be answered without quorum contact.
 		// 0 means that none is set yet.
 		z.maxStale = min(cmp.Or(z.maxStale, c.maxStale), c.maxStale)
@@ -146,31 +156,41 @@ func (z *zoneIndex) compileBase(old *zoneIndex) error {
 // attachClusters gives each cluster its clusterIndex, and reuses as much as possible from old.
 // sameSuccessors means that each cluster is followed by the same name in the NSEC chain as in old.
 func (z *zoneIndex) attachClusters(old *zoneIndex, sameSuccessors bool) {
-	z.clusterIndexes = make([]*clusterIndex, len(z.spec.clusters))
-	for i, c := range z.spec.clusters {
-		if sameSuccessors && old.spec.clusters[i] == c {
-			z.clusterIndexes[i] = old.clusterIndexes[i]
-			continue
+	if sameSuccessors {
+		z.clusterIndexes = old.clusterIndexes
+		for i, c := range z.spec.clusters.differencesFrom(old.spec.clusters) {
+			z.clusterIndexes = z.clusterIndexes.withElement(i, z.indexCluster(c, old.findCluster(c, i)))
 		}
-		b := &clusterIndex{cluster: c}
-		if z.signed {
-			b.nextOwner = z.nextOwnerAfter(c.firstOwner)
-		}
-		switch previous := old.findCluster(c, i); {
-		case previous == nil:
-		case previous.cluster == c && previous.nextOwner == b.nextOwner:
-			b = previous
-			// The equal cluster comes from another ViewBuilder. Only the caches are taken over, so
-			// that the old cluster does not stay in memory next to its copy.
-		case b.hasSameRecords(previous):
-			b.table.Store(previous.table.Load())
-			b.cachedSigs.Store(previous.cachedSigs.Load())
-		case z.signed:
-			// The old names are kept, so that the signatures of unchanged records can be reused.
-			b.previous = cmp.Or(previous.table.Load(), previous.previous)
-		}
-		z.clusterIndexes[i] = b
+		return
 	}
+	indexes := make([]*clusterIndex, z.spec.clusters.length)
+	for i, c := range z.spec.clusters.allElements() {
+		indexes[i] = z.indexCluster(c, old.findCluster(c, i))
+	}
+	z.clusterIndexes = newSharedList(indexes)
+}
+
+// indexCluster returns the clusterIndex for c, and reuses as much as possible from previous, which
+// may be nil.
+func (z *zoneIndex) indexCluster(c *cluster, previous *clusterIndex) *clusterIndex {
+	b := &clusterIndex{cluster: c}
+	if z.signed {
+		b.nextOwner = z.nextOwnerAfter(c.firstOwner)
+	}
+	switch {
+	case previous == nil:
+	case previous.cluster == c && previous.nextOwner == b.nextOwner:
+		b = previous
+		// The equal cluster comes from another ViewBuilder. Only the caches are taken over, so
+		// that the old cluster does not stay in memory next to its copy.
+	case b.hasSameRecords(previous):
+		b.table.Store(previous.table.Load())
+		b.cachedSigs.Store(previous.cachedSigs.Load())
+	case z.signed:
+		// The old names are kept, so that the signatures of unchanged records can be reused.
+		b.previous = cmp.Or(previous.table.Load(), previous.previous)
+	}
+	return b
 }
 
 // hasSameRecords reports whether two cluster indexes have the same records, apart from signatures.

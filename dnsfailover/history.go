@@ -78,7 +78,7 @@ func areIdentical(a, b []dns.RR) bool { return reflect.DeepEqual(a, b) }
 // the keys or the signing period differ, and then all signatures change. The result ok is false if
 // the difference is too large for the history.
 func diffZones(from, to *zoneIndex) (removed, added []dns.RR, ok bool) {
-	if from.signer != to.signer && len(to.clusterIndexes) > maxResignedClusters {
+	if from.signer != to.signer && to.clusterIndexes.length > maxResignedClusters {
 		return nil, nil, false
 	}
 	removed, added = diffRecords(from.baseRecords(to), to.baseRecords(from))

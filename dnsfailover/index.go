@@ -40,8 +40,8 @@ type zoneIndex struct {
 	// nodes holds the base. Look names up with nodeByName, because the apex in this map may have an
 	// old serial.
 	nodes          map[string]*node
-	apexNode       *node           // apexNode is the apex with the current serial.
-	clusterIndexes []*clusterIndex // clusterIndexes is parallel to spec.clusters.
+	apexNode       *node                    // apexNode is the apex with the current serial.
+	clusterIndexes sharedList[clusterIndex] // clusterIndexes is parallel to spec.clusters.
 	// err joins the errors of invalid records.
 	err    error
 	signer *zoneSigner
@@ -159,7 +159,7 @@ func apexSets(z *Zone) []*RRset {
 		admin = "hostmaster." + apex
 	}
 	timers := staticTimers
-	if len(z.clusters) > 0 || slices.ContainsFunc(z.Records, func(rs RRset) bool { return rs.Managed }) {
+	if z.clusters.length > 0 || slices.ContainsFunc(z.Records, func(rs RRset) bool { return rs.Managed }) {
 		timers = managedTimers
 	}
 	soa := fmt.Sprintf("%s %s %d %s %d", mname, admin, z.Serial, timers, z.NegativeTTL)

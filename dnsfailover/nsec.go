@@ -105,8 +105,8 @@ func (n *node) servedTypes() []uint16 {
 // name that has records.
 func (z *zoneIndex) countUpTo(name string) (owners, clusters int) {
 	return sort.Search(len(z.nsecOwners), func(i int) bool { return compareNames(z.nsecOwners[i], name) > 0 }),
-		sort.Search(len(z.spec.clusters), func(i int) bool {
-			return compareNames(z.spec.clusters[i].firstOwner, name) > 0
+		sort.Search(z.spec.clusters.length, func(i int) bool {
+			return compareNames(z.spec.clusters.elementAt(i).firstOwner, name) > 0
 		})
 }
 
@@ -115,8 +115,8 @@ func (z *zoneIndex) countUpTo(name string) (owners, clusters int) {
 func (z *zoneIndex) nextOwnerAfter(name string) string {
 	i, j := z.countUpTo(name)
 	all := z.spec.clusters
-	if j < len(all) && (i == len(z.nsecOwners) || compareNames(all[j].firstOwner, z.nsecOwners[i]) < 0) {
-		return all[j].firstOwner
+	if j < all.length && (i == len(z.nsecOwners) || compareNames(all.elementAt(j).firstOwner, z.nsecOwners[i]) < 0) {
+		return all.elementAt(j).firstOwner
 	}
 	return z.nsecOwners[i%len(z.nsecOwners)]
 }
@@ -127,8 +127,8 @@ func (z *zoneIndex) coveringNSEC(name string) []dns.RR {
 	i, j := z.countUpTo(name)
 	owner := z.nsecOwners[i-1] // The apex precedes every name, so i is at least 1.
 	// The closest preceding owner is in a cluster, so search that cluster's names backward.
-	if j > 0 && compareNames(z.spec.clusters[j-1].firstOwner, owner) > 0 {
-		t, origin := z.clusterIndexes[j-1].loadTable(), z.spec.clusters[j-1].domainName()
+	if j > 0 && compareNames(z.spec.clusters.elementAt(j-1).firstOwner, owner) > 0 {
+		t, origin := z.clusterIndexes.elementAt(j-1).loadTable(), z.spec.clusters.elementAt(j-1).domainName()
 		for k := len(t) - 1; k >= 0; k-- {
 			l := t[k].name.Value()
 			if owner = l.prefix + origin; l.hasRecords && compareNames(owner, name) <= 0 {

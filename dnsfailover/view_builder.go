@@ -52,8 +52,8 @@ type ViewBuilder struct {
 
 // clusterList holds the published clusters of a zone.
 type clusterList struct {
-	clusters []*cluster       // clusters are in the canonical order of their names.
-	position map[string]int32 // position maps a cluster's DNS label to its position in clusters.
+	clusters sharedList[cluster] // clusters are in the canonical order of their names.
+	position map[string]int      // position maps a cluster's DNS label to its position in clusters.
 }
 
 // NewViewBuilder returns a builder for the given zones and clusters. The names and TTLs of the
@@ -68,27 +68,32 @@ func NewViewBuilder(zones []ZoneSpec, clusters []ClusterView) *ViewBuilder {
 		spec.Records = nil
 		if z, _ := buildZone(1, &spec); z != nil && zonesByName[z.Name] == nil {
 			zonesByName[z.Name] = &Zone{Name: z.Name, TTL: z.TTL}
-			e.published[z.Name] = &clusterList{position: map[string]int32{}}
+			e.published[z.Name] = &clusterList{position: map[string]int{}}
 		}
 	}
+	clustersByZone := map[string][]*cluster{}
 	for i := range clusters {
 		c := &cluster{view: clusters[i].clone()}
 		e.clusters = append(e.clusters, c)
 		if err := e.addToZone(c, zonesByName[fqdn(c.view.Zone)]); err != nil {
 			e.clusterErrs[i] = err
+		} else {
+			clustersByZone[c.zone.Name] = append(clustersByZone[c.zone.Name], c)
 		}
 		e.markChanged(i)
 	}
-	for _, r := range e.published {
-		slices.SortFunc(r.clusters, func(a, b *cluster) int { return strings.Compare(a.dnsLabel(), b.dnsLabel()) })
-		for i, c := range r.clusters {
-			r.position[c.dnsLabel()] = int32(i)
+	for name, r := range e.published {
+		sorted := clustersByZone[name]
+		slices.SortFunc(sorted, func(a, b *cluster) int { return strings.Compare(a.dnsLabel(), b.dnsLabel()) })
+		r.clusters = newSharedList(sorted)
+		for i, c := range sorted {
+			r.position[c.dnsLabel()] = i
 		}
 	}
 	return e
 }
 
-// addToZone adds c to the published clusters of zone. It returns an error if the zone is nil, or if
+// addToZone assigns c to zone and reserves its name. It returns an error if the zone is nil, or if
 // the cluster's name is invalid or already in use.
 func (e *ViewBuilder) addToZone(c *cluster, zone *Zone) error {
 	if zone == nil {
@@ -108,7 +113,6 @@ func (e *ViewBuilder) addToZone(c *cluster, zone *Zone) error {
 	}
 	c.zone = zone
 	list.position[c.dnsLabel()] = 0 // NewViewBuilder sets the position after sorting.
-	list.clusters = append(list.clusters, c)
 	return nil
 }
 
@@ -209,10 +213,8 @@ func (e *ViewBuilder) updateWithheld() []netip.Addr {
 // finalizeClusters computes the derived fields of each changed cluster, and stores the cluster in
 // its zone's list. These fields are the cluster's share of the banned and withheld addresses, and
 // the summary that lets the zone be compiled without building the cluster's records. A cluster
-// without a zone is not published and is skipped. A list is copied before it is modified, because
-// earlier views still refer to it.
+// without a zone is not published and is skipped.
 func (e *ViewBuilder) finalizeClusters() {
-	copied := map[*clusterList]bool{}
 	for i := range e.changed {
 		c := e.clusters[i]
 		if c.zone == nil {
@@ -227,11 +229,7 @@ func (e *ViewBuilder) finalizeClusters() {
 			e.clusterErrs[i] = err
 		}
 		list := e.published[c.zone.Name]
-		if !copied[list] {
-			list.clusters = slices.Clone(list.clusters)
-			copied[list] = true
-		}
-		list.clusters[list.position[c.dnsLabel()]] = c
+		list.clusters = list.clusters.withElement(list.position[c.dnsLabel()], c)
 	}
 	e.changed = map[int]bool{}
 }

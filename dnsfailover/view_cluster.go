@@ -129,10 +129,10 @@ func (z *Zone) RRsets() iter.Seq[RRset] {
 					return
 				}
 			}
-			if next == len(z.clusters) {
+			if next == z.clusters.length {
 				return
 			}
-			sets, _ = z.clusters[next].buildSets()
+			sets, _ = z.clusters.elementAt(next).buildSets()
 		}
 	}
 }
@@ -157,7 +157,7 @@ func splitAtApex[S nameText](name S, apex string) (prefix, label S) {
 func (z *Zone) enclosingCluster(name string) *cluster {
 	prefix, label := splitAtApex(name, z.Name)
 	if i, ok := z.position[label]; ok && prefix != "" && isWithin(name, z.Name) {
-		return z.clusters[i]
+		return z.clusters.elementAt(i)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (z *Zone) enclosingCluster(name string) *cluster {
 // a cluster's name or at the apex. They would hide the records generated for the cluster, or be
 // hidden by them. It returns an error for each removed record.
 func (z *Zone) dropReservedRecords() error {
-	if len(z.clusters) == 0 {
+	if z.clusters.length == 0 {
 		return nil
 	}
 	var errs []error
@@ -174,7 +174,7 @@ func (z *Zone) dropReservedRecords() error {
 		c := z.enclosingCluster(rs.Name)
 		if c == nil && rs.Delegates(rs.Name) {
 			if i, ok := z.position[strings.TrimSuffix(rs.Name, "."+z.Name)]; ok || rs.Name == z.Name {
-				c = z.clusters[i]
+				c = z.clusters.elementAt(i)
 			}
 		}
 		if c != nil {
