@@ -61,6 +61,9 @@ func firstDifference(want, got string) string {
 // that it always reaches the state end.
 func checkRestarts(t *testing.T, log []entry.Entry, end *witness.State) {
 	s, want := witness.New(), end.Hash()
+	if whole, _ := end.MarshalInOnePiece(); witness.HashSnapshot(whole) != want {
+		t.Fatalf("the streamed state differs from the output of encoding/json")
+	}
 	for cut, e := range log {
 		if got := replayLog(memlog.RoundTripState(t, s), log[cut:]); got.Digest() != end.Digest() ||
 			got.Hash() != want {

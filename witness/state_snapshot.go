@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
@@ -123,9 +124,9 @@ func (s *State) Marshal() ([]byte, error) {
 func (s *State) writeJSON(w io.Writer) error {
 	snap := s.toSnapshot()
 	out := jsonstream.NewObject(w)
-	out.Fields(snap.fieldsBeforeKV)
+	out.LargeFields(snap.fieldsBeforeKV)
 	out.Field("kv", snap.KV.WriteJSON)
-	out.Fields(snap.fieldsAfterKV)
+	out.LargeFields(snap.fieldsAfterKV)
 	return out.Close()
 }
 
@@ -255,11 +256,24 @@ func Unmarshal(raw []byte) (*State, error) {
 // witnesses that have applied the same log up to the same index. Every witness calls it
 // regularly, so it does not hold the encoded state in memory.
 func (s *State) Hash() string {
-	sum := sha256.New()
-	if err := s.writeJSON(sum); err != nil {
+	hash, err := s.WriteAndHash(io.Discard)
+	if err != nil {
 		panic(fmt.Sprintf("witness: cannot encode the state: %v", err))
 	}
-	return hex.EncodeToString(sum.Sum(nil))
+	return hash
+}
+
+// WriteAndHash writes the output of [State.Marshal] to w in small parts, and returns [State.Hash].
+func (s *State) WriteAndHash(w io.Writer) (string, error) {
+	sum := sha256.New()
+	buffered := bufio.NewWriter(io.MultiWriter(sum, w))
+	if err := s.writeJSON(buffered); err != nil {
+		return "", err
+	}
+	if err := buffered.Flush(); err != nil {
+		return "", err
+	}
+	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
 // HashSnapshot returns the [State.Hash] of a state, given the output of its Marshal method.

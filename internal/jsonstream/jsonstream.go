@@ -7,6 +7,7 @@
 package jsonstream
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 // returns that error. Field names are written as they are, so they must not need escaping.
 type Object struct {
 	w         io.Writer
+	encoded   bytes.Buffer
 	hasFields bool
 	err       error
 }
@@ -81,14 +83,20 @@ func (o *Object) writeName(name string) {
 	o.writeString(`"` + name + `":`)
 }
 
-func (o *Object) encode(value any) (raw []byte) {
+// encode returns the JSON form of value, which is valid until the next call.
+func (o *Object) encode(value any) []byte {
+	o.encoded.Reset()
 	if o.err == nil {
-		raw, o.err = json.Marshal(value)
+		o.err = json.NewEncoder(&o.encoded).Encode(value)
 	}
-	return raw
+	return bytes.TrimSuffix(o.encoded.Bytes(), []byte("\n"))
 }
 
-func (o *Object) writeString(text string) { o.write([]byte(text)) }
+func (o *Object) writeString(text string) {
+	if o.err == nil {
+		_, o.err = io.WriteString(o.w, text)
+	}
+}
 
 func (o *Object) write(data []byte) {
 	if o.err == nil {

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -186,15 +187,15 @@ func (m *fsm) ApplyBatch(logs []*raft.Log) []any {
 
 // snapshotHeader is the first line of a snapshot.
 //
-// The rest of the snapshot is exactly the output of [witness.State.Marshal]. Both are stored
-// formats.
+// The second line is the output of [witness.State.Marshal], and the third is [witness.State.Hash].
+// The hash comes last, so that the encoded state is never held in memory. All three lines are
+// stored formats.
 type snapshotHeader struct {
 	Format int    `json:"format"`
 	Index  uint64 `json:"index"`
-	Hash   string `json:"hash"` // Hash is the witness.State.Hash of the state that follows.
 }
 
-const snapshotFormat = 1
+const snapshotFormat = 2
 
 // Snapshot implements raft.FSM. States are immutable, so it only needs to keep the pointer.
 func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
@@ -203,7 +204,7 @@ func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 type snapshot struct{ state *witness.State }
 
-// Persist implements raft.FSMSnapshot. It writes the header line and the state.
+// Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := panics.Try(func() error { return s.write(sink) }); err != nil {
 		_ = sink.Cancel() // The write error is the one to report.
@@ -212,27 +213,21 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// write writes the header line and the state to w. It encodes the state once and hashes those
-// bytes, because State.Hash would encode it again. It runs on a goroutine of Raft, while the state
+// write writes the three lines of a snapshot to w. It runs on a goroutine of Raft, while the state
 // machine continues to apply entries.
 func (s snapshot) write(w io.Writer) error {
-	body, err := s.state.Marshal()
+	out := bufio.NewWriterSize(w, 64<<10)
+	if err := json.NewEncoder(out).Encode(snapshotHeader{Format: snapshotFormat, Index: s.state.Index}); err != nil {
+		return err
+	}
+	hash, err := s.state.WriteAndHash(out)
 	if err != nil {
 		return err
 	}
-	head, err := json.Marshal(snapshotHeader{
-		Format: snapshotFormat,
-		Index:  s.state.Index,
-		Hash:   witness.HashSnapshot(body),
-	})
-	if err != nil {
+	if _, err := out.WriteString("\n" + hash); err != nil {
 		return err
 	}
-	if _, err := w.Write(append(head, '\n')); err != nil {
-		return err
-	}
-	_, err = w.Write(body)
-	return err
+	return out.Flush()
 }
 
 // Release implements raft.FSMSnapshot.
@@ -269,15 +264,16 @@ func readSnapshot(r io.Reader) (*witness.State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the Raft snapshot: %w", err)
 	}
+	body, hash, _ := bytes.Cut(body, []byte("\n"))
 	state, err := witness.Unmarshal(body)
 	if err != nil {
 		return nil, err
 	}
 	// The state is deliberately encoded again. A hash of the body would detect damage, but not a
 	// field that this version does not know and has silently dropped.
-	if got := state.Hash(); got != head.Hash {
+	if got := state.Hash(); got != string(hash) {
 		return nil, fmt.Errorf("the Raft snapshot at entry %d is damaged or was written by an incompatible version. "+
-			"The hash of its content is %s, but its header expects %s", head.Index, got, head.Hash)
+			"The hash of its content is %s, but the recorded hash is %.64q", head.Index, got, hash)
 	}
 	return state, nil
 }

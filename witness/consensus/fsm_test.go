@@ -22,16 +22,15 @@ func FuzzReadSnapshot(f *testing.F) {
 	var whole bytes.Buffer
 	must.NoError(f, (snapshot{s}).write(&whole))
 	f.Add(whole.Bytes(), false)
-	_, body, _ := bytes.Cut(whole.Bytes(), []byte("\n"))
-	f.Add(body, true)
+	f.Add(must.Get(s.Marshal())(f), true)
 	f.Fuzz(func(t *testing.T, raw []byte, seal bool) {
-		if seal { // Add a valid header, as a witness would write it.
+		if seal { // Add a valid header and hash, as a witness would write them.
 			s, err := witness.Unmarshal(raw)
 			if err != nil {
 				return
 			}
-			head := must.Get(json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.Index, Hash: s.Hash()}))(t)
-			raw = append(append(head, '\n'), raw...)
+			head := must.Get(json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.Index}))(t)
+			raw = fmt.Appendf(nil, "%s\n%s\n%s", head, raw, s.Hash())
 		}
 		s, err := readSnapshot(bytes.NewReader(raw))
 		if err != nil {

@@ -27,11 +27,10 @@ import (
 // checksums. The result resembles a snapshot that was taken from faulty memory.
 func corruptSnapshot(t *testing.T, dataDir string) {
 	dir := must.Get(filepath.Glob(filepath.Join(dataDir, "snapshots", "*")))(t)[0]
-	_, body, _ := bytes.Cut(must.ReadFile(t, filepath.Join(dir, "state.bin")), []byte("\n"))
-	s := must.Get(witness.Unmarshal(body))(t)
+	lines := bytes.Split(must.ReadFile(t, filepath.Join(dir, "state.bin")), []byte("\n"))
+	s := must.Get(witness.Unmarshal(lines[1]))(t)
 	s.Incarnation++
-	content := fmt.Appendf(nil, "{\"format\":1,\"index\":%d,\"hash\":%q}\n%s", s.Index, s.Hash(),
-		must.Get(s.Marshal())(t))
+	content := fmt.Appendf(nil, "%s\n%s\n%s", lines[0], must.Get(s.Marshal())(t), s.Hash())
 	checksum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	must.Get(checksum.Write(content))(t)
 	var meta map[string]any
