@@ -57,7 +57,7 @@ func (w *testLeader) runFor(d time.Duration, conditions ...alert.Condition) *tes
 	for end := w.now.Add(d); w.now < end; {
 		w.now = w.now.Add(w.step)
 		v := alert.View{State: &w.state.Alerts, Config: w.Config, Now: w.now, Wall: monday.Add(w.now.Sub(0))}
-		w.tracker.Observe(v, conditions)
+		w.tracker.Observe(v, alert.ConditionSet{Others: conditions})
 		for _, r := range w.tracker.DueRevisions(v) {
 			w.applyCommand(r)
 			a := w.state.Alerts.Alert(cmp.Or(r.ID, w.state.Index))

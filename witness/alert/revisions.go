@@ -207,7 +207,7 @@ func (v View) hasAlertSpread(a *Alert, group *conditionGroup, current []Conditio
 func (t *Tracker) hasLastingOutage(v View, a *Alert, group *conditionGroup) bool {
 	return slices.ContainsFunc(group.confirmed, func(c *Condition) bool {
 		history := t.histories[c.Subject]
-		since := max(history.unsuppressedSince, history.outageSince)
+		since := max(t.unsuppressedSince(history), history.outageSince)
 		return history.isOutage && since > a.PhaseStartedAt && v.Now.Sub(since) >= lastingOutageTime
 	})
 }
@@ -242,7 +242,7 @@ func (v View) resolveDelay(a *Alert) time.Duration {
 // that was escalated before stays escalated. It returns the subjects of the escalated conditions.
 func (t *Tracker) escalateConditions(v View, a *Alert, group *conditionGroup) (subjects map[string]bool) {
 	for i, c := range group.confirmed {
-		since := t.histories[c.Subject].unsuppressedSince
+		since := t.unsuppressedSince(t.histories[c.Subject])
 		if _, known := slices.BinarySearch(a.Subjects, c.Subject); known && !a.Flapping {
 			// Unlike the tracker's history, PhaseStartedAt survives a change of leader.
 			since = min(since, a.PhaseStartedAt)

@@ -143,36 +143,3 @@ func isWithinWindows(windows []string, t time.Time) bool {
 		return err == nil && w.HasKnownZone() && w.Contains(t)
 	})
 }
-
-// newClassifier returns a function that applies the policy, as of wall time t, to a condition. The
-// function fills in the defaults of the condition's kind and tier, applies the first matching
-// severity rule, and marks the condition as suppressed if an active maintenance window matches it.
-func (cfg Config) newClassifier(t time.Time) func(*Condition) {
-	p := &cfg.Policy
-	rules := slices.DeleteFunc(slices.Clone(p.Severities), func(r SeverityRule) bool {
-		return !isWithinWindows(r.During, t)
-	})
-	windows := slices.DeleteFunc(slices.Clone(p.MaintenanceWindows), func(w MaintenanceWindow) bool {
-		return !isWithinWindows(w.During, t)
-	})
-	return func(c *Condition) {
-		kind := KindOf(c.Kind)
-		c.Severity = cmp.Or(c.Severity, kind.Severity)
-		// A tier does not raise informational conditions, or every switchover would page an operator.
-		if c.Tier != "" && c.Severity != Info && cfg.TierSeverity != nil {
-			c.Severity = cmp.Or(cfg.TierSeverity(c.Cluster), c.Severity)
-		}
-		c.IfIgnored = cmp.Or(c.IfIgnored, kind.IfIgnored)
-		for _, r := range rules {
-			if c.matchesFilters(r.Kinds, r.Tiers, r.Clusters) {
-				c.Severity = r.Severity
-				break
-			}
-		}
-		for _, w := range windows {
-			if c.matchesFilters(w.Kinds, w.Tiers, w.Clusters) {
-				c.SuppressedBy = "maintenance window " + w.Name + " is active"
-			}
-		}
-	}
-}

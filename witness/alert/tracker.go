@@ -22,110 +22,25 @@ type View struct {
 //
 // The zero value is ready to use. A Tracker is not safe for concurrent use.
 type Tracker struct {
-	present []Condition // present holds the conditions of the last call to Observe.
-	// orderedHistories holds the history of each element of present, at the same index.
-	orderedHistories []*subjectHistory
-	histories        map[string]*subjectHistory // histories holds the history of each recently seen subject.
+	// present, classifier and observedAt are those of the last call to Observe.
+	present    ConditionSet
+	classifier classifier
+	observedAt entry.Time
+	// notifiableClusters has the keys of present.ByCluster whose lists can raise an alert.
+	notifiableClusters map[string]bool
+	histories          map[string]*subjectHistory // histories holds the history of each recently seen subject.
+	droppedAt          entry.Time                 // droppedAt is when old histories were last dropped.
 	// activities holds the leader's record of each open alert, by ID.
 	activities map[uint64]*alertActivity
 }
 
-// subjectHistory is what a Tracker remembers about one subject, which identifies a problem.
-type subjectHistory struct {
-	subject string
-	// since and lastSeen are the first and the latest observation of the current appearance.
-	since, lastSeen entry.Time
-	sinceWall       int64 // sinceWall is since in Unix milliseconds.
-	// unsuppressedSince is when the subject appeared or was last suppressed, whichever is later.
-	unsuppressedSince entry.Time
-	present           bool // present is true if the last observation included the subject.
-	// appearances holds the start times of the last intermittentAppearances appearances.
-	appearances []entry.Time
-
-	// outageSince and outageLastSeen are the first and the latest observation of the subject's
-	// current appearance with [WeightOutage].
-	outageSince, outageLastSeen entry.Time
-	isOutage                    bool // isOutage is true if the subject was an outage in the last observation.
-}
-
-// A condition that never lasts long enough to be notified is still reported as flapping if it
-// appears intermittentAppearances times within intermittentWindow, or within [Policy.FlapWindow] if
-// that is shorter.
-const (
-	intermittentAppearances = 5
-	intermittentWindow      = 15 * time.Minute
-)
-
-// Observe records the complete set of conditions that are present now. It is called about once a
-// second, on followers too.
-//
-// It first applies the policy to each condition, which sets its severity, and sets SuppressedBy
-// during a maintenance window. A running plan can also suppress a condition. A condition whose kind
-// has [WeightOutage] means that a service is down, and its duration is tracked separately.
-func (t *Tracker) Observe(v View, conditions []Condition) {
-	if t.histories == nil {
-		t.histories = map[string]*subjectHistory{}
-	}
-	classify := v.newClassifier(v.Wall)
-	t.present = append(t.present[:0], conditions...)
-	for i := range t.present {
-		c := &t.present[i]
-		classify(c)
-		history := t.historyAt(i, c.Subject)
-		if !history.present {
-			history.since = v.Now
-			history.unsuppressedSince = v.Now
-			history.sinceWall = v.Wall.UnixMilli()
-			history.present = true
-			firstKept := max(0, len(history.appearances)-intermittentAppearances+1)
-			history.appearances = append(history.appearances[firstKept:], v.Now)
-		}
-		if c.SuppressedBy != "" {
-			// A condition that a plan leaves behind gets its full NotifyAfter time to clear.
-			history.unsuppressedSince = v.Now
-			history.appearances = nil
-		}
-		if KindOf(c.Kind).Weight == WeightOutage {
-			if !history.isOutage {
-				history.outageSince = v.Now
-			}
-			history.outageLastSeen = v.Now
-			history.isOutage = true
-		}
-		history.lastSeen = v.Now
-		c.Since = history.sinceWall
-	}
-	t.orderedHistories = t.orderedHistories[:len(t.present)]
-	for subject, history := range t.histories {
-		history.isOutage = history.isOutage && history.outageLastSeen == v.Now
-		history.present = history.lastSeen == v.Now
-		if v.Now.Sub(history.lastSeen) > intermittentWindow {
-			delete(t.histories, subject)
-		}
-	}
-}
-
-// historyAt returns the history of the i-th present condition, and creates it if necessary. Most
-// conditions keep their position between observations, so the history at the same index is tried
-// first. That saves up to 10,000 map lookups.
-func (t *Tracker) historyAt(i int, subject string) *subjectHistory {
-	if i == len(t.orderedHistories) {
-		t.orderedHistories = append(t.orderedHistories, nil)
-	}
-	if s := t.orderedHistories[i]; s == nil || s.subject != subject {
-		t.orderedHistories[i] = cmp.Or(t.histories[subject], &subjectHistory{subject: subject})
-		t.histories[subject] = t.orderedHistories[i]
-	}
-	return t.orderedHistories[i]
-}
-
 // Annotate sets the severity, the start time and the open alert of each condition.
 func (t *Tracker) Annotate(v View, conditions []Condition) {
-	classify := v.newClassifier(v.Wall)
+	classifier := v.newClassifier(v.Wall)
 	alertBySubject := v.State.openAlertsBySubject()
 	for i := range conditions {
 		c := &conditions[i]
-		classify(c)
+		classifier.classify(c)
 		c.Since = v.Wall.UnixMilli()
 		if history := t.histories[c.Subject]; history != nil && history.present {
 			c.Since = history.sinceWall
@@ -152,13 +67,6 @@ func (b *State) openAlertsBySubject() map[string]*Alert {
 	return out
 }
 
-// isIntermittent reports whether the subject has appeared so often within a short time that it
-// counts as flapping.
-func (s *subjectHistory) isIntermittent(v View) bool {
-	window := min(intermittentWindow, v.Policy.flapWindow())
-	return len(s.appearances) == intermittentAppearances && v.Now.Sub(s.appearances[0]) <= window
-}
-
 // conditionGroup holds the present conditions that have one root cause.
 type conditionGroup struct {
 	confirmed []*Condition // confirmed holds the conditions that have lasted long enough to be notified.
@@ -181,35 +89,33 @@ const (
 // or would belong to. A condition that is suppressed, or that is too mild for any receiver, is left
 // out unless it is already part of an open alert.
 func (t *Tracker) groupConditions(v View) map[string]*conditionGroup {
-	minSeverity := severityIndex(Warning)
-	for i := range v.Receivers {
-		minSeverity = min(minSeverity, v.Receivers[i].minSeverityIndex())
-	}
-	isNotifiable := func(c *Condition) bool { return c.SuppressedBy == "" && severityIndex(c.Severity) >= minSeverity }
-	isConfirmed := func(c *Condition) bool { return isNotifiable(c) && t.hasLastedLongEnough(v, c) }
-
+	conditions := t.notifiableConditions()
 	notifiable := map[string]*Condition{}
 	confirmedSubjects := map[string]bool{}
-	for i := range t.present {
-		if c := &t.present[i]; isNotifiable(c) {
-			notifiable[c.Subject] = c
-			confirmedSubjects[c.Subject] = confirmedSubjects[c.Subject] || isConfirmed(c)
-		}
+	for _, c := range conditions {
+		notifiable[c.Subject] = c
+		confirmedSubjects[c.Subject] = confirmedSubjects[c.Subject] || t.hasLastedLongEnough(v, c)
 	}
 
-	alertBySubject := v.State.openAlertsBySubject()
 	groups := map[string]*conditionGroup{}
-	for i := range t.present {
-		c := &t.present[i]
-		if !isNotifiable(c) && alertBySubject[c.Subject] == nil {
-			continue
+	addSubject := func(root, subject string) *conditionGroup {
+		if groups[root] == nil {
+			groups[root] = &conditionGroup{}
 		}
+		groups[root].subjects = append(groups[root].subjects, subject)
+		return groups[root]
+	}
+	alertBySubject := v.State.openAlertsBySubject()
+	for subject, a := range alertBySubject {
+		if history := t.histories[subject]; history != nil && history.present && notifiable[subject] == nil {
+			addSubject(a.RootCause, subject)
+		}
+	}
+	for _, c := range conditions {
 		root := findRootCause(c, alertBySubject, notifiable)
-		group := cmp.Or(groups[root], &conditionGroup{})
-		groups[root] = group
-		group.subjects = append(group.subjects, c.Subject)
+		group := addSubject(root, c.Subject)
 		// An effect is not notified until its cause has an alert or is confirmed too.
-		if isConfirmed(c) && (alertBySubject[root] != nil || confirmedSubjects[root]) {
+		if t.hasLastedLongEnough(v, c) && (alertBySubject[root] != nil || confirmedSubjects[root]) {
 			group.confirmed = append(group.confirmed, c)
 			group.intermittent = group.intermittent || t.histories[c.Subject].isIntermittent(v)
 		}
@@ -223,7 +129,7 @@ func (t *Tracker) groupConditions(v View) map[string]*conditionGroup {
 func (t *Tracker) hasLastedLongEnough(v View, c *Condition) bool {
 	history := t.histories[c.Subject]
 	kind := KindOf(c.Kind)
-	since := history.unsuppressedSince
+	since := t.unsuppressedSince(history)
 	if kind.Weight == WeightOutage {
 		// The time that the subject spent as a milder problem does not count toward an outage.
 		since = max(since, history.outageSince)

@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -168,8 +169,7 @@ func (c *Checker) retentionConditions(s *witness.State) (out []alert.Condition) 
 		}
 		return evaluateRetention(c.backupReports[name], required, now)
 	}
-	for i := range s.Config.Clusters {
-		name := s.Config.Clusters[i].Name
+	for _, name := range slices.Sorted(maps.Keys(c.backupReports)) {
 		if r := evaluate(name); r.status == api.RetentionExpiresEarly {
 			// The text has no age, because each change of the text is written to the Raft log.
 			condition := alert.NewCondition(alert.BackupRetentionShort, name,

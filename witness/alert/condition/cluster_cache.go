@@ -3,6 +3,7 @@ package condition
 import (
 	"cmp"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -32,31 +33,35 @@ const unconfiguredScanInterval = 10
 // clusterCache caches the health and the conditions of each cluster, and decides which clusters
 // must be evaluated again.
 type clusterCache struct {
-	view      witness.View
-	hosts     hostIndex
-	clusters  []cachedCluster // clusters is in the order of the configuration.
-	byName    map[string]*cachedCluster
-	polls     int // polls counts the calls to appendConditions.
-	viewCount int // viewCount counts the calls to updateView, including those between polls.
+	view       witness.View
+	hosts      hostIndex
+	clusters   []cachedCluster // clusters is in the order of their names.
+	conditions kv.Map[string, *[]alert.Condition]
+	nextInTurn int // nextInTurn is the position in clusters at which the next round-robin batch starts.
+	polls      int // polls counts the calls to pollConditions.
+	viewCount  int // viewCount counts the calls to updateView, including those between polls.
 	// queue holds the clusters whose conditions may change with time alone.
 	queue []*cachedCluster
 
 	unconfigured []alert.Condition
+	// otherKeysChanged is true if a key outside the configured clusters may have changed since
+	// unconfigured was computed.
+	otherKeysChanged bool
 }
 
 // cachedCluster is the result of the last evaluation of one cluster.
 type cachedCluster struct {
 	cluster         *cluster.Cluster
 	health          health.Health
-	conditions      []alert.Condition
 	evaluatedInView int // evaluatedInView is the value of clusterCache.viewCount at the last evaluation.
 	queued          bool
+	changesWithTime bool // changesWithTime is true if time alone may change one of the conditions.
 }
 
-// appendConditions performs one poll, and appends the conditions of all clusters to out. It
+// pollConditions performs one poll, and returns the conditions of all clusters. It
 // evaluates the clusters that have changed, a batch from the queue, and the next batch in
 // round-robin order. For all other clusters, it uses the cached result.
-func (r *clusterCache) appendConditions(out []alert.Condition, v witness.View) []alert.Condition {
+func (r *clusterCache) pollConditions(v witness.View) alert.ConditionSet {
 	r.updateView(v)
 	r.polls++
 	for n := min(queueBatch, len(r.queue)); n > 0; n-- {
@@ -66,19 +71,20 @@ func (r *clusterCache) appendConditions(out []alert.Condition, v witness.View) [
 		r.evaluateCluster(cached)
 		r.enqueueIfUnstable(cached)
 	}
-	for i := range r.clusters {
-		cached := &r.clusters[i]
-		// The clusters are divided into batches of roundRobinBatch, and each poll evaluates the
-		// next batch.
-		if rounds := (len(r.clusters) + roundRobinBatch - 1) / roundRobinBatch; i/roundRobinBatch == r.polls%rounds {
-			r.evaluateCluster(cached)
-		}
-		out = append(out, cached.conditions...)
+	for i := range min(roundRobinBatch, len(r.clusters)) {
+		r.evaluateCluster(&r.clusters[(r.nextInTurn+i)%len(r.clusters)])
 	}
-	if r.polls%unconfiguredScanInterval == 0 {
+	r.nextInTurn = (r.nextInTurn + roundRobinBatch) % max(len(r.clusters), 1)
+	if r.otherKeysChanged && r.polls%unconfiguredScanInterval == 0 {
 		r.unconfigured = unconfiguredClusterConditions(v.State)
+		r.otherKeysChanged = false
 	}
-	return append(out, r.unconfigured...)
+	return alert.ConditionSet{ByCluster: r.conditions, Others: slices.Clip(r.unconfigured)}
+}
+
+// findCluster returns the entry of a configured cluster.
+func (r *clusterCache) findCluster(name string) *cachedCluster {
+	return &r.clusters[r.view.State.ClusterStates().Rank(name)]
 }
 
 // updateView makes v the current view, and evaluates the clusters that differ from the previous
@@ -100,13 +106,12 @@ func (r *clusterCache) updateView(v witness.View) {
 func (r *clusterCache) rebuildAll(s *witness.State) {
 	r.hosts = indexHosts(s)
 	r.queue = nil
-	r.byName = map[string]*cachedCluster{}
-	r.clusters = make([]cachedCluster, len(s.Config.Clusters))
-	for i := range r.clusters {
-		name := s.Config.Clusters[i].Name
-		r.clusters[i].cluster = s.Cluster(name)
-		r.byName[name] = &r.clusters[i]
-		r.evaluateCluster(&r.clusters[i])
+	r.conditions = kv.Map[string, *[]alert.Condition]{}
+	r.clusters = make([]cachedCluster, s.ClusterStates().Len())
+	for name, c := range s.Clusters() {
+		cached := r.findCluster(name)
+		cached.cluster = c
+		r.evaluateCluster(cached)
 	}
 	r.unconfigured = unconfiguredClusterConditions(s)
 }
@@ -117,7 +122,7 @@ func (r *clusterCache) rebuildAll(s *witness.State) {
 func (r *clusterCache) evaluateChanges(old witness.View) {
 	v, s := r.view, r.view.State
 	for name := range s.ChangedClusters(old.State) {
-		cached := r.byName[name]
+		cached := r.findCluster(name)
 		before := cached.cluster
 		cached.cluster = s.Cluster(name)
 		if !onlyPositionsChanged(before, cached.cluster) {
@@ -128,24 +133,24 @@ func (r *clusterCache) evaluateChanges(old witness.View) {
 	}
 	for name := range s.ChangedHosts(old.State) {
 		for c := range s.MembersOnHost(name) {
-			r.evaluateCluster(r.byName[c.Name])
+			r.evaluateCluster(r.findCluster(c.Name))
 		}
 	}
 	// Some keys, such as Patroni's sync key, are not reflected in any field of a cluster, so read
 	// the events of all keys (the range from "\x00" to "\x00") since the old view. If a compaction
 	// has removed the events, the round-robin evaluation finds the change later.
-	_ = s.KV.Events(old.State.KV.Revision()+1, "\x00", "\x00", func(_ int64, events []kv.Event) bool {
+	err := s.KV.Events(old.State.KV.Revision()+1, "\x00", "\x00", func(_ int64, events []kv.Event) bool {
 		for i := range events {
 			key := string(events[i].KV.Key)
-			if isRoutineKey(key) {
-				continue
-			}
-			if name, _ := s.ClusterOfKey(key); name != "" {
-				r.evaluateCluster(r.byName[name])
+			if name, _ := s.ClusterOfKey(key); name == "" {
+				r.otherKeysChanged = true
+			} else if !isRoutineKey(key) {
+				r.evaluateCluster(r.findCluster(name))
 			}
 		}
 		return true
 	})
+	r.otherKeysChanged = r.otherKeysChanged || err != nil
 	available := v.Available()
 	// The rest applies only if the set of available witnesses, or their sites, have changed.
 	if slices.Equal(available, old.Available()) && maps.Equal(v.Sites, old.Sites) {
@@ -153,7 +158,7 @@ func (r *clusterCache) evaluateChanges(old witness.View) {
 	}
 	isAvailable := func(name string) bool { return slices.Contains(available, name) }
 	for name, c := range s.Clusters() {
-		cached := r.byName[name]
+		cached := r.findCluster(name)
 		canFence := s.ReadyWitnesses(c.PrimaryHost)
 		if len(canFence) > 0 && !slices.ContainsFunc(canFence, isAvailable) {
 			// No available witness can fence the primary.
@@ -175,18 +180,26 @@ func isRoutineKey(key string) bool {
 
 // evaluateCluster recomputes the health and the conditions of a cluster, at most once per view.
 func (r *clusterCache) evaluateCluster(cached *cachedCluster) {
-	if cached.evaluatedInView != r.viewCount {
-		cached.evaluatedInView = r.viewCount
-		cached.health = r.view.Health(cached.cluster.Name)
-		cached.conditions = clusterConditions(r.view, cached.cluster, cached.health)
-		r.enqueueIfUnstable(cached)
+	if cached.evaluatedInView == r.viewCount {
+		return
 	}
+	name := cached.cluster.Name
+	cached.evaluatedInView = r.viewCount
+	cached.health = r.view.Health(name)
+	conditions := clusterConditions(r.view, cached.cluster, cached.health)
+	if len(conditions) == 0 {
+		r.conditions = r.conditions.Delete(name)
+	} else if old, _ := r.conditions.Get(name); old == nil || !reflect.DeepEqual(*old, conditions) {
+		r.conditions = r.conditions.Set(name, new(slices.Clone(conditions))) // The copy has no spare capacity.
+	}
+	cached.changesWithTime = slices.ContainsFunc(conditions, changesWithTime)
+	r.enqueueIfUnstable(cached)
 }
 
 // enqueueIfUnstable queues a cluster for another evaluation if time alone may change its
 // conditions.
 func (r *clusterCache) enqueueIfUnstable(cached *cachedCluster) {
-	if hasLaggingStandby(cached.cluster) || slices.ContainsFunc(cached.conditions, changesWithTime) {
+	if hasLaggingStandby(cached.cluster) || cached.changesWithTime {
 		r.enqueueCluster(cached)
 	}
 }

@@ -46,7 +46,7 @@ type Evaluator struct {
 	mu        sync.Mutex
 	startedAt time.Time
 	cache     clusterCache
-	last      []alert.Condition
+	last      alert.ConditionSet
 }
 
 // electionGracePeriod is how long a witness may be without a Raft leader before the evaluator
@@ -55,8 +55,8 @@ const electionGracePeriod = 4 * time.Second
 
 // Conditions returns all current conditions, and is designed to be polled twice a second. It
 // evaluates only the clusters that may have changed, and returns the previous result during a Raft
-// election. The caller must not modify the result, which is valid until the next call.
-func (t *Evaluator) Conditions(v witness.View) []alert.Condition {
+// election.
+func (t *Evaluator) Conditions(v witness.View) alert.ConditionSet {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.startedAt.IsZero() {
@@ -65,11 +65,12 @@ func (t *Evaluator) Conditions(v witness.View) []alert.Condition {
 	if v.NoQuorumFor > 0 && min(v.NoQuorumFor, time.Since(t.startedAt)) < electionGracePeriod {
 		return t.last
 	}
-	out := t.last[:0]
+	var set alert.ConditionSet
 	if v.NoQuorumFor == 0 {
-		out = t.cache.appendConditions(out, v)
+		set = t.cache.pollConditions(v)
 	}
-	t.last = t.appendGlobalConditions(out, v, &t.cache.hosts)
+	set.Others = t.appendGlobalConditions(set.Others, v, &t.cache.hosts)
+	t.last = set
 	return t.last
 }
 
@@ -77,7 +78,7 @@ func (t *Evaluator) Conditions(v witness.View) []alert.Condition {
 func (t *Evaluator) LastConditions() []alert.Condition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Clone(t.last)
+	return t.last.List()
 }
 
 // EvaluateChanged returns the health of all clusters, in the order of their names, and all
@@ -93,13 +94,11 @@ func (t *Evaluator) EvaluateChanged(v witness.View) ([]health.Health, []alert.Co
 	cache := &t.cache
 	cache.updateView(v)
 	healths := make([]health.Health, 0, len(cache.clusters))
-	out := make([]alert.Condition, 0, len(t.last)+len(t.last)/8)
-	for name := range v.State.Clusters() {
-		cached := cache.byName[name]
-		healths = append(healths, cached.health)
-		out = append(out, cached.conditions...)
+	for i := range cache.clusters {
+		healths = append(healths, cache.clusters[i].health)
 	}
-	return healths, t.appendGlobalConditions(append(out, cache.unconfigured...), v, &cache.hosts)
+	others := t.appendGlobalConditions(slices.Clip(cache.unconfigured), v, &cache.hosts)
+	return healths, alert.ConditionSet{ByCluster: cache.conditions, Others: others}.List()
 }
 
 // Evaluate returns the conditions in exactly this view, without using the cache. Of the configured

@@ -233,7 +233,7 @@ func TestWithoutAQuorum(t *testing.T) {
 		w.ExpireLease(t, leaseID(0, 3))
 		kinds := func(lost time.Duration) (out string) {
 			w.noQuorumFor = lost
-			for _, c := range w.evaluator.Conditions(w.View()) {
+			for _, c := range w.evaluator.Conditions(w.View()).List() {
 				out += c.Kind + " "
 			}
 			return out

@@ -18,7 +18,7 @@ import (
 // listIncidents returns the title of each incident, followed by the clusters of its conditions.
 func (w *fixture) listIncidents(canReadHosts bool) string {
 	v := w.View()
-	return formatIncidents(v, w.evaluator.Conditions(v), canReadHosts)
+	return formatIncidents(v, w.evaluator.Conditions(v).List(), canReadHosts)
 }
 
 func formatIncidents(v witness.View, all []alert.Condition, canReadHosts bool) string {

@@ -85,10 +85,10 @@ func startCluster(t *testing.T, dial Dial, receivers ...alert.Receiver) *testClu
 		if dial == nil {
 			c.Dial = x.newDialer(name)
 		}
-		w := &watch.Watcher{Node: n, Conditions: func(v witness.View) []alert.Condition {
+		w := &watch.Watcher{Node: n, Conditions: func(v witness.View) alert.ConditionSet {
 			x.mu.Lock()
 			defer x.mu.Unlock()
-			return slices.Concat(x.conditions[""], x.conditions[name], c.Conditions(v))
+			return alert.ConditionSet{Others: slices.Concat(x.conditions[""], x.conditions[name], c.Conditions(v))}
 		}}
 		c.ReplicatedOutbox = w.ReplicatedOutbox()
 		c.LocalOutbox = w.LocalOutbox()

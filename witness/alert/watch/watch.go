@@ -24,9 +24,8 @@ const PollInterval = 500 * time.Millisecond
 // fields must be set before Run is called.
 type Watcher struct {
 	Node witness.Node
-	// Conditions returns all current conditions. It must not wait for the network. The watcher does
-	// not modify the result.
-	Conditions func(witness.View) []alert.Condition
+	// Conditions returns all current conditions. It must not wait for the network.
+	Conditions func(witness.View) alert.ConditionSet
 
 	mu      sync.Mutex
 	tracker alert.Tracker
@@ -65,7 +64,7 @@ func (w *Watcher) evaluateAndPropose(ctx context.Context) {
 
 // currentConditions returns the current conditions. If evaluating them panics, it returns a
 // condition for that panic, and those of the open alerts so that these are not resolved by mistake.
-func (w *Watcher) currentConditions(v witness.View) (conditions []alert.Condition) {
+func (w *Watcher) currentConditions(v witness.View) (conditions alert.ConditionSet) {
 	err := panics.Catch(func() { conditions = w.Conditions(v) })
 	if err == nil {
 		return conditions
@@ -73,7 +72,7 @@ func (w *Watcher) currentConditions(v witness.View) (conditions []alert.Conditio
 	for _, open := range v.State.Alerts.OpenAlerts() {
 		for _, c := range open.Conditions {
 			if c.Kind != alert.JobPanic {
-				conditions = append(conditions, c)
+				conditions.Others = append(conditions.Others, c)
 			}
 		}
 	}
@@ -81,7 +80,8 @@ func (w *Watcher) currentConditions(v witness.View) (conditions []alert.Conditio
 		"alert evaluation has crashed, so no other alert can be raised or resolved. Report this as a bug. Cause: %s",
 		err)
 	crashed.Witness = w.Node.Name()
-	return append(conditions, crashed)
+	conditions.Others = append(conditions.Others, crashed)
+	return conditions
 }
 
 // newAlertView returns the input for a tracker, from the given state and the current time.
@@ -100,8 +100,9 @@ func (w *Watcher) updateTrackers() []alert.Revision {
 	view := w.newAlertView(v.State)
 	// Without a quorum, only the in-memory alert can change. The main tracker still observes the
 	// conditions, but forgets what it knew as the leader about the open alerts.
-	if i := slices.IndexFunc(conditions, func(c alert.Condition) bool { return c.Kind == alert.NoQuorum }); i >= 0 {
-		w.updateLocalAlerts(view, conditions[i:i+1])
+	isNoQuorum := func(c alert.Condition) bool { return c.Kind == alert.NoQuorum }
+	if i := slices.IndexFunc(conditions.Others, isNoQuorum); i >= 0 {
+		w.updateLocalAlerts(view, conditions.Others[i:i+1])
 		w.tracker.Observe(view, conditions)
 		w.tracker.ResetLeaderState()
 		return nil
@@ -120,7 +121,7 @@ func (w *Watcher) updateTrackers() []alert.Revision {
 func (w *Watcher) updateLocalAlerts(v alert.View, conditions []alert.Condition) {
 	v.State = &w.localAlerts
 	v.Now = entry.Time(time.Since(w.started))
-	w.localTracker.Observe(v, conditions)
+	w.localTracker.Observe(v, alert.ConditionSet{Others: conditions})
 	for _, r := range w.localTracker.DueRevisions(v) {
 		wall := v.Wall.UnixMilli()
 		w.localIndex = max(w.localIndex+1, uint64(wall))

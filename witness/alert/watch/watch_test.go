@@ -38,7 +38,7 @@ func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
 		cfg := *n.State().Config
 		cfg.Receivers = []alert.Receiver{{Name: "ops", Driver: alert.DriverNtfy}}
 		n.Must(t, witness.Configure{Config: cfg})
-		broken := func(witness.View) []alert.Condition { panic("bug") }
+		broken := func(witness.View) alert.ConditionSet { panic("bug") }
 		stop := memlog.Go(t, (&Watcher{Node: n, Conditions: broken}).Run)
 		time.Sleep(time.Minute)
 		stop()

@@ -17,10 +17,13 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/tick"
+	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // saveInterval is long in order to spare SD cards. A power failure loses at most this much data.
@@ -57,9 +60,11 @@ type Learner struct {
 	series        [len(baseline.Metrics)]map[string]*baseline.Series
 	renewalDelays map[string]*baseline.RenewalDelays // renewalDelays is indexed by cluster.
 
-	// primaries is indexed by cluster. Only the goroutine of Run uses primaries and lastPolledAt.
-	primaries    map[string]*primaryRenewals
-	lastPolledAt time.Time
+	// primaries is indexed by cluster. Only the goroutine of Run uses this group of fields.
+	primaries      map[string]*primaryRenewals
+	lastPolledAt   time.Time
+	polledClusters kv.Map[string, *cluster.Cluster] // polledClusters is from the state of the last poll.
+	duePolls       timerqueue.Queue[string]
 }
 
 // RecordConnectTime records how long a host took to accept the connection of a probe. The times

@@ -2,13 +2,14 @@ package learner
 
 import (
 	"cmp"
-	"maps"
 	"time"
 
+	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert/baseline"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // primaryRenewals tracks the lease renewals of the current primary of one cluster.
@@ -18,12 +19,14 @@ type primaryRenewals struct {
 	renewInterval time.Duration // renewInterval is the intended time between renewals.
 	renewedAt     time.Time
 	longestGap    time.Duration // longestGap is the longest time between renewals in the current minute.
-	polledAt      time.Time
 }
 
 // renewalJitter is how much two polls may disagree about the time of one renewal, because the lease
 // reads the clock separately.
 const renewalJitter = 200 * time.Millisecond
+
+// maxPollGap is the longest time between two polls on a witness that is not stalled.
+const maxPollGap = 2 * time.Second
 
 // pollRenewals records the gaps between the lease renewals of each primary. It is called once a
 // second, and does nothing on a follower. Polling keeps this work out of the code path that renews
@@ -31,8 +34,10 @@ const renewalJitter = 200 * time.Millisecond
 func (l *Learner) pollRenewals(s *witness.State, now time.Time) {
 	// A witness that was stalled restarts the time of all leases, which would look like late
 	// renewals.
-	if stalled := now.Sub(l.lastPolledAt) > 2*time.Second; stalled || !l.Node.IsLeader() {
+	if stalled := now.Sub(l.lastPolledAt) > maxPollGap; stalled || !l.Node.IsLeader() {
 		l.primaries = nil
+		l.polledClusters = kv.Map[string, *cluster.Cluster]{}
+		l.duePolls = timerqueue.Queue[string]{}
 	}
 	l.lastPolledAt = now
 	if !l.Node.IsLeader() {
@@ -41,38 +46,50 @@ func (l *Learner) pollRenewals(s *witness.State, now time.Time) {
 	if l.primaries == nil {
 		l.primaries = map[string]*primaryRenewals{}
 	}
+	for name := range kv.Diff(l.polledClusters, s.ClusterStates()) {
+		l.duePolls.ScheduleBy(name, now)
+	}
+	l.polledClusters = s.ClusterStates()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for name, c := range s.Clusters() {
-		if c.Primary == "" || !c.Traits().SinglePrimary {
-			continue
+	for _, name := range l.duePolls.PopDue(now) {
+		if c := s.Cluster(name); c != nil && c.Primary != "" && c.Traits().SinglePrimary {
+			l.duePolls.ScheduleBy(name, l.pollPrimary(c))
+		} else {
+			delete(l.primaries, name)
 		}
-		before := time.Now()
-		since, ok := l.Node.SinceRenewal(c.PrimaryLease)
-		if !ok {
-			continue
-		}
-		primary := l.primaries[name]
-		renewedAt := before.Add(-since)
-		renewInterval := currentLeaseTiming(c).RenewInterval
-		if primary == nil || primary.epoch != c.Epoch || primary.renewInterval != renewInterval {
-			primary = &primaryRenewals{epoch: c.Epoch, renewInterval: renewInterval, renewedAt: renewedAt}
-			l.primaries[name] = primary
-		}
-		if gap := renewedAt.Sub(primary.renewedAt); gap > renewalJitter {
-			maxClusters := baseline.Metrics[baseline.MetricRenewal].MaxSeries
-			if l.renewalDelays[name] == nil && len(l.renewalDelays) < maxClusters {
-				l.renewalDelays[name] = new(baseline.RenewalDelays)
-			}
-			if delays := l.renewalDelays[name]; delays != nil {
-				delays.Add(renewedAt, gap, renewInterval)
-			}
-			primary.renewedAt = renewedAt
-			primary.longestGap = max(primary.longestGap, gap)
-		}
-		primary.polledAt = now
 	}
-	maps.DeleteFunc(l.primaries, func(_ string, primary *primaryRenewals) bool { return primary.polledAt != now })
+}
+
+// pollPrimary records the latest renewal of a cluster's primary, and returns the time from which it
+// must be polled again. That is shortly before the next renewal is due. Early renewals may
+// therefore be counted as one, but never as a late one. The caller must hold l.mu.
+func (l *Learner) pollPrimary(c *cluster.Cluster) time.Time {
+	name, before := c.Name, time.Now()
+	since, ok := l.Node.SinceRenewal(c.PrimaryLease)
+	if !ok {
+		delete(l.primaries, name)
+		return before
+	}
+	primary := l.primaries[name]
+	renewedAt := before.Add(-since)
+	renewInterval := currentLeaseTiming(c).RenewInterval
+	if primary == nil || primary.epoch != c.Epoch || primary.renewInterval != renewInterval {
+		primary = &primaryRenewals{epoch: c.Epoch, renewInterval: renewInterval, renewedAt: renewedAt}
+		l.primaries[name] = primary
+	}
+	if gap := renewedAt.Sub(primary.renewedAt); gap > renewalJitter {
+		maxClusters := baseline.Metrics[baseline.MetricRenewal].MaxSeries
+		if l.renewalDelays[name] == nil && len(l.renewalDelays) < maxClusters {
+			l.renewalDelays[name] = new(baseline.RenewalDelays)
+		}
+		if delays := l.renewalDelays[name]; delays != nil {
+			delays.Add(renewedAt, gap, renewInterval)
+		}
+		primary.renewedAt = renewedAt
+		primary.longestGap = max(primary.longestGap, gap)
+	}
+	return renewedAt.Add(renewInterval - maxPollGap)
 }
 
 // currentLeaseTiming returns the TTL and the renewal interval of a cluster that uses a lease. An
