@@ -50,6 +50,7 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 		handler.Apply(tx, tx.Entry.Cmd)
 		tx.recordRefusal()
 	}
+	tx.PruneRateLimitsIfDue(s.Now)
 	tx.routingTx().FollowPrimaries(&s.Registry)
 	// Discard the uploaded parts of configuration changes that will never be finished.
 	tx.dropAbandonedDrafts(s)

@@ -95,6 +95,22 @@ func (tx *Tx) PruneRateLimits() {
 	}
 }
 
+// Each cluster that starts leaves several buckets behind. If there are more than manyBuckets, they
+// are pruned once per pruneInterval of cluster time.
+const (
+	manyBuckets   = 1000
+	pruneInterval = 30 * time.Second
+)
+
+// PruneRateLimitsIfDue calls [Tx.PruneRateLimits] regularly while there are many buckets.
+// previous is the cluster time of the entry before the current one.
+func (tx *Tx) PruneRateLimitsIfDue(previous Time) {
+	isNewInterval := previous.Sub(0)/pruneInterval != tx.State.Now.Sub(0)/pruneInterval
+	if isNewInterval && tx.State.buckets.Len() > manyBuckets {
+		tx.PruneRateLimits()
+	}
+}
+
 // Emit records an event, subject to the rate limit of its owner. An event without an owner is
 // always recorded. The caller sets the fields that describe the event, such as its cluster, host
 // and message. The sequence number, time and author are filled in.
