@@ -156,6 +156,9 @@ func CheckInvariants(prev, next *Registry) []string {
 				fmt.Sprintf("lease %d has ended or was replaced, but its remaining TTL is still stored", id))
 		}
 	}
+	if !next.IsFencedIndexValid() {
+		out = append(out, "the index of the fenced hosts differs from the states of the hosts")
+	}
 	if next.Now < prev.Now {
 		out = append(out, "the shared clock of the witnesses runs backward")
 	}

@@ -214,6 +214,8 @@ type Inventory struct {
 	// awaitingPowerOn indexes the hosts with a scheduled automatic power-on. It is not part of a
 	// snapshot.
 	awaitingPowerOn kv.Map[string, struct{}]
+	// fenced indexes the hosts that are marked as fenced. It is not part of a snapshot either.
+	fenced kv.Map[string, struct{}]
 }
 
 // Config looks up configured hosts and devices by name. Its methods return nil for an unknown name.
@@ -254,7 +256,7 @@ func (s *Inventory) Load(hosts []*HostState) error {
 		return err
 	}
 	for _, h := range hosts {
-		s.indexPowerOn(h)
+		s.indexHostState(h)
 	}
 	return nil
 }
@@ -265,7 +267,31 @@ func (s *Inventory) HostStates() kv.Map[string, *HostState] { return s.hosts }
 // SetHost stores the state of a host. Stored states are immutable, so h must be a modified copy.
 func (tx Tx) SetHost(h *HostState) {
 	tx.State.hosts = tx.State.hosts.Set(h.Name, h)
-	tx.State.indexPowerOn(h)
+	tx.State.indexHostState(h)
+}
+
+// indexHostState updates the indexes for the new state of a host.
+func (s *Inventory) indexHostState(h *HostState) {
+	s.indexPowerOn(h)
+	if h.Fenced {
+		s.fenced = s.fenced.Set(h.Name, struct{}{})
+	} else {
+		s.fenced = s.fenced.Delete(h.Name)
+	}
+}
+
+// IsFencedIndexValid reports whether the index behind [Inventory.FencedAddresses] has exactly the
+// fenced hosts. It visits all hosts, and is meant for the simulator.
+func (s *Inventory) IsFencedIndexValid() bool {
+	count := 0
+	for name, h := range s.hosts.All() {
+		if _, isIndexed := s.fenced.Get(name); isIndexed != h.Fenced {
+			return false
+		} else if isIndexed {
+			count++
+		}
+	}
+	return count == s.fenced.Len()
 }
 
 // Configure drops the state that a new configuration invalidates: removed hosts, and the reports
@@ -274,7 +300,7 @@ func (tx Tx) Configure(before Config) {
 	for name := range tx.State.hosts.All() {
 		if tx.State.hostSpec[name] == nil {
 			tx.State.hosts = tx.State.hosts.Delete(name)
-			tx.State.indexPowerOn(&HostState{Name: name})
+			tx.State.indexHostState(&HostState{Name: name})
 		}
 	}
 	tx.dropOutdatedPaths(before)
@@ -336,12 +362,10 @@ func (s *Inventory) HostAddresses(name string) []string {
 // FencedAddresses returns the addresses of all fenced hosts. DNS must never return these addresses.
 func (s *Inventory) FencedAddresses() []netip.Addr {
 	var out []netip.Addr
-	for i := range s.configuredHosts {
-		if h := &s.configuredHosts[i]; s.Host(h.Name).Fenced {
-			for _, text := range h.Addresses {
-				if addr, err := netip.ParseAddr(text); err == nil {
-					out = append(out, addr.Unmap())
-				}
+	for name := range s.fenced.All() {
+		for _, text := range s.HostAddresses(name) {
+			if addr, err := netip.ParseAddr(text); err == nil {
+				out = append(out, addr.Unmap())
 			}
 		}
 	}

@@ -98,19 +98,11 @@ func usesFastFailover(s *witness.State, c *cluster.Cluster) bool { return s.Uses
 // cluster is troubled, and so needs frequent visits. The function keeps the probe history of the
 // hosts between calls.
 func (r *Reporter) newClusterVisit() visitFunc {
-	states := map[string]*reachState{}
+	var hosts []*reachState
 	return func(ctx context.Context, c *cluster.Cluster) (troubled bool) {
 		s := r.Node.State()
 		fast := usesFastFailover(s, c)
-		var hosts []*reachState
-		for _, m := range c.Spec.Members {
-			if s.Placements[m.Host].Cluster == c.Name {
-				if states[m.Host] == nil {
-					states[m.Host] = &reachState{host: m.Host}
-				}
-				hosts = append(hosts, states[m.Host])
-			}
-		}
+		hosts = updateReachStates(hosts, s, c)
 		for isRepeat := false; ctx.Err() == nil; isRepeat = true {
 			began := time.Now()
 			var awaited []*reachState
@@ -151,6 +143,22 @@ func (r *Reporter) newClusterVisit() visitFunc {
 		primaryIsLate := c.OverdueRenewal != nil || c.PendingFence != nil
 		return c.ProtectsLeaderKey() && (troubled || primaryIsLate)
 	}
+}
+
+// updateReachStates returns the probe history of each host that is probed for a cluster. It takes
+// the existing histories from known.
+func updateReachStates(known []*reachState, s *witness.State, c *cluster.Cluster) (hosts []*reachState) {
+	for _, m := range c.Spec.Members {
+		if s.Placements[m.Host].Cluster != c.Name {
+			continue
+		}
+		if i := slices.IndexFunc(known, func(state *reachState) bool { return state.host == m.Host }); i >= 0 {
+			hosts = append(hosts, known[i])
+		} else {
+			hosts = append(hosts, &reachState{host: m.Host})
+		}
+	}
+	return hosts
 }
 
 // probeTogether probes hosts in parallel, and reports those that are down together at the end.
