@@ -105,6 +105,7 @@ type configIndex struct {
 
 	inheritedTiers map[string]Tier // inheritedTiers is the result of [Config.inheritTiers].
 	graph          *graphCache
+	features       ClusterFeatures
 }
 
 // Indexed returns an equal configuration in which lookups by name use an index. It returns c itself
@@ -120,7 +121,7 @@ func (c *Config) Indexed() *Config {
 		owner: &out, hosts: indexByName(c.Hosts, hostName), devices: indexByName(c.Devices, deviceName),
 		clusters: indexByName(c.Clusters, clusterName), pools: indexByName(c.Pools, poolName),
 		services: indexByName(c.Services, serviceName), thirdParties: indexByName(c.ThirdParties, thirdPartyName),
-		inheritedTiers: c.inheritTiers(), graph: &graphCache{},
+		inheritedTiers: c.inheritTiers(), graph: &graphCache{}, features: c.ClusterFeatures(),
 	}
 	return &out
 }
@@ -132,6 +133,29 @@ func (c *Config) validIndex() configIndex {
 		return configIndex{}
 	}
 	return *c.index
+}
+
+// ClusterFeatures lists the clusters that use optional features, in the order of the configuration.
+// A periodic job for such a feature then need not visit all clusters.
+type ClusterFeatures struct {
+	Drift, ServiceAddresses []*cluster.ClusterSpec
+}
+
+// ClusterFeatures returns the clusters that use optional features. The lists must not be modified.
+func (c *Config) ClusterFeatures() (features ClusterFeatures) {
+	if index := c.validIndex(); index.owner != nil {
+		return index.features
+	}
+	for i := range c.Clusters {
+		spec := &c.Clusters[i]
+		if spec.Drift.Enabled {
+			features.Drift = append(features.Drift, spec)
+		}
+		if len(spec.ServiceAddresses) > 0 {
+			features.ServiceAddresses = append(features.ServiceAddresses, spec)
+		}
+	}
+	return features
 }
 
 // indexByName maps each name to the position of the first item with that name.

@@ -24,11 +24,7 @@ func (s *Store) Conditions(v witness.View) (out []alert.Condition) {
 	s.mu.Unlock()
 	awaitsFirstReports := time.Since(s.startedAt) < maxReportAge
 	undecided := map[string]bool{} // undecided has the subjects that cannot be evaluated now.
-	for i := range v.State.Config.Clusters {
-		spec := &v.State.Config.Clusters[i]
-		if !spec.Drift.Enabled {
-			continue
-		}
+	for _, spec := range v.State.Config.ClusterFeatures().Drift {
 		drift := s.Drift(v.State, spec)
 		switch drift.Status {
 		case api.DriftFound:

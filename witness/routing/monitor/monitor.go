@@ -18,7 +18,6 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/cluster"
 )
 
 // RPCMethod names the call with which one witness fetches the report of another.
@@ -74,8 +73,7 @@ type report struct {
 
 // isConfigured reports whether there is anything to monitor.
 func isConfigured(cfg *witness.Config) bool {
-	hasAddress := func(c cluster.ClusterSpec) bool { return len(c.ServiceAddresses) > 0 }
-	return len(cfg.Routers) > 0 || slices.ContainsFunc(cfg.Clusters, hasAddress)
+	return len(cfg.Routers) > 0 || len(cfg.ClusterFeatures().ServiceAddresses) > 0
 }
 
 // listWitnesses returns the names of all witnesses in alphabetical order.
