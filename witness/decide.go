@@ -70,7 +70,7 @@ func Decide(v View) *cluster.Decision {
 // concurrently. Each cluster and request is evaluated inside a call of isolate, which may recover
 // from a panic. See [cluster.View.DecideBatch].
 func DecideBatch(v View, limit int, isolate func(func())) []*cluster.Decision {
-	return v.Clusters().DecideBatch(limit, isolate)
+	return v.Clusters().DecideBatch(v.State.UnsettledClusters(), limit, isolate)
 }
 
 // Job is a periodic task of a feature that the Raft leader runs in addition to [Decide]. It derives
@@ -80,6 +80,8 @@ type Job struct {
 	Name        string
 	Interval    time.Duration // Interval is the time between two runs.
 	RunOnChange bool          // RunOnChange also runs the job after every change of the state.
+	// IsUnused reports whether the job has nothing to do until the state changes. It may be nil.
+	IsUnused func(*State) bool
 	// DueCommands returns the commands to propose.
 	DueCommands func(View) []entry.Command
 }

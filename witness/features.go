@@ -89,7 +89,13 @@ var features = []feature{
 			a.poolTx().DropProbeResults(func(string) bool { return c.LostWitnesses == nil })
 		},
 		jobs: []Job{
-			{"pools", 250 * time.Millisecond, true, func(v View) []entry.Command { return asCommands(DecidePools(v)) }},
+			{
+				Name:        "pools",
+				Interval:    250 * time.Millisecond,
+				RunOnChange: true,
+				IsUnused:    func(s *State) bool { return len(s.Config.Pools) == 0 },
+				DueCommands: func(v View) []entry.Command { return asCommands(DecidePools(v)) },
+			},
 		},
 	},
 	{
@@ -98,16 +104,16 @@ var features = []feature{
 		restore:   func(a *applier, _ *Restore) { a.zoneTx().Restore() },
 		jobs: []Job{
 			{
-				"external records",
-				time.Second,
-				true,
-				func(v View) []entry.Command { return asCommands(v.State.DueExternalUpdates()) },
+				Name:        "external records",
+				Interval:    time.Second,
+				RunOnChange: true,
+				IsUnused:    func(s *State) bool { return !s.HasExternalRecords() },
+				DueCommands: func(v View) []entry.Command { return asCommands(v.State.DueExternalUpdates()) },
 			},
 			{
-				"zone keys",
-				time.Minute,
-				false,
-				func(v View) []entry.Command { return asCommands(v.State.DueZoneKeySteps(v.Now)) },
+				Name:        "zone keys",
+				Interval:    time.Minute,
+				DueCommands: func(v View) []entry.Command { return asCommands(v.State.DueZoneKeySteps(v.Now)) },
 			},
 		},
 	},
@@ -142,10 +148,11 @@ var features = []feature{
 		},
 		jobs: []Job{
 			{
-				"pending changes",
-				10 * time.Second,
-				false,
-				func(v View) []entry.Command { return v.State.Changes.DueCommands(v.Now.Add(v.State.Leaderless)) },
+				Name:     "pending changes",
+				Interval: 10 * time.Second,
+				DueCommands: func(v View) []entry.Command {
+					return v.State.Changes.DueCommands(v.Now.Add(v.State.Leaderless))
+				},
 			},
 		},
 	},

@@ -215,10 +215,10 @@ func checkNoConflictingAction(s *Registry, planned *PlannedAction) *entry.Error 
 	if s.HostSpec(planned.Host) == nil {
 		return entry.Errorf(entry.CodeConflict, "host %s is not configured", planned.Host)
 	}
-	for id := range s.pendingActions.All() {
-		if a := s.Action(id); a.Host == planned.Host && id != planned.Replaces {
+	for _, a := range s.PendingActionsOn(planned.Host) {
+		if a.ID != planned.Replaces {
 			return entry.Errorf(entry.CodeConflict, "another power action (%s) on %s is still pending",
-				id, planned.Host)
+				a.ID, planned.Host)
 		}
 	}
 	return nil

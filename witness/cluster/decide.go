@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"sort"
 	"time"
@@ -76,9 +77,9 @@ func FenceBackoff(n int) time.Duration {
 // request, a reassignment and an automatic power-on are always returned alone. Decisions that Apply
 // would refuse are left out.
 //
-// Each cluster and each request is evaluated inside a call of isolate, which may recover from a
-// panic.
-func (v View) DecideBatch(limit int, isolate func(func())) (decisions []*Decision) {
+// It evaluates the given clusters, which are some or all of [Registry.UnsettledClusters]. Each
+// cluster and each request is evaluated inside a call of isolate, which may recover from a panic.
+func (v View) DecideBatch(clusters iter.Seq[string], limit int, isolate func(func())) (decisions []*Decision) {
 	advanced := v.State.advancedTo(v.Now)
 	decideIfValid := func(decide func() *Decision) (decision *Decision) {
 		isolate(func() {
@@ -96,9 +97,7 @@ func (v View) DecideBatch(limit int, isolate func(func())) (decisions []*Decisio
 			return []*Decision{decision}
 		}
 	}
-	// The dirty set lists the clusters that may need a decision, for example because the primary's
-	// lease is late or has ended.
-	for name := range v.State.dirty.All() {
+	for name := range clusters {
 		if decision := decideIfValid(func() *Decision { return v.decideCluster(name) }); decision != nil {
 			if decisions = append(decisions, decision); len(decisions) == limit {
 				break
@@ -107,11 +106,11 @@ func (v View) DecideBatch(limit int, isolate func(func())) (decisions []*Decisio
 	}
 	// Reassignments and power-ons come last and alone, because they are rare and can wait for a
 	// round.
-	for id := range v.State.pendingActions.All() {
+	for _, action := range v.State.pendingActions.All() {
 		if len(decisions) > 0 {
 			break
 		}
-		decision := decideIfValid(func() *Decision { return reassignAction(v, v.State.Action(id)) })
+		decision := decideIfValid(func() *Decision { return reassignAction(v, action) })
 		if decision != nil {
 			return []*Decision{decision}
 		}
@@ -158,6 +157,21 @@ func (v View) needsDecision(request *Request) bool {
 	refusingRule, _ := v.State.startRefusal(request, v.Now)
 	return refusingRule != "" || v.isFrozenWhileWaiting(request)
 }
+
+// UnsettledClusters yields the names of the clusters that may need a decision, for example because
+// the primary's lease is late or has ended.
+func (s *Registry) UnsettledClusters() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for name := range s.dirty.All() {
+			if !yield(name) {
+				return
+			}
+		}
+	}
+}
+
+// UnsettledClusterCount returns the number of [Registry.UnsettledClusters].
+func (s *Registry) UnsettledClusterCount() int { return s.dirty.Len() }
 
 // HasPendingWork reports whether a decision can become due merely because time passes. That is so
 // while a host awaits its automatic power-on, a cluster is marked for evaluation (dirty), an action
@@ -257,8 +271,8 @@ func ExecutorFor(v View, name string, n int) string {
 // witness executed.
 func (s *Registry) countAttemptsByWitness(host string, n int) map[string]int {
 	var by []string
-	for _, a := range s.actions.All() {
-		if a.Host == host && a.Kind == ActionFenceOff && a.Outcome != OutcomePending {
+	for _, a := range s.actionsOn(host) {
+		if a.Kind == ActionFenceOff && a.Outcome != OutcomePending {
 			by = append(by, a.ExecutedBy)
 		}
 	}
@@ -322,7 +336,7 @@ func (v View) isExecutorGone(action *Action) bool {
 // leader ends these actions with an unknown result, so that they do not stay pending forever.
 func (v View) AbandonedActions() []*Action {
 	var out []*Action
-	for _, a := range v.State.PendingActions() {
+	for _, a := range v.State.pendingActions.All() {
 		age := v.Now.Sub(a.attemptStart())
 		isOverdue := age > actionTimeout+abandonTime
 		isOrphaned := age > abandonTime && v.isExecutorGone(a)

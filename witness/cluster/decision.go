@@ -3,9 +3,7 @@ package cluster
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
@@ -150,9 +148,8 @@ func (tx Tx) createPowerAction(decision *Decision, planned *PlannedAction, id st
 	act.AllowStorage = act.Kind == ActionFenceOff && tx.State.mayFenceStorage(act.Host, request, tx.State.Now)
 	act.inheritAttempts(tx.State.Action(planned.Replaces))
 	tx.countPowerOff(planned)
-	tx.State.actions = tx.State.actions.Set(id, act)
-	tx.State.pendingActions = tx.State.pendingActions.Set(id, struct{}{})
-	tx.pruneActions()
+	tx.State.storeAction(act)
+	tx.State.pruneActions()
 	if decision.Request != 0 {
 		tx.editRequest(decision.Request, func(request *Request) {
 			request.Status = StatusRunning
@@ -332,8 +329,7 @@ func (tx Tx) recordOutcome(old *Action, result ActionResult, reason message.Mess
 	act.EndedWall = tx.State.Wall
 	act.EndedAt = tx.State.Now
 	act.ExecutedBy = result.Executor
-	tx.State.actions = tx.State.actions.Set(act.ID, &act)
-	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)
+	tx.State.storeAction(&act)
 	level := entry.SeverityInfo
 	// An action that was withdrawn before any device received a command is no reason for an alert.
 	wasWithdrawn := old.Cancelable && act.Outcome == OutcomeRefused && act.ExecutedBy == ""
@@ -426,26 +422,4 @@ func (tx Tx) scheduleFenceRetry(action *Action) {
 	tx.AddPhase(c, "fencing-unconfirmed", message.New("phase.fencing-unconfirmed",
 		"attempt", pending.Attempts, "host", action.Host, "reason", action.Reason))
 	tx.Put(c, true)
-}
-
-// pruneActions drops one finished action if too many are stored. It picks the oldest action of the
-// host that has the most, so that one flapping host cannot push out the records of all others.
-func (tx Tx) pruneActions() {
-	if tx.State.actions.Len() <= keepActions {
-		return
-	}
-	isPending := func(act *Action) bool { return act.Outcome == OutcomePending }
-	finished := slices.DeleteFunc(textutil.CollectValues(tx.State.actions.All()), isPending)
-	busiestHost := textutil.LargestOwner(finished, func(act *Action) string { return act.Host })
-	// The first action need not be the oldest, because IDs sort as text and get longer after a
-	// restore.
-	var oldest *Action
-	for _, act := range finished {
-		if act.Host == busiestHost && (oldest == nil || act.Index < oldest.Index) {
-			oldest = act
-		}
-	}
-	if oldest != nil {
-		tx.State.actions = tx.State.actions.Delete(oldest.ID)
-	}
 }

@@ -200,10 +200,8 @@ func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 		return false
 	}
 	w.AddIneligible(spec, "is powered off")
-	for id := range w.State.pendingActions.All() {
-		if w.State.Action(id).Host == spec.Host {
-			return true // A power action on the host is already in progress.
-		}
+	if len(w.State.PendingActionsOn(spec.Host)) > 0 {
+		return true // A power action on the host is already in progress.
 	}
 	// No further step is needed if the host will be powered on automatically.
 	if w.advisePowerOn(spec.Host) {

@@ -125,10 +125,8 @@ func (tx Tx) uncountPowerOff(action *Action) {
 // powered off and are not fenced yet.
 func countPendingPowerOffs(s *Registry, c *Cluster, host string) int {
 	n := 0
-	for id := range s.pendingActions.All() {
-		a := s.Action(id)
-		targetsOtherMember := c.Spec.MemberOn(a.Host) != nil && a.Host != host
-		if a.Kind == ActionFenceOff && targetsOtherMember && !s.Host(a.Host).Fenced {
+	for _, m := range c.Spec.Members {
+		if m.Host != host && s.PendingPowerOff(m.Host) != nil && !s.Host(m.Host).Fenced {
 			n++
 		}
 	}

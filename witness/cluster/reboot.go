@@ -56,10 +56,10 @@ func (q *RequestEvaluator) evaluateReboot() {
 // whether it did. It does not join a plain power-off, which is meant to last. The request waits for
 // that to end.
 func (q *RequestEvaluator) joinReboot() bool {
-	for id := range q.State.pendingActions.All() {
-		if a := q.State.Action(id); a.Host == q.Request.Host && q.State.isRebootStep(a) {
+	for _, a := range q.State.PendingActionsOn(q.Request.Host) {
+		if q.State.isRebootStep(a) {
 			q.Decide("fence.dedupe", fmt.Sprintf("a reboot of %s is already in progress (action %s)", a.Host,
-				id)).JoinAction = id
+				a.ID)).JoinAction = a.ID
 			return true
 		}
 	}

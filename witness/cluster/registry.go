@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"iter"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/entry"
@@ -34,10 +36,12 @@ type Registry struct {
 
 	// The following indexes are not stored in snapshots. They make the cost of an operation depend
 	// on what changes, and not on how much exists.
-	dirty          kv.Map[string, struct{}] // The Raft leader has to evaluate these clusters.
-	pendingActions kv.Map[string, struct{}] // These actions have no outcome yet.
-	openRequests   kv.Map[uint64, struct{}] // These requests have not ended.
-	dnsChangedAt   kv.Map[string, uint64]   // This is the last entry that changed each cluster's DNS answers.
+	dirty          kv.Map[string, struct{}]  // The Raft leader has to evaluate these clusters.
+	pendingActions kv.Map[string, *Action]   // These actions have no outcome yet.
+	actionsByHost  kv.Map[string, []*Action] // Each list is sorted by ID.
+	pruningOrder   kv.Map[string, string]    // These hosts have finished actions. See pruningKey.
+	openRequests   kv.Map[uint64, struct{}]  // These requests have not ended.
+	dnsChangedAt   kv.Map[string, uint64]    // This is the last entry that changed each cluster's DNS answers.
 
 	// The following lookup tables are replaced with each configuration, and are never modified.
 	clusterByPrefix    map[string]string // The key is a cluster's etcd key prefix.
@@ -160,8 +164,8 @@ func (s *Registry) Actions() iter.Seq2[string, *Action] { return s.actions.All()
 // and the rules use it to avoid a conflict with a power action in progress.
 func (s *Registry) PendingActions() []*Action {
 	var out []*Action
-	for id := range s.pendingActions.All() {
-		out = append(out, s.Action(id))
+	for _, action := range s.pendingActions.All() {
+		out = append(out, action)
 	}
 	return out
 }
@@ -203,6 +207,17 @@ func (s *Registry) QnetdCluster(name string) *Cluster {
 		return nil
 	}
 	return s.Cluster(own)
+}
+
+// QnetdClusters is like [Registry.Clusters], but visits only the corosync clusters.
+func (s *Registry) QnetdClusters() iter.Seq2[string, *Cluster] {
+	return func(yield func(string, *Cluster) bool) {
+		for _, name := range slices.Sorted(maps.Values(s.clusterByQnetdName)) {
+			if !yield(name, s.Cluster(name)) {
+				return
+			}
+		}
+	}
 }
 
 // Put publishes a changed copy of a cluster. It panics if the change breaks a safety rule.

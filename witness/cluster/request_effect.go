@@ -147,7 +147,7 @@ func (tx Tx) applyStartAction(cmd StartAction) {
 	}
 	started := *act
 	started.Cancelable = false
-	tx.State.actions = tx.State.actions.Set(act.ID, &started)
+	tx.State.storeAction(&started)
 	for _, r := range tx.State.requestsWaitingFor(act.ID) {
 		tx.markStarted(r.ID)
 	}
@@ -221,7 +221,7 @@ func (tx Tx) withdrawRequest(request *Request, rule string, reason message.Messa
 	if i := slices.IndexFunc(joined, func(o *Request) bool { return tx.State.canInherit(o, request) }); i >= 0 {
 		act.Request = joined[i].ID
 		act.Timeout = tx.State.remainingTimeout(joined[i])
-		tx.State.actions = tx.State.actions.Set(act.ID, &act)
+		tx.State.storeAction(&act)
 		return
 	}
 	// Joining skips the rules and the approval, so these requests are evaluated again.

@@ -139,14 +139,13 @@ func (q *RequestEvaluator) Decide(rule, reason string, items ...PlannedAction) *
 // and reports whether it did. The power-off of a reboot is not shared, because a host that is
 // powered off on request must stay off.
 func (q *RequestEvaluator) joinPendingAction(kind string) bool {
-	for id := range q.State.pendingActions.All() {
-		a := q.State.Action(id)
-		if a.Host != q.Request.Host || a.Kind != kind {
+	for _, a := range q.State.PendingActionsOn(q.Request.Host) {
+		if a.Kind != kind {
 			continue
 		}
 		if kind == ActionFenceOn || !q.State.isRebootStep(a) {
 			q.Decide("fence.dedupe", fmt.Sprintf("a %s of %s is already in progress (action %s)",
-				message.ActionName(FencingKind(kind, a.AllowStorage)), a.Host, id)).JoinAction = id
+				message.ActionName(FencingKind(kind, a.AllowStorage)), a.Host, a.ID)).JoinAction = a.ID
 			return true
 		}
 	}

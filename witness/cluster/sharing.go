@@ -77,8 +77,8 @@ func (s *Registry) ColocationGroup(c *Cluster) []*Cluster {
 // avoid a second power-off, and to refuse a promotion or a fencing token for a member that is about
 // to lose power.
 func (s *Registry) PendingPowerOff(host string) *Action {
-	for id := range s.pendingActions.All() {
-		if a := s.Action(id); a.Host == host && a.Kind == ActionFenceOff {
+	for _, a := range s.PendingActionsOn(host) {
+		if a.Kind == ActionFenceOff {
 			return a
 		}
 	}

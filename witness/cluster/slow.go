@@ -93,7 +93,7 @@ func (tx Tx) continuePowerOff(old *Action, result *ActionResult) {
 	act.FirstPlannedAt = old.powerOffStart()
 	act.ContinuedAt = tx.State.Now
 	act.Reason = message.New("fencing.slow", "host", act.Host)
-	tx.State.actions = tx.State.actions.Set(act.ID, &act)
+	tx.State.storeAction(&act)
 	tx.Emit(entry.Event{
 		Kind: "fence-off-continued", Cluster: act.Cluster, Host: act.Host, Epoch: act.Epoch,
 		Request: act.Request, Action: act.ID, Message: act.Reason,

@@ -69,10 +69,10 @@ func (s *Registry) Load(
 		// Mark the cluster if the Raft leader has to evaluate it.
 		Tx{State: s}.updateDirtySet(c)
 	}
-	// The sets of pending actions and open requests are not stored, because they can be derived.
+	// The indexes of actions and open requests are not stored, because they can be derived.
 	for _, a := range actions {
-		if a != nil && a.Outcome == OutcomePending {
-			s.pendingActions = s.pendingActions.Set(a.ID, struct{}{})
+		if a != nil {
+			s.storeAction(a)
 		}
 	}
 	for _, r := range requests {
@@ -138,8 +138,7 @@ func (tx Tx) abortPendingWork() {
 		next.Reason = reason
 		next.EndedAt = tx.State.Now
 		next.Cancelable = false
-		tx.State.actions = tx.State.actions.Set(next.ID, &next)
-		tx.State.pendingActions = tx.State.pendingActions.Delete(next.ID)
+		tx.State.storeAction(&next)
 	}
 	for id := range tx.State.openRequests.All() {
 		tx.markStarted(id) // The request may have started after the backup was made.

@@ -39,6 +39,7 @@ func (p *components) leaderJobs() []leader.Job {
 			Name:        "external records",
 			Interval:    time.Second,
 			RunOnChange: true,
+			IsUnused:    func(s *witness.State) bool { return !s.HasExternalRecords() },
 			Reconcile:   updater.Reconcile,
 			Wait:        updater.Wait,
 		},
@@ -47,6 +48,7 @@ func (p *components) leaderJobs() []leader.Job {
 			Interval:       runner.ReconcileInterval,
 			RunOnChange:    true,
 			RunOnFollowers: true,
+			IsUnused:       runner.IsUnused,
 			Reconcile:      p.plans.Reconcile,
 			Wait:           p.plans.Wait,
 		},
@@ -54,11 +56,13 @@ func (p *components) leaderJobs() []leader.Job {
 			Name:           "availability",
 			Interval:       recorder.ReconcileInterval,
 			RunOnFollowers: true,
+			IsUnused:       recorder.IsUnused,
 			Reconcile:      p.availability.Reconcile,
 		},
 		{
 			Name:     "drills",
 			Interval: runner.ReconcileInterval,
+			IsUnused: func(s *witness.State) bool { return len(s.Config.Drills) == 0 && s.Drills.Running == nil },
 			Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 				for _, cmd := range v.Drills(p.plans.View(v)).DueCommands() {
 					propose(cmd)

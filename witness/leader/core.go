@@ -52,7 +52,8 @@ type Core struct {
 	running   map[string]bool // running holds the IDs of the actions that this process has claimed.
 	lastState *witness.State  // lastState is the state at the last call of collectSignals.
 	// schedule holds the cluster time at which each cluster must be checked next.
-	schedule timerqueue.Queue[string]
+	schedule    timerqueue.Queue[string]
+	evaluations evaluationSchedule
 }
 
 // Round is a batch of commands that the leader proposes concurrently.
@@ -92,7 +93,9 @@ func (c *Core) NextRound(v witness.View, last Round) Round {
 	mayDecideAgain := last.stage == stageDecisions && last.Accepted && last.decisionRounds < maxDecisionRounds
 	if last.stage < stageDecisions || mayDecideAgain {
 		next := Round{stage: stageDecisions, decisionRounds: last.decisionRounds + 1}
-		for _, decision := range witness.DecideBatch(v, maxDecisionsPerRound, c.runIsolated) {
+		due := c.evaluations.dueClusters(v)
+		for _, decision := range v.Clusters().DecideBatch(due, maxDecisionsPerRound, c.runIsolated) {
+			c.evaluations.recordDecision(decision.Cluster)
 			next.Commands = append(next.Commands, cluster.DecisionCmd{Decision: *decision})
 		}
 		if len(next.Commands) > 0 {

@@ -1,7 +1,7 @@
 // Package leader runs the loop that acts on the replicated state: it decides, proposes the
 // decision, executes it, and records the result.
 //
-// On the Raft leader, the loop gets the next decisions from [witness.DecideBatch] and proposes
+// On the Raft leader, the loop gets the next decisions from [cluster.View.DecideBatch] and proposes
 // them. On every witness, it executes the pending power actions that belong to that witness, and
 // proposes their results. The package contains no failover rules and no device code (see
 // witness/host/fence). All pending work is in the replicated state, so a new leader needs no

@@ -26,23 +26,6 @@ type Executor interface {
 	Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult
 }
 
-// Job is periodic work of the leader other than failovers. Each job has its own goroutine, so a job
-// that is slow or waits for the network delays neither a failover nor another job.
-type Job struct {
-	Name        string        // Name identifies the job in log messages.
-	Interval    time.Duration // Interval is the time from the end of one run to the start of the next.
-	RunOnChange bool          // RunOnChange also runs the job after each change of the state.
-	// RunOnFollowers runs the job on all witnesses, so that it can collect the data that it will
-	// need as the leader.
-	RunOnFollowers bool
-	// Reconcile performs one run, and is never called concurrently. propose returns when the
-	// outcome of the command is known. If the command was not committed, a later run must propose
-	// it again.
-	Reconcile func(ctx context.Context, v witness.View, propose func(entry.Command))
-	// Wait blocks until the background work that Reconcile has started has ended. It may be nil.
-	Wait func()
-}
-
 // Loop proposes the leader's decisions, and executes the power actions of this witness. Set the
 // exported fields before calling Run.
 type Loop struct {
@@ -57,6 +40,8 @@ type Loop struct {
 }
 
 const (
+	// dormantInterval is the longest wait where only a change of the state can bring new work.
+	dormantInterval = 10 * time.Second
 	// idleInterval is the time between two passes of a leader without pending work.
 	idleInterval   = 250 * time.Millisecond
 	proposeTimeout = 5 * time.Second
@@ -72,26 +57,14 @@ func (l *Loop) Run(ctx context.Context) error {
 	l.core.Isolate = func(part func()) { _ = panics.Catch(part) }
 	l.done = make(chan string, maxActions+extraRequestedActions)
 	defer l.wg.Wait()
-	for _, job := range append(builtinJobs(), l.Jobs...) {
-		l.wg.Go(func() {
-			if job.Wait != nil {
-				defer job.Wait()
-			}
-			panics.Loop(ctx, func() { l.runJob(ctx, job) })
-		})
-	}
+	l.startJobs(ctx)
 	return panics.Restart(ctx, func() error {
 		for ctx.Err() == nil {
 			changed := l.Node.Changed()
-			wait := 10 * time.Second
+			wait := dormantInterval
 			if l.Node.IsLeader() {
-				wait = idleInterval
-				// The pending work is such that a decision can become due merely because time
-				// passes.
-				if l.Node.State().HasPendingWork() {
-					wait = busyInterval
-				}
 				l.runDecisionPass(ctx)
+				wait = timeUntilNextPass(l.Node.State())
 			}
 			l.startActions(ctx)
 			select {
@@ -107,6 +80,17 @@ func (l *Loop) Run(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+// timeUntilNextPass returns how long the leader waits if the state does not change.
+func timeUntilNextPass(s *witness.State) time.Duration {
+	switch {
+	case s.HasPendingWork(): // A decision can become due merely because time passes.
+		return busyInterval
+	case len(s.Config.Clusters) > 0: // A lease renewal can become late.
+		return idleInterval
+	}
+	return dormantInterval
 }
 
 // runDecisionPass proposes rounds of commands until there is nothing more to decide. The commands
@@ -153,44 +137,6 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 		"about", about,
 		"command", witness.CommandName(cmd), "err", err)
 	return false
-}
-
-// builtinJobs returns a Job for each of [witness.Jobs], which proposes the commands that are due.
-func builtinJobs() (jobs []Job) {
-	for _, job := range witness.Jobs() {
-		jobs = append(jobs, Job{
-			Name:        job.Name,
-			Interval:    job.Interval,
-			RunOnChange: job.RunOnChange,
-			Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
-				for _, cmd := range job.DueCommands(v) {
-					propose(cmd)
-				}
-			},
-		})
-	}
-	return jobs
-}
-
-// runJob calls job.Reconcile repeatedly until ctx is canceled. On a follower, it skips the call
-// unless the job has RunOnFollowers.
-func (l *Loop) runJob(ctx context.Context, job Job) {
-	for ctx.Err() == nil {
-		var changed <-chan struct{}
-		if job.RunOnChange {
-			changed = l.Node.Changed()
-		}
-		wait := max(job.Interval, time.Second)
-		if job.RunOnFollowers || l.Node.IsLeader() {
-			wait = job.Interval
-			job.Reconcile(ctx, l.Node.View(), func(cmd entry.Command) { l.proposeAsLeader(ctx, job.Name, cmd) })
-		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-tick.After(wait):
-		}
-	}
 }
 
 // startActions claims the pending actions of this witness, and executes each in its own goroutine.

@@ -160,6 +160,9 @@ func (tx Tx) rebindExternalRecords(before Config, specs []ExternalSpec) {
 	}
 }
 
+// HasExternalRecords reports whether the state has any record at an external provider.
+func (s *Zones) HasExternalRecords() bool { return s.external.Len() > 0 }
+
 // DueExternalUpdates returns an update for each external record that must be written because the
 // state has changed. A record that the witnesses have never managed is left alone until there is an
 // address for it.

@@ -41,7 +41,7 @@ func copyCluster(tx cluster.Tx, name string) *cluster.Cluster {
 // Clusters iterates over the corosync clusters and their names.
 func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
 	return func(yield func(string, *cluster.Cluster) bool) {
-		for name, c := range s.Clusters() {
+		for name, c := range s.QnetdClusters() {
 			if QuorumOf(c) != nil && !yield(name, c) {
 				return
 			}

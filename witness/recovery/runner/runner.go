@@ -90,6 +90,11 @@ func (r *Runner) Reconcile(ctx context.Context, v witness.View, propose func(ent
 	group.Wait()
 }
 
+// IsUnused reports whether [Runner.Reconcile] has nothing to do until the state changes.
+func IsUnused(s *witness.State) bool {
+	return len(s.Config.Endpoints) == 0 && len(s.OpenExecutions()) == 0
+}
+
 // RunChecks runs the checks of a dry run concurrently, and returns their outcomes in the same
 // order.
 func (r *Runner) RunChecks(ctx context.Context, checks []recovery.StepInput) []recovery.Outcome {

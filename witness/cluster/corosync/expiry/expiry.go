@@ -112,7 +112,7 @@ type Timer struct {
 // this method first sees it, and each report of the session's witness restarts it.
 func (w *Tracker) Timers(s *witness.State, now time.Time) (out []Timer) {
 	firstSeen := map[corosync.SessionRef]time.Time{}
-	for name, c := range s.Clusters() {
+	for name, c := range s.QnetdClusters() {
 		quorum := corosync.QuorumOf(c)
 		if quorum == nil {
 			continue
@@ -179,7 +179,7 @@ func (w *Tracker) AlertCommand(s *witness.State, now time.Time) entry.Command {
 	w.lastAlertCheck = now
 	var items []corosync.VotingStatus
 	noVoteSince := map[string]time.Time{}
-	for name, c := range s.Clusters() {
+	for name, c := range s.QnetdClusters() {
 		quorum := corosync.QuorumOf(c)
 		if quorum == nil {
 			continue

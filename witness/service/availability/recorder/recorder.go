@@ -69,6 +69,13 @@ type period struct {
 // Reconcile is a job of the leader loop that also runs on followers. On the leader, it records the
 // next period if that is due.
 func (r *Recorder) Reconcile(ctx context.Context, v witness.View, _ func(entry.Command)) {
+	if IsUnused(v.State) {
+		// The job sleeps from now on, so it would not see the end of a period without a leader.
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.leaderless = nil
+		return
+	}
 	r.trackLeader()
 	if !r.Node.IsLeader() {
 		return
@@ -98,11 +105,16 @@ func (r *Recorder) proposeRecord(ctx context.Context, cmd availability.Record) e
 	return err
 }
 
+// IsUnused reports whether there is nothing to record. A month is completed even if all its
+// services have been removed.
+func IsUnused(s *witness.State) bool {
+	return len(s.Config.Services) == 0 && !s.Availability.HasMonth(availability.MonthOf(s.Availability.Until))
+}
+
 // nextPeriod returns the period that follows the record, and whether it is time to record it.
 func (r *Recorder) nextPeriod(s *witness.State) (next period, isDue bool) {
 	record := &s.Availability
-	// A month is completed even if all its services have been removed.
-	if len(s.Config.Services) == 0 && !record.HasMonth(availability.MonthOf(record.Until)) {
+	if IsUnused(s) {
 		return next, false
 	}
 	now := time.Now()
