@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/gctarget"
+	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness/daemon"
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
@@ -35,6 +37,7 @@ clients to the new primary through DNS.`,
 			if err != nil {
 				return err
 			}
+			panics.Go(func() { gctarget.Run(cmd.Context()) })
 			return daemon.Run(cmd.Context(), daemon.Options{Config: *cfg, Log: cfg.Log.NewLogger(), Version: version})
 		},
 	}
