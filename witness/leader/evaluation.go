@@ -57,7 +57,7 @@ func (e *evaluationSchedule) dueClusters(v witness.View) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, c := range append(first, retries...) {
 			delay := min(time.Duration(count)*recheckTimePerCluster, maxRecheckTime)
-			if mayAwaitDeadline(c) {
+			if mayAwaitDeadline(c) || hasWritableFormerPrimary(c, v.Now) {
 				delay = min(delay, busyInterval/2) // The next periodic pass must not skip the cluster.
 			}
 			e.skipUntil[c.Name] = v.Now.Add(delay)
@@ -69,7 +69,7 @@ func (e *evaluationSchedule) dueClusters(v witness.View) iter.Seq[string] {
 }
 
 // mayAwaitDeadline reports whether the failover of a cluster may continue at a certain time, such
-// as the timeout of a watchdog. A primary with a valid lease waits for signals instead, and those
+// as the timeout of a watchdog. A primary with a valid lease mostly waits for signals, and those
 // change the state. Without other evidence, a failed power-off only waits for its retry.
 func mayAwaitDeadline(c *cluster.Cluster) bool {
 	if c.PendingFence == nil {
@@ -78,10 +78,16 @@ func mayAwaitDeadline(c *cluster.Cluster) bool {
 	return !awaitsOnlyRetry(c)
 }
 
+// hasWritableFormerPrimary reports whether a former primary may still accept writes. Its power-off
+// becomes due at a certain time, and must not be late.
+func hasWritableFormerPrimary(c *cluster.Cluster, now entry.Time) bool {
+	return slices.ContainsFunc(c.FormerPrimaries, func(f cluster.FormerPrimary) bool { return f.MayWrite(now) })
+}
+
 // awaitsOnlyRetry reports whether a power-off of the primary has failed, and the cluster is not set
 // up for any other evidence. It calls no rule, because it is not protected against panics.
 func awaitsOnlyRetry(c *cluster.Cluster) bool {
-	hasOtherEvidence := len(c.ExpectedEvidence) > 0 || c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry
+	hasOtherEvidence := len(c.ExpectedEvidence) > 0 || c.Spec.AllowsAssumption()
 	return c.PendingFence != nil && c.PendingFence.Attempts > 0 && !hasOtherEvidence
 }
 

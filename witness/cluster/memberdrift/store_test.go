@@ -148,7 +148,7 @@ func TestAlertStaysOpenWhileDriftIsUnknown(t *testing.T) {
 			s := f.node.State()
 			now := time.Now()
 			v := alert.View{State: &s.Alerts, Config: s.Config.AlertConfig(), Now: f.node.ElapsedAt(now), Wall: now}
-			tracker.Observe(v, f.Conditions(f.node.View()))
+			tracker.Observe(v, alert.ConditionSet{Others: f.Conditions(f.node.View())})
 			for _, revision := range tracker.DueRevisions(v) {
 				f.node.Must(t, revision)
 			}
