@@ -3,6 +3,7 @@ package dnsfailover
 import (
 	"hash/maphash"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 )
 
@@ -13,8 +14,10 @@ import (
 // Memory use is fixed. Networks that share a slot reset each other's token bucket, which errs in
 // favor of the clients.
 type limiter struct {
-	rate  uint32 // rate is in replies per second. Zero disables the limiter.
-	slots []atomic.Uint64
+	rate uint32 // rate is in replies per second. Zero disables the limiter.
+	// slots is allocated for the first reply, because many witnesses never receive a query.
+	slots         []atomic.Uint64
+	allocateSlots sync.Once
 	// slip counts the limited replies.
 	slip atomic.Uint32
 }
@@ -27,15 +30,8 @@ const (
 	maxTokens = 1<<16 - 1
 )
 
-// newLimiter returns a limiter for rate replies per second. A disabled limiter (rate 0) has no
-// slots.
-func newLimiter(rate uint32) *limiter {
-	l := &limiter{rate: rate}
-	if rate > 0 {
-		l.slots = make([]atomic.Uint64, limiterSlots)
-	}
-	return l
-}
+// newLimiter returns a limiter for rate replies per second.
+func newLimiter(rate uint32) *limiter { return &limiter{rate: rate} }
 
 // limitSeed makes the hashed keys specific to this process.
 var limitSeed = maphash.MakeSeed()
@@ -56,6 +52,7 @@ const (
 // A slot is updated without locks. From the most significant bit, it holds 16 bits of the key, 32
 // bits for the time of the last refill, and 16 bits for the tokens.
 func (l *limiter) takeToken(key uint64, now uint32) limitVerdict {
+	l.allocateSlots.Do(func() { l.slots = make([]atomic.Uint64, limiterSlots) })
 	slot := &l.slots[key%limiterSlots]
 	tag := key >> 48
 	full := uint64(min(l.rate, maxTokens))

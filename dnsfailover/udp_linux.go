@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"net"
 	"net/netip"
 	"syscall"
@@ -169,6 +170,7 @@ func (s *Server) serveUDP(ctx context.Context, c *net.UDPConn) error {
 	if err != nil {
 		return err
 	}
+	waitForDatagram(raw) // A socket that never receives a query needs no buffers.
 	local := c.LocalAddr().(*net.UDPAddr).AddrPort()
 	b, w := newUDPBuffers(local.Addr().IsUnspecified()), s.newUDPWorker()
 	for ctx.Err() == nil {
@@ -212,6 +214,15 @@ func (s *Server) serveUDP(ctx context.Context, c *net.UDPConn) error {
 		}
 	}
 	return nil
+}
+
+// waitForDatagram waits until the socket has a datagram or fails. The datagram stays in the queue.
+// Errors are ignored, because the next read reports any error that persists.
+func waitForDatagram(raw syscall.RawConn) {
+	_ = raw.Read(func(fd uintptr) bool {
+		_, _, err := unix.Recvfrom(int(fd), nil, unix.MSG_PEEK|unix.MSG_DONTWAIT)
+		return !errors.Is(err, unix.EAGAIN)
+	})
 }
 
 // answerBatch answers the queries in the first n slots, and sends their replies together. Dynamic
