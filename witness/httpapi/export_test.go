@@ -16,3 +16,10 @@ func (a *API) SchemaTypes() (all []reflect.Type) {
 	}
 	return all
 }
+
+// HasCompressor reports whether the shared compressor is in memory.
+func HasCompressor() bool {
+	sharedCompressor.Lock()
+	defer sharedCompressor.Unlock()
+	return sharedCompressor.writer.Value() != nil
+}

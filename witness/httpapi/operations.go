@@ -59,6 +59,8 @@ type operation struct {
 	unavailable error
 	// register adds the operation's handler to the router.
 	register registerFunc
+	// describesResponses is true if the operation is registered for the OpenAPI document.
+	describesResponses bool
 	// responseSchema describes the JSON response. It is set only for the OpenAPI document.
 	responseSchema *huma.Schema
 }

@@ -10,14 +10,9 @@ import (
 	"net/http"
 	"net/netip"
 	"path"
-	"reflect"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/internal/connlimit"
@@ -223,15 +218,10 @@ type API struct {
 
 	csrfSecret string // csrfSecret is the random input of CSRF tokens.
 
-	schemas huma.Registry
-	// describesResponses is true only for the temporary API of [API.generateOpenAPI].
-	describesResponses bool
-
 	routes map[string]operation // routes is keyed by "METHOD /path".
 
-	// ensureRoutes fills mux, schemas and routes on its first call. Registering a hundred
-	// operations takes a while on a small machine, and a vote should not have to wait for that at
-	// startup.
+	// ensureRoutes fills mux and routes on its first call, so that a vote does not have to wait for
+	// that at startup.
 	ensureRoutes func()
 }
 
@@ -259,52 +249,8 @@ func New(opts Options) *API {
 	a.etags.seed, a.csrfSecret = maphash.MakeSeed(), rand.Text()
 	a.entryLimiter.Rate = entriesPerSecond
 	a.entryLimiter.Burst = entryBurst
-	a.ensureRoutes = sync.OnceFunc(func() { a.registerOperations() })
+	a.ensureRoutes = sync.OnceFunc(a.registerRoutes)
 	return a
-}
-
-// registerOperations configures the huma framework, and adds all operations, the OpenAPI document
-// and the web UI to the router. It returns the framework's description of the operations.
-func (a *API) registerOperations() *huma.OpenAPI {
-	cfg := huma.DefaultConfig("Quorate witness", a.backend.NodeInfo().Version)
-	cfg.DocsPath, cfg.SchemasPath = "", "" // A documentation page would need a CDN.
-	cfg.CreateHooks = nil                  // Responses get no $schema links.
-	cfg.Transformers = []huma.Transformer{a.transformError}
-	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
-	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[api.Duration](), reflect.TypeFor[float64]())
-	cfg.OpenAPIPath = "" // registerOpenAPIRoutes serves the document instead.
-	h := humago.New(a.mux, cfg)
-	a.registerOpenAPIRoutes()
-	a.registerWebUIRoutes()
-	h.UseMiddleware(a.operationMiddleware)
-	a.schemas = h.OpenAPI().Components.Schemas
-	for tag, rows := range a.operationTable() {
-		for _, op := range rows {
-			a.routes[op.route] = op
-			op.register(a, h, &op, tag)
-			if op.probe { // HAProxy's "option httpchk" sends OPTIONS requests.
-				options := "OPTIONS" + strings.TrimPrefix(op.route, "GET")
-				a.routes[options] = op
-				a.mux.HandleFunc(options, a.serveAsGet)
-			}
-		}
-	}
-	a.mux.HandleFunc("/", a.notFound)
-	return h.OpenAPI()
-}
-
-// generateOpenAPI returns the framework's description of the operations, including the schemas of
-// their responses. It uses a temporary API, so that the schemas can be freed afterwards.
-func (a *API) generateOpenAPI() *huma.OpenAPI {
-	described := New(a.opts)
-	described.describesResponses = true
-	generated := described.registerOperations()
-	// The framework cannot see the types in a stream.
-	described.schemas.Schema(reflect.TypeFor[api.LiveEvent](), true, "")
-	schemas := described.schemas.Map()
-	delete(schemas, "ErrorModel") // Clients never see the framework's own error types.
-	delete(schemas, "ErrorDetail")
-	return generated
 }
 
 // ServeHTTP authenticates a request, reads its body within the limits, and passes it to its

@@ -68,7 +68,7 @@ func serveState[I interface{ isConsistent() bool }, O any](
 // response schemas in memory, which only the OpenAPI document needs.
 func serveJSON[I, O any](f func(context.Context, *I) (O, error)) registerFunc {
 	return func(a *API, h huma.API, op *operation, tag string) {
-		if a.describesResponses {
+		if op.describesResponses {
 			op.responseSchema = bodySchema(h, reflect.TypeFor[body[O]]())
 		}
 		serveRaw(func(ctx context.Context, in *I) (*body[any], error) {
@@ -107,13 +107,13 @@ func serveRaw[I, O any](f func(context.Context, *I) (*O, error)) registerFunc {
 // operationMiddleware runs between the router and the framework, for every operation except those
 // of servePlain and the static files. It records the format errors of the request, and adds ETags
 // and long polling to valid reads.
-func (a *API) operationMiddleware(ctx huma.Context, next func(huma.Context)) {
+func (a *API) operationMiddleware(schemas huma.Registry, ctx huma.Context, next func(huma.Context)) {
 	r, w := humago.Unwrap(ctx)
 	c := callerOf(r.Context())
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		next(&statusOverride{humaContext: humago.NewContext(ctx.Operation(), r, w)})
 	}
-	if c.formatErrors = a.findFormatErrors(ctx.Operation(), r); len(c.formatErrors) == 0 && c.op.isWatchable() {
+	if c.formatErrors = findFormatErrors(schemas, ctx.Operation(), r); len(c.formatErrors) == 0 && c.op.isWatchable() {
 		a.serveWatch(w, r, serve)
 	} else {
 		serve(w, r)
@@ -123,8 +123,10 @@ func (a *API) operationMiddleware(ctx huma.Context, next func(huma.Context)) {
 // servePlain registers a plain net/http handler, which bypasses the framework but not
 // authorization.
 func servePlain(f http.HandlerFunc) registerFunc {
-	return func(a *API, _ huma.API, op *operation, _ string) {
-		a.mux.HandleFunc(op.route, func(w http.ResponseWriter, r *http.Request) {
+	return func(a *API, h huma.API, op *operation, _ string) {
+		method, path, _ := strings.Cut(op.route, " ")
+		h.Adapter().Handle(&huma.Operation{Method: method, Path: path}, func(ctx huma.Context) {
+			r, w := humago.Unwrap(ctx)
 			if !op.isPlaintextMetrics(r) {
 				if err := a.authorize(r.Context(), op, nil); err != nil {
 					a.writeError(w, r, err)
@@ -150,7 +152,10 @@ func (op *operation) bodyLimit() int64 { return cmp.Or(op.maxBody, op.maxJSONBod
 // framework.
 func (op *operation) toHumaOperation(h huma.API, tag string) huma.Operation {
 	method, path, _ := strings.Cut(op.route, " ")
-	schema := h.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Problem](), true, "")
+	var schema *huma.Schema
+	if op.describesResponses {
+		schema = h.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Problem](), true, "")
+	}
 	var params []*huma.Param
 	if op.isWatchable() {
 		params = watchParams(op)

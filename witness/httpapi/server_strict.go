@@ -42,7 +42,7 @@ type addErrorFunc func(location string, err error)
 // unknown, duplicate, empty or oversized parameters, headers and JSON fields. Each item has the
 // form "location: message". A request with such errors is rejected, so that a misspelled parameter
 // is not silently ignored.
-func (a *API) findFormatErrors(op *huma.Operation, r *http.Request) (out []string) {
+func findFormatErrors(schemas huma.Registry, op *huma.Operation, r *http.Request) (out []string) {
 	add := func(location string, err error) {
 		if err != nil && len(out) < maxFormatErrors {
 			out = append(out, location+": "+err.Error())
@@ -60,7 +60,7 @@ func (a *API) findFormatErrors(op *huma.Operation, r *http.Request) (out []strin
 		raw, _ := io.ReadAll(r.Body) // The body is already in memory.
 		r.Body = io.NopCloser(bytes.NewReader(raw))
 		if json.Valid(raw) {
-			a.inspectValue(gjson.ParseBytes(raw), op.RequestBody.Content["application/json"].Schema, "body", add)
+			inspectValue(schemas, gjson.ParseBytes(raw), op.RequestBody.Content["application/json"].Schema, "body", add)
 		}
 	}
 	return out
@@ -133,9 +133,9 @@ func checkSingleValue(values []string) error {
 //
 // It uses gjson, which reports repeated keys as json.Decoder.Token does, at a fraction of the cost.
 // That matters because every lease renewal is inspected.
-func (a *API) inspectValue(value gjson.Result, s *huma.Schema, where string, add addErrorFunc) {
+func inspectValue(schemas huma.Registry, value gjson.Result, s *huma.Schema, where string, add addErrorFunc) {
 	if s != nil && s.Ref != "" {
-		s = a.schemas.SchemaFromRef(s.Ref)
+		s = schemas.SchemaFromRef(s.Ref)
 	}
 	switch {
 	case s == nil:
@@ -155,19 +155,19 @@ func (a *API) inspectValue(value gjson.Result, s *huma.Schema, where string, add
 	case value.IsArray():
 		count := 0
 		for _, item := range value.ForEach {
-			a.inspectValue(item, s.Items, where+"["+strconv.Itoa(count)+"]", add)
+			inspectValue(schemas, item, s.Items, where+"["+strconv.Itoa(count)+"]", add)
 			count++
 		}
 		add(where, checkItemCount(s.MaxItems, count, defaultItems))
 	case value.IsObject():
-		a.inspectObject(value, s, where, add)
+		inspectObject(schemas, value, s, where, add)
 	}
 }
 
 // inspectObject reports duplicate and unknown fields of a JSON object, and inspects each value.
 // Names must match exactly, including their case. For a map, it also limits the size and the
 // number of the keys.
-func (a *API) inspectObject(object gjson.Result, s *huma.Schema, where string, add addErrorFunc) {
+func inspectObject(schemas huma.Registry, object gjson.Result, s *huma.Schema, where string, add addErrorFunc) {
 	seen := map[string]bool{}
 	values, isMap := s.AdditionalProperties.(*huma.Schema)
 	for key, value := range object.ForEach {
@@ -183,7 +183,7 @@ func (a *API) inspectObject(object gjson.Result, s *huma.Schema, where string, a
 			add(where+"."+name, errors.New("unexpected property"))
 		}
 		seen[name] = true
-		a.inspectValue(value, field, where+"."+name, add)
+		inspectValue(schemas, value, field, where+"."+name, add)
 	}
 	if isMap {
 		add(where, checkItemCount(s.MaxProperties, len(seen), defaultItems))

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
@@ -237,23 +238,26 @@ func (response *recordedResponse) gzipChunks() [][]byte {
 	return [][]byte{prefix, response.head, response.deflatedTail(), trailer}
 }
 
-// sharedCompressor is used for all responses, because a compressor takes a megabyte of memory.
+// sharedCompressor is used for all responses, because a compressor takes a megabyte of memory. The
+// pointer is weak, so that an idle witness does not keep that memory.
 var sharedCompressor struct {
 	sync.Mutex
-	*flate.Writer
+	writer weak.Pointer[flate.Writer]
 }
 
 // deflate compresses raw in the DEFLATE format (RFC 1951).
 func deflate(raw []byte) []byte {
 	sharedCompressor.Lock()
 	defer sharedCompressor.Unlock()
-	if sharedCompressor.Writer == nil {
-		sharedCompressor.Writer, _ = flate.NewWriter(nil, flate.BestSpeed) // Only an invalid level is an error.
+	writer := sharedCompressor.writer.Value()
+	if writer == nil {
+		writer, _ = flate.NewWriter(nil, flate.BestSpeed) // Only an invalid level is an error.
+		sharedCompressor.writer = weak.Make(writer)
 	}
 	var out bytes.Buffer // Writing to a buffer cannot fail.
-	sharedCompressor.Reset(&out)
-	_, _ = sharedCompressor.Write(raw)
-	_ = sharedCompressor.Close()
+	writer.Reset(&out)
+	_, _ = writer.Write(raw)
+	_ = writer.Close()
 	return out.Bytes()
 }
 
